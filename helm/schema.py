@@ -16,7 +16,7 @@ from ringward.config.sources import ENV_PREFIX
 
 Schema = dict[str, Any]
 
-DECIDED = (
+SET_BY_CHART = (
     "authn.enabled",
     "authn.keys_file",
     "authn.method",
@@ -94,7 +94,7 @@ _POD_TERMS = _object(
     preferredDuringSchedulingIgnoredDuringExecution=_OBJECTS, requiredDuringSchedulingIgnoredDuringExecution=_OBJECTS
 )
 
-BOUNDS: Mapping[str, Schema] = {
+CONSTRAINTS: Mapping[str, Schema] = {
     "affinity": _object(nodeAffinity={"type": "object"}, podAffinity=_POD_TERMS, podAntiAffinity=_POD_TERMS),
     "authn.method": _one_of("none", "preshared", "oidc"),
     "authn.oidc.clientIds": _NAMES,
@@ -201,9 +201,9 @@ def schema_of(entries: Sequence[ChartValue]) -> Schema:
     """Return the JSON schema of all values.
 
     Raises:
-        ValueError: A number, list or mapping is missing from ``BOUNDS``, or ``BOUNDS`` names an unknown value.
+        ValueError: A number, list or mapping is missing from ``CONSTRAINTS``, or ``CONSTRAINTS`` names an unknown value.
     """
-    if unknown := BOUNDS.keys() - {entry.key for entry in entries}:
+    if unknown := CONSTRAINTS.keys() - {entry.key for entry in entries}:
         raise ValueError(f"bounds are given for values there are not: {', '.join(sorted(unknown))}")
     root: Schema = {
         "$schema": "http://json-schema.org/draft-07/schema#",
@@ -230,7 +230,7 @@ def secret_variables() -> list[str]:
 
 
 def _is_set_by_chart(key: str) -> bool:
-    return any(key.startswith(decided) if decided.endswith(".") else key == decided for decided in DECIDED)
+    return any(key.startswith(decided) if decided.endswith(".") else key == decided for decided in SET_BY_CHART)
 
 
 def _value(entry: ChartValue) -> Schema:
@@ -239,8 +239,8 @@ def _value(entry: ChartValue) -> Schema:
             return _config()
         case "secretEnv", _:
             return _section() | {"properties": dict.fromkeys(secret_variables(), _SECRET)}
-        case key, _ if key in BOUNDS:
-            return dict(BOUNDS[key])
+        case key, _ if key in CONSTRAINTS:
+            return dict(CONSTRAINTS[key])
         case _, bool():
             return {"type": "boolean"}
         case _, str():

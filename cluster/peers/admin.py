@@ -42,13 +42,13 @@ class NodeCounts:
     """The counters of a node since it started.
 
     Attributes:
-        roll: The changes of membership.
+        membership: The changes of membership.
         answered_for_peers: The checks answered for other nodes.
     """
 
     cache: CacheCounts
     routing: RoutingCounts
-    roll: MembershipCounts
+    membership: MembershipCounts
     answered_for_peers: int
 
 
@@ -308,7 +308,7 @@ def _member_from_proto(place: pb.MemberPlace) -> Member:
 def _counts_to_proto(counts: NodeCounts) -> pb.Counts:
     cache = counts.cache
     routing = counts.routing
-    roll = counts.roll
+    membership = counts.membership
     return pb.Counts(
         cached_answers=cache.answers,
         cached_bytes=cache.size_bytes,
@@ -319,9 +319,9 @@ def _counts_to_proto(counts: NodeCounts) -> pb.Counts:
         passed_on=routing.passed_on,
         unanswered=routing.unanswered,
         answered_for_peers=counts.answered_for_peers,
-        joined=roll.joined,
-        left=roll.left,
-        engine_losses=roll.engine_losses,
+        joined=membership.joined,
+        left=membership.left,
+        engine_losses=membership.engine_losses,
     )
 
 
@@ -329,7 +329,7 @@ def _counts_from_proto(message: pb.Counts) -> NodeCounts:
     return NodeCounts(
         cache=CacheCounts(message.cached_answers, message.cached_bytes, message.cache_asked, message.cache_given),
         routing=RoutingCounts(message.owned, message.near, message.passed_on, message.unanswered),
-        roll=MembershipCounts(message.joined, message.left, message.engine_losses),
+        membership=MembershipCounts(message.joined, message.left, message.engine_losses),
         answered_for_peers=message.answered_for_peers,
     )
 

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from helm import generate, values_file
-from helm.schema import BOUNDS, DECIDED, schema_of, settable
+from helm.schema import CONSTRAINTS, SET_BY_CHART, schema_of, settable
 from helm.values_file import ChartValue, Undocumented, entries
 from ringward.config.setting import Secrecy
 from ringward.config.settings_table import SETTINGS
@@ -49,7 +49,7 @@ def test_constraints_for_unknown_values_are_rejected() -> None:
 
 def test_every_setting_is_open_to_config_or_managed_by_the_chart_or_a_secret() -> None:
     keys, managed = {setting.key for setting in SETTINGS}, set()
-    for decided in DECIDED:
+    for decided in SET_BY_CHART:
         matching = {key for key in keys if (key.startswith(decided) if decided.endswith(".") else key == decided)}
         assert matching, decided
         managed |= matching
@@ -84,7 +84,7 @@ def test_the_schema_covers_exactly_the_chart_values() -> None:
     values = yaml.safe_load((CHART / "values.yaml").read_text("utf-8"))
     assert schema["additionalProperties"] is False
     assert schema["properties"].keys() == values.keys() | {"global"}
-    assert BOUNDS.keys() <= set(_schema_keys(schema))
+    assert CONSTRAINTS.keys() <= set(_schema_keys(schema))
 
 
 def _schema_keys(schema: dict[str, object], above: str = "") -> list[str]:

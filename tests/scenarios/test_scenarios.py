@@ -14,7 +14,7 @@ from ringward.text.documents import read_document
 from ringward.validation.clients import InProcessClient
 from ringward.validation.file import ValidationFile
 from ringward.validation.reader import read_validation_file
-from ringward.validation.runner import Result, assertions_of, load, settle
+from ringward.validation.runner import Result, assertions_of, load, run_assertion
 from tests.support.extended import if_slow
 from tests.support.postgres import Databases
 
@@ -46,7 +46,7 @@ async def test_every_assertion_holds_on_every_store(file: ValidationFile, settin
     async with open_services(settings) as services:
         server = InProcessClient(services)
         await load(server, file)
-        outcomes = [await settle(server, assertion) for assertion in assertions_of(file)]
+        outcomes = [await run_assertion(server, assertion) for assertion in assertions_of(file)]
     wrong = [
         f"{outcome.assertion.scenario}: {outcome.assertion.title}: {outcome.result.value}: "
         f"expected {outcome.assertion.expected}, got {outcome.actual} {outcome.error}"

@@ -15,7 +15,7 @@ from ringward.schema.faults import schema_problems
 from ringward.text.documents import read_document
 from ringward.validation.clients import InProcessClient
 from ringward.validation.reader import read_validation_file
-from ringward.validation.runner import Result, assertions_of, load, settle
+from ringward.validation.runner import Result, assertions_of, load, run_assertion
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "reference" / "schema-language.md").read_text()
 EXAMPLES = re.findall(r"```yaml\n(.*?)```", GUIDE, re.DOTALL)
@@ -28,7 +28,7 @@ async def test_every_example_is_a_file_whose_assertions_hold(example: str, tmp_p
     async with open_services(NodeSettings(database=DatabaseSettings(engine=DatabaseEngine.MEMORY))) as services:
         server = InProcessClient(services)
         await load(server, file)
-        outcomes = [await settle(server, assertion) for assertion in assertions_of(file)]
+        outcomes = [await run_assertion(server, assertion) for assertion in assertions_of(file)]
     assert outcomes
     assert [outcome for outcome in outcomes if outcome.result is not Result.PASSED] == []
 

@@ -16,7 +16,7 @@ from ringward.text.documents import SourceDocument
 from ringward.validation.clients import CHECK, LOOKUP_ENTITY, LOOKUP_SUBJECT, WRITE_DATA, WRITE_SCHEMA
 from ringward.validation.file import ValidationFile
 from ringward.validation.reader import read_validation_file
-from ringward.validation.runner import Result, assertions_of, load, settle
+from ringward.validation.runner import Result, assertions_of, load, run_assertion
 
 
 class ScriptedServer:
@@ -71,7 +71,7 @@ async def test_schema_is_written_first_and_data_in_bounded_batches() -> None:
 
 async def test_a_check_request_includes_all_fields_of_the_case() -> None:
     server = ScriptedServer({CHECK: allow})
-    passed, failed = [await settle(server, assertion) for assertion in assertions_of(CHECKS)]
+    passed, failed = [await run_assertion(server, assertion) for assertion in assertions_of(CHECKS)]
 
     assert (passed.result, passed.assertion.title) == (Result.PASSED, "group:2#member view doc:1")
     assert (failed.result, failed.actual) == (Result.FAILED, True)
@@ -98,14 +98,14 @@ async def test_filters_read_all_pages_and_compare_without_order() -> None:
         return service_pb2.PermissionLookupSubjectResponse(subject_ids=["9"])
 
     server = ScriptedServer({LOOKUP_ENTITY: entities, LOOKUP_SUBJECT: subjects})
-    by_entity, by_subject = [await settle(server, assertion) for assertion in assertions_of(FILTERS)]
+    by_entity, by_subject = [await run_assertion(server, assertion) for assertion in assertions_of(FILTERS)]
 
     assert (by_entity.result, by_entity.assertion.title) == (Result.PASSED, "user:3 view doc")
     assert (by_subject.result, by_subject.actual) == (Result.FAILED, frozenset({"9"}))
 
 
 async def test_an_unimplemented_rpc_is_reported_as_not_checked() -> None:
-    outcomes = [await settle(ScriptedServer({}), assertion) for assertion in assertions_of(FILTERS)]
+    outcomes = [await run_assertion(ScriptedServer({}), assertion) for assertion in assertions_of(FILTERS)]
     assert [outcome.result for outcome in outcomes] == [Result.NOT_CHECKED, Result.NOT_CHECKED]
 
 
@@ -113,7 +113,7 @@ async def test_an_error_is_neither_allowed_nor_denied() -> None:
     def fail(_request: Message) -> Message:
         raise NotFound("no permission 'view'")
 
-    outcomes = [await settle(ScriptedServer({CHECK: fail}), assertion) for assertion in assertions_of(CHECKS)]
+    outcomes = [await run_assertion(ScriptedServer({CHECK: fail}), assertion) for assertion in assertions_of(CHECKS)]
     assert [outcome.result for outcome in outcomes] == [Result.BROKEN, Result.BROKEN]
     assert outcomes[0].error == "no permission 'view'"
 
@@ -122,4 +122,4 @@ async def test_a_wrong_response_type_raises_type_error() -> None:
     server = ScriptedServer({CHECK: lambda _: base_pb2.Entity(), LOOKUP_ENTITY: lambda _: base_pb2.Entity()})
     for file in (CHECKS, FILTERS):
         with pytest.raises(TypeError, match="answered with Entity"):
-            await settle(server, assertions_of(file)[0])
+            await run_assertion(server, assertions_of(file)[0])

@@ -112,7 +112,7 @@ class FieldReader:
             return None
         return self.parsed(field, parse)
 
-    def truth(self, field: Field) -> bool | None:
+    def boolean(self, field: Field) -> bool | None:
         """Return a boolean, or record a problem and return None."""
         if isinstance(field.node, YamlScalar) and isinstance(field.node.value, bool):
             return field.node.value

@@ -45,7 +45,7 @@ from ringward.validation.runner import (
     assertions_of,
     check_request,
     load,
-    settle,
+    run_assertion,
 )
 
 MAX_ASSERTIONS = 2_000
@@ -107,7 +107,7 @@ async def _run(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
     async with open_services(NodeSettings()) as services:
         server = InProcessClient(services)
         times = await load(server, file)
-        results = [await settle(server, assertion) for assertion in assertions]
+        results = [await run_assertion(server, assertion) for assertion in assertions]
     response.assertions.extend(map(_result_to_proto, results))
     if 0 < request.explain <= len(results):
         assertion = assertions[request.explain - 1]

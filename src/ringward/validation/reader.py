@@ -253,7 +253,7 @@ class _ValidationFileReader:
         sections = self._fields.section(field, ("entity", "subject", "depth", "context", "assertions"))
         entity = self._fields.required(field, sections.get("entity"), "entity", _parse_entity)
         subject = self._fields.required(field, sections.get("subject"), "subject", _parse_subject)
-        assertions = self._assertions(field, sections.get("assertions"), self._fields.truth)
+        assertions = self._assertions(field, sections.get("assertions"), self._fields.boolean)
         depth = self._depth(sections.get("depth"))
         context = self._context(sections.get("context"))
         lines = _lines(sections.get("assertions"))

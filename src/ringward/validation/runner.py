@@ -168,7 +168,7 @@ async def load(server: ServiceClient, file: ValidationFile) -> dict[str, float]:
     return times
 
 
-async def settle(server: ServiceClient, assertion: Assertion) -> AssertionResult:
+async def run_assertion(server: ServiceClient, assertion: Assertion) -> AssertionResult:
     """Run one assertion against the server; an error of the call becomes a result, and is not raised."""
     try:
         actual = await _ask(_TenantClient(server, assertion.tenant), assertion)

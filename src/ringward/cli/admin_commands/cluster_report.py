@@ -260,7 +260,7 @@ def status_json(found: NodeResults) -> object:
 def _status_json(one: NodeReport) -> Mapping[str, object]:
     cache = one.counts.cache
     routing = one.counts.routing
-    roll = one.counts.roll
+    membership = one.counts.membership
     minute = _minute_of(one.load)
     return {
         "address": one.address,
@@ -268,7 +268,7 @@ def _status_json(one: NodeReport) -> Mapping[str, object]:
         "members": [place.member.address for place in one.places],
         "cache": {**asdict(cache), "hit_ratio": _hit_ratio(one)},
         "requests": {**asdict(routing), "answered_for_peers": one.counts.answered_for_peers},
-        "events": asdict(roll),
+        "events": asdict(membership),
         "peers": [{**asdict(peer), "breaker": peer.breaker.value} for peer in one.peers],
         "index": None if one.load is None else _index_json(one.load),
         "health": None if one.load is None else one.load.health,
@@ -301,7 +301,7 @@ def _counters_row(one: NodeReport | UnreachableNode) -> tuple[str, ...]:
         return (one.address, _NO_ANSWER, *[_NOTHING] * (len(_COUNTERS_HEADING) - 2))
     cache = one.counts.cache
     routing = one.counts.routing
-    roll = one.counts.roll
+    membership = one.counts.membership
     ratio = _hit_ratio(one)
     figures = (routing.owned, routing.near, routing.passed_on, routing.unanswered, one.counts.answered_for_peers)
     return (
@@ -311,7 +311,7 @@ def _counters_row(one: NodeReport | UnreachableNode) -> tuple[str, ...]:
         str(cache.answers),
         _mib(cache.size_bytes),
         _NOTHING if ratio is None else _percent(ratio),
-        *map(str, (*figures, roll.joined, roll.left, roll.engine_losses)),
+        *map(str, (*figures, membership.joined, membership.left, membership.engine_losses)),
     )
 
 

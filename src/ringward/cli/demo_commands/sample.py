@@ -15,7 +15,7 @@ from ringward.text.documents import read_document
 from ringward.validation.clients import CHECK, ServiceClient
 from ringward.validation.file import CheckCase, ValidationFile
 from ringward.validation.reader import read_validation_file
-from ringward.validation.runner import Assertion, Result, assertions_of, check_request, load, settle
+from ringward.validation.runner import Assertion, Result, assertions_of, check_request, load, run_assertion
 
 _EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 if not _EXAMPLES.is_dir():  # a checkout without symbolic links
@@ -46,7 +46,7 @@ async def demonstrate(server: ServiceClient, file: ValidationFile, *, address: s
     await load(server, file)
     say(f"\nloaded {_SAMPLE.name}: {len(file.relationships)} relationships, {len(file.attributes)} attributes")
     assertions = assertions_of(file)
-    outcomes = [await settle(server, assertion) for assertion in assertions]
+    outcomes = [await run_assertion(server, assertion) for assertion in assertions]
     wrong = [outcome for outcome in outcomes if outcome.result is not Result.PASSED]
     if wrong:
         raise Unavailable(

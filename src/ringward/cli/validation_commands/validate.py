@@ -30,7 +30,7 @@ from ringward.validation.runner import (
     answer_text,
     assertions_of,
     load,
-    settle,
+    run_assertion,
 )
 from ringward.validation.schema_files import is_folder, refuse_special_file
 
@@ -83,7 +83,7 @@ async def run_assertions(file: ValidationFile, *, is_reported: bool = True) -> l
         await load(server, file)
         assertions = assertions_of(file)
         if not is_reported:
-            return [await settle(server, assertion) for assertion in assertions]
+            return [await run_assertion(server, assertion) for assertion in assertions]
         say(f"schema, {len(file.relationships)} relationships and {len(file.attributes)} attributes are loaded")
         return await _settle_all(server, assertions)
 
@@ -151,7 +151,7 @@ async def _settle_all(server: ServiceClient, assertions: Sequence[Assertion]) ->
     if not (stdout_is_terminal() and len(assertions) >= _MIN_FOR_PROGRESS_BAR):
         return [outcome async for outcome in _settle_and_print_each(server, assertions)]
     bar = track(assertions, description="checking", console=console(), transient=True)
-    outcomes = [await settle(server, assertion) for assertion in bar]
+    outcomes = [await run_assertion(server, assertion) for assertion in bar]
     for outcome in outcomes:
         if outcome.result is not Result.PASSED:
             _print_outcome(outcome)
@@ -171,7 +171,7 @@ async def _settle_and_print_each(
         if assertion.kind != kind:
             kind = assertion.kind
             _print_kind(kind)
-        outcome = await settle(server, assertion)
+        outcome = await run_assertion(server, assertion)
         _print_outcome(outcome)
         yield outcome
 

@@ -184,7 +184,7 @@ class OpenFgaAssertions(_Assertions):
         subjects = [self._fields.parsed(each, self._subject) for each in self._one_or_many(field, sections, "user")]
         entities = [self._fields.parsed(each, self._entity) for each in self._one_or_many(field, sections, "object")]
         for name, entry in self._assertions(field, sections).items():
-            is_allowed = bool(self._fields.truth(entry))
+            is_allowed = bool(self._fields.boolean(entry))
             for subject, entity in product(filter(None, subjects), filter(None, entities)):
                 yield self._check(entity, name, subject, is_allowed=is_allowed, line=entry.node.line)
 
