@@ -288,6 +288,7 @@ async def test_http_shows_a_certificate_from_files_with_byte_order_marks(
         assert await greeting(address, ca) == b"hello"
 
 
+@pytest.mark.slow
 async def test_http_verifies_clients_against_the_current_ca(files: Files, ca: trustme.CA, other_ca: trustme.CA) -> None:
     tls = ListenerTls(files.settings(asks_clients=True))
     clients = (issue(ca), issue(other_ca), None)

@@ -234,6 +234,7 @@ async def test_messages_of_any_size_are_answered(transport: GrpcTransport) -> No
 # --- streams and connections ---
 
 
+@pytest.mark.slow
 async def test_slow_reader_applies_backpressure(transport: GrpcTransport) -> None:
     poured = 0
 
@@ -484,6 +485,7 @@ async def test_call_that_outlasts_the_grace_gets_a_status(transport: GrpcTranspo
         assert ended.value.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
 
 
+@pytest.mark.slow
 @pytest.mark.alone
 async def test_stalled_client_delays_shutdown_by_the_grace_at_most(
     transport: GrpcTransport,

@@ -73,6 +73,7 @@ def test_a_node_runs_with_the_configuration_of_a_single_node(tmp_path: Path) -> 
     assert event["data"].startswith("memory")
 
 
+@pytest.mark.slow
 def test_cluster_configuration_is_fully_parsed_and_secrets_are_hidden(tmp_path: Path) -> None:
     result = finished("config", "-c", str(CONFIGURATIONS / "cluster.yaml"), home=tmp_path)
 
@@ -86,6 +87,7 @@ def test_cluster_configuration_is_fully_parsed_and_secrets_are_hidden(tmp_path: 
     assert not any(secret in result.stdout + result.stderr for secret in ("first-secret", "hidden-password", "3fa9"))
 
 
+@pytest.mark.slow
 def test_validation_files_pass_as_paths_and_file_urls(tmp_path: Path) -> None:
     paths = [SCENARIOS / f"{name}.yaml" for name in VALIDATION_FILES]
     sources = [*map(str, paths[:2]), *(path.as_uri() for path in paths[2:])]

@@ -54,6 +54,7 @@ def test_broken_pipe_exits_141_silently(words: tuple[str, ...]) -> None:
         os.close(writing)
 
 
+@pytest.mark.slow
 def test_ctrl_c_exits_130(tmp_path: Path) -> None:
     interrupted = (
         "import signal; from ringward.text import documents; "

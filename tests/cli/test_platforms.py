@@ -37,6 +37,7 @@ def run(tmp_path):
     return run
 
 
+@pytest.mark.slow
 def test_help_imports_every_command_without_unix_and_cel(run):
     assert "validate" in run(WITHOUT_UNIX.replace(RINGWARD, WITHOUT_CEL), "--help")
 

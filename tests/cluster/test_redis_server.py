@@ -130,6 +130,7 @@ async def test_a_connection_that_was_lost_is_opened_anew() -> None:
 # --- one node of a Redis Cluster, which has the keys or not ---
 
 
+@pytest.mark.slow
 async def test_keys_are_found_at_whichever_node_of_a_cluster_has_them() -> None:
     with redis_cluster() as (named, owner):
         server = RedisServer.of(named.url())

@@ -51,6 +51,7 @@ def test_trace_settings_reach_the_node() -> None:
     assert telemetry_of("tracer", values).traces == TraceSettings(there, "shop", Sampler.RATIO, 0.25)
 
 
+@pytest.mark.slow
 def test_tracing_needs_only_an_endpoint_and_samples_all_calls_by_default() -> None:
     there = Destination(Wire.OTLP_HTTP, "https://collector:4318/v1/traces", is_encrypted=True, headers={})
     expected = TraceSettings(there, "ringward", Sampler.PARENT, 1.0)

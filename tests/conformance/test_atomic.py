@@ -103,6 +103,7 @@ async def test_exactly_one_of_conflicting_callers_succeeds(store: Storage, must_
     assert await tuples_at(store, await head_of(store)) == [str(parent(winner))]
 
 
+@pytest.mark.slow
 async def test_concurrent_history_equals_the_model_in_commit_order(store: Storage) -> None:
     """Each call writes or deletes a marker, by which its transaction is found in the feed."""
     chance = seeded(1)

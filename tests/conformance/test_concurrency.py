@@ -19,6 +19,7 @@ from tests.support.writes import write_to
 _VIEWER = Wanted(memberships=("viewer",))
 
 
+@pytest.mark.slow
 async def test_concurrent_writers_each_read_their_own_writes(store: Storage) -> None:
     async def work(name: str) -> list[Snapshot]:
         snapshots = []

@@ -15,7 +15,7 @@ from ringward.storage.base import AtomicChange, Changeset, RequiredSchema
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
 from ringward.storage.write_queue import QueuedWrite
 from tests.conformance.factories import DURABLE_KINDS
-from tests.support.extended import if_extended, if_slow
+from tests.support.extended import if_extended
 from tests.support.seeds import seeded
 from tests.support.store_examples import attributes_at, head_of, tuples, tuples_at
 from tests.support.store_model import State
@@ -82,8 +82,9 @@ async def stored(store, tenant):
     return state, await store.schedule.read_periods(tenant, head, rows), set(pending)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_times", [False, True])
-@pytest.mark.parametrize("seed", [0, *if_slow(1), *if_extended(*range(2, 6))])
+@pytest.mark.parametrize("seed", [0, 1, *if_extended(*range(2, 6))])
 async def test_groups_equal_the_same_writes_one_after_another(store, has_times, seed):
     chance, start, order = seeded(seed), await head_of(store), []
     for turn in range(5):

@@ -147,6 +147,7 @@ def test_image_build_requires_time_zone_data(folder: str, code: int) -> None:
     assert ("'America/New_York'" in ran.stderr) == bool(code)
 
 
+@pytest.mark.slow
 def test_shell_scripts_pass_shellcheck() -> None:
     scripts = [
         ROOT / "deploy/image/build",

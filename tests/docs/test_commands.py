@@ -15,6 +15,7 @@ PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), 
 MARKS = {"tutorial": (), "tutorial-go": pytest.mark.slow}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "page",
     [

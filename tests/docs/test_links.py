@@ -6,6 +6,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 from tests.support.programs import ROOT
 
 _CODE = re.compile(r"^ *```.*?^ *```$", re.DOTALL | re.MULTILINE)
@@ -34,6 +36,7 @@ def exists(target: Path, anchor: str) -> bool:
     return anchor in [re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings]
 
 
+@pytest.mark.slow
 def test_relative_links_and_anchors_exist() -> None:
     links = [(page, path, anchor) for page in files(".md") for path, anchor in _LINK.findall(prose(page))]
     assert links

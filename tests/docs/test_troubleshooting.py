@@ -7,6 +7,8 @@ import ast
 import re
 from collections.abc import Iterator
 
+import pytest
+
 from tests.support.programs import ROOT
 
 PACKAGES = ["src/ringward", "cluster", "engine", "storage", "sdk/python/ringward_client"]
@@ -33,6 +35,7 @@ def occurs(message: str, source: str) -> bool:
     return re.search(".*".join(map(re.escape, parts)), source) is not None
 
 
+@pytest.mark.slow
 def test_every_quoted_message_occurs_in_the_source():
     page = (ROOT / "docs/troubleshooting.md").read_text("utf-8")
     messages = "".join(re.findall(r"^```text\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)).splitlines()

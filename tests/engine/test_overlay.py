@@ -45,6 +45,7 @@ def _level(n: int) -> AttributeValue:
     return AttributeValue(AttributeKind.INTEGER, n)
 
 
+@pytest.mark.slow
 async def test_rule_evaluation_yields_to_other_tasks() -> None:
     asking = asyncio.create_task(check(reader(), Plan(compile_schema(SCHEMA)), Snapshot.at_commit(1), request()))
     turns = 0

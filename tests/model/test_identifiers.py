@@ -41,6 +41,7 @@ def test_the_limit_counts_bytes():
     assert "1024 bytes" in id_fault("é" * 513)
 
 
+@pytest.mark.slow
 def test_no_blank_control_or_format_character_is_accepted():
     accepted = filter(has_id_characters, map(chr, range(sys.maxunicode + 1)))
     assert not set(map(unicodedata.category, accepted)) & {"Cc", "Cf", "Cs", "Co", "Zs", "Zl", "Zp"}

@@ -84,6 +84,7 @@ async def is_over(ended: int) -> bool:
     return Ring.ended == ended + 1
 
 
+@pytest.mark.slow
 async def test_a_collection_leaves_a_tuple_under_construction_alone() -> None:
     """Python can resize a tuple only while nothing else refers to it, such as the list of ``gc.get_objects()``."""
     is_begun, may_finish = threading.Event(), threading.Event()

@@ -65,6 +65,7 @@ def in_cluster(settings: NodeSettings, engine: str) -> NodeSettings:
     return replace(settings, cluster=cluster)
 
 
+@pytest.mark.slow
 async def test_node_with_unreachable_discovery_reports_joining_then_ready(settings: NodeSettings) -> None:
     member = in_cluster(settings, "redis://127.0.0.1:1")
     async with starting(member):
@@ -88,6 +89,7 @@ async def test_node_is_warming_up_during_cache_handover(
         await until_it_says(member, "")
 
 
+@pytest.mark.slow
 async def test_drained_node_reports_leaving(settings: NodeSettings) -> None:
     slow = replace(settings, drain_s=1.0)
     async with starting(slow) as stop:

@@ -119,6 +119,7 @@ def test_the_number_of_errors_is_bounded(member):
     assert found[-1][1].startswith("too many errors")
 
 
+@pytest.mark.slow
 def test_suggestions_end_when_they_get_costly():
     name = "a" * 60
     relations = (f"relation {name}{number} @e" for number in range(600))

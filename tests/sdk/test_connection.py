@@ -194,6 +194,7 @@ asyncio.run(fork_in_a_running_loop())
 """
 
 
+@pytest.mark.slow
 def test_parent_and_children_use_the_same_clients(ringward_address, ringward_tenant):
     command = [sys.executable, "-c", FORKING, ringward_address, ringward_tenant]
     done = subprocess.run(command, cwd=ROOT / "sdk" / "python", capture_output=True, text=True, check=False)

@@ -178,6 +178,7 @@ def test_null_columns_and_similar_ids_match_only_under_not(tables, kind):
         assert [*selected(rows, Condition("not", operands=(condition,)), names)] == [{0, 1, 2} - numbers] * 2
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(cases(), st.sampled_from([*IDS]), st.sampled_from(TYPES), st.data())
 def test_a_filter_selects_the_rows_that_checks_allow(tables, monkeypatch, case, kind, entity_type, data):

@@ -48,6 +48,7 @@ async def relayed(recorder: Recorder, credentials: grpc.ServerCredentials | None
         await server.stop(None)
 
 
+@pytest.mark.slow
 async def test_streams_metadata_and_errors_pass_as_they_are() -> None:
     recorder = Recorder()
     async with relayed(recorder) as address, grpc.aio.insecure_channel(address) as channel:
@@ -78,6 +79,7 @@ async def test_check_calls_are_observed() -> None:
     assert len(recorder.calls) == 201
 
 
+@pytest.mark.slow
 async def test_a_call_in_progress_ends_before_the_relay_does() -> None:
     async with relayed(Recorder()) as address:
         channel = grpc.aio.insecure_channel(address)

@@ -24,6 +24,7 @@ from tests.support.permify_api import permify
 from tests.support.programs import node, read_until, started
 
 
+@pytest.mark.slow
 def test_callers_get_the_primarys_answers_and_differences_are_saved(
     shadow: Start, tenants: Tenants, run: Run, address: str, other_address: str, tmp_path: Path
 ) -> None:

@@ -104,6 +104,7 @@ def test_tokens_are_dropped_over_rest(
             running.stop()
 
 
+@pytest.mark.slow
 def test_pagination_of_permify_lists_terminates(tenants: Tenants, run: Run, tenant: str, address: str) -> None:
     run("tenant", "create", tenant, "--address", address)
     with permify(address, {}) as old:

@@ -93,6 +93,7 @@ def _tuples(entity_type, count, subject_type="user"):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_pending", [False, True])
 async def test_relationships_of_a_type_cost_no_scan_of_the_tenant(measured, is_pending):
     early, rare, late = _tuples("early", 200), _tuples("rare", 20, "bot"), _tuples("late", 200, "team")
@@ -112,6 +113,7 @@ async def test_relationships_of_a_type_cost_no_scan_of_the_tenant(measured, is_p
         await measured.assert_pages(read, where, expected, rows_per_page=rows)
 
 
+@pytest.mark.slow
 async def test_attributes_of_a_type_or_name_cost_no_scan_of_the_tenant(measured):
     common, rare, named = (
         attributes(*(f"{entity_type}:{count - n}${name}|integer:1" for n in range(count)))

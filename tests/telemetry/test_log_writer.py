@@ -76,6 +76,7 @@ def test_a_stalled_reader_does_not_block_and_losses_are_reported(warnings: io.St
         assert sum(told(warnings)) == outlet.lines_lost == 1000 - kept
 
 
+@pytest.mark.slow
 def test_closing_does_not_wait_for_ever() -> None:
     with pipe() as (reader, writer):
         with LogWriter(writer) as outlet:

@@ -305,6 +305,7 @@ async def test_outgoing_call_is_cancelled_when_the_transport_stops() -> None:
         assert failure.code is StatusCode.CANCELLED
 
 
+@pytest.mark.slow
 async def test_shared_transport_runs_until_its_last_user_leaves() -> None:
     async def shout(call: ServerCall) -> None:
         call.reply((call.take_message() or b"").upper())

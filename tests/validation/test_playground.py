@@ -129,6 +129,7 @@ async def service(monkeypatch, processes):
     assert all(one.returncode is not None for one in processes)
 
 
+@pytest.mark.slow
 async def test_one_process_answers_each_caller_and_keeps_nothing(service, processes, monkeypatch):
     leaving = asyncio.create_task(service.validate(REQUEST))
     await wait_until(lambda: processes)

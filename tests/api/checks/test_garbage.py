@@ -85,6 +85,7 @@ async def ask_over_rest(session: aiohttp.ClientSession, url: str, user: str) -> 
             await response.read()
 
 
+@pytest.mark.slow
 async def test_calls_create_no_reference_cycles(any_store: DatabaseSettings, transport: GrpcTransport) -> None:
     settings = NodeSettings(
         "127.0.0.1", grpc_port=0, grpc_transport=transport, grace_s=0.1, database=any_store, http=RestSettings(port=0)

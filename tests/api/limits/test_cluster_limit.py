@@ -220,6 +220,7 @@ async def test_rejected_call_gets_a_retry_delay() -> None:
 # --- the same with a real Redis ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("per_s", [20, 500])
 async def test_two_nodes_share_a_bucket_that_is_filled_again(redis: OwnRedis, per_s: int) -> None:
     began_s, total = time.monotonic(), 0
@@ -231,6 +232,7 @@ async def test_two_nodes_share_a_bucket_that_is_filled_again(redis: OwnRedis, pe
             assert total <= per_s * (1 + time.monotonic() - began_s)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("per_s", [100, 100_000])
 async def test_thousands_of_calls_cost_few_trips_admitted_or_refused(redis: OwnRedis, per_s: int) -> None:
     async with node_of(redis, per_s) as one:
@@ -294,6 +296,7 @@ async def test_lease_reports_the_time_until_the_next_token(redis: OwnRedis) -> N
 # --- without Redis ---
 
 
+@pytest.mark.slow
 async def test_calls_bypass_the_shared_limit_without_waiting_during_an_outage(redis: OwnRedis) -> None:
     with capture_logs() as events:
         async with node_of(redis, 3) as one:
@@ -337,6 +340,7 @@ async def test_an_outage_is_logged_once_however_long_and_one_slow_trip_not_at_al
                 assert len(events) == words
 
 
+@pytest.mark.slow
 async def test_redis_cluster_enforces_the_limit_through_any_node() -> None:
     with redis_cluster() as (one, other):
         async with asyncio.timeout(PATIENCE_S), node_of(one, 3) as here, node_of(other, 3) as there:

@@ -230,6 +230,7 @@ async def test_an_overloaded_node_refuses_checks_and_lookups_but_not_writes_or_h
             assert "the call had no effect" in str(answer.body)
 
 
+@pytest.mark.slow
 @pytest.mark.both_transports
 @pytest.mark.parametrize("name", ["Check", "Expand"])
 async def test_a_retry_policy_waits_for_the_pushback_instead_of_its_backoff(node_settings, monkeypatch, name):

@@ -171,6 +171,7 @@ async def test_go_pprof_opens_the_profile(tmp_path: Path) -> None:
     assert "keep_busy" in result.stdout
 
 
+@pytest.mark.slow
 async def test_heap_profile_shows_new_live_allocations() -> None:
     held: list[bytearray] = []
 
@@ -219,6 +220,7 @@ async def test_unknown_format_is_rejected() -> None:
         assert (await rest.call("GET", f"{INDEX}profile?seconds=1&format=x")).status == 400
 
 
+@pytest.mark.slow
 async def test_one_profile_is_made_at_a_time() -> None:
     async with served() as rest, asyncio.TaskGroup() as group:
         first = group.create_task(fetched(rest, f"{INDEX}profile?seconds=1"))
@@ -230,6 +232,7 @@ async def test_one_profile_is_made_at_a_time() -> None:
         assert (await rest.call("GET", other)).status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_half_close")
 async def test_client_disconnect_cancels_the_profile() -> None:
     async with served() as rest:

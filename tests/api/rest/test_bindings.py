@@ -50,6 +50,7 @@ async def answer_to_example(rest: Rest, rpc: MethodDescriptor) -> Any:
         return await response.json()
 
 
+@pytest.mark.slow
 async def test_every_rpc_that_is_served_answers_its_example(rest: Rest) -> None:
     async with open_services(NodeSettings()) as services:
         served = {endpoint.rpc.descriptor.full_name for endpoint in services.endpoints.values()}

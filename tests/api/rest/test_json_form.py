@@ -189,6 +189,7 @@ def test_any_bytes_are_a_request_or_are_refused(body: bytes) -> None:
     assert read_or_refused(body) != ""
 
 
+@pytest.mark.slow
 def test_a_repeated_name_is_found_among_very_many() -> None:
     names = ",".join(f'"n{number}":0' for number in range(200_000))  # comparing each with each would take hours
     with pytest.raises(InvalidRequest, match='the body has the name "n199999" twice in one object'):

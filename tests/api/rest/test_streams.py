@@ -142,6 +142,7 @@ async def test_disconnect_frees_an_idle_stream() -> None:
     assert len(asyncio.all_tasks()) == before
 
 
+@pytest.mark.slow
 async def test_unread_stream_applies_backpressure_until_it_stalls() -> None:
     yielded = 0
     stalled = asyncio.Event()

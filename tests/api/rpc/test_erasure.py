@@ -84,6 +84,7 @@ async def leave_traces(client):
     assert await client.can("doc:1#view@user:ann", context=context(data={"for": ZOE}))
 
 
+@pytest.mark.slow
 async def test_no_byte_of_the_id_is_left_in_the_embedded_store_or_the_log(tmp_path):
     log = DecisionLogSettings(path=tmp_path / "log.jsonl", sample_allowed=1, max_bytes=3000, is_durable=True)
     async with node_with(DatabaseSettings(DatabaseEngine.SQLITE, tmp_path / "db"), decisions=log) as (client, _):
@@ -100,6 +101,7 @@ async def test_no_byte_of_the_id_is_left_in_the_embedded_store_or_the_log(tmp_pa
     assert (sum(record.decision.subject == "user:ann" for record in records), records.damaged) == (12, [])
 
 
+@pytest.mark.slow
 async def test_no_row_of_postgres_has_the_id(database):
     log = DecisionLogSettings(DecisionSink.POSTGRES, sample_allowed=1)
     async with node_with(on_postgres(database), decisions=log) as (client, _):
@@ -249,6 +251,7 @@ async def test_a_decision_that_resembles_the_id_is_only_reported(tmp_path, id_):
     assert any(text.startswith("decisions") for text in erased.similar)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_logs", [True, False])
 async def test_an_erasure_is_complete_only_after_every_node_with_a_file(database, tmp_path, first_logs):
     store, logs = on_postgres(database), [DecisionLogSettings(path=tmp_path / name) for name in "ab"]
@@ -269,6 +272,7 @@ async def test_an_erasure_is_complete_only_after_every_node_with_a_file(database
         assert (await erase(second, node_count=2, erased_at=tried.erased_at)).remaining
 
 
+@pytest.mark.slow
 async def test_a_node_with_a_file_is_alone_only_if_the_database_shows_that(database, tmp_path):
     async with node_with(on_postgres(database), decisions=DecisionLogSettings(path=tmp_path / "log")) as (client, _):
         await client.write_schema(SCHEMA)

@@ -150,6 +150,7 @@ async def test_explain_names_the_author_after_garbage_collection():
         assert (await explain(client, "doc:1#view@user:ben")).revoked
 
 
+@pytest.mark.slow
 async def test_a_node_removes_history_after_its_retention():
     settings = replace(SETTINGS, database=DatabaseSettings(history_retention_s=0.001))
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:

@@ -55,6 +55,7 @@ async def test_lookups_are_paged_in_order_of_code_points(client):
     assert await paged(client, "Permission.LookupSubject", subjects, "subject_ids") == sorted(IDS)
 
 
+@pytest.mark.slow
 async def test_ids_are_compared_exactly_in_checks_deletions_history_and_the_log(client, channel):
     for each in (*IDS, LONGEST):
         question, entity = f"doc:{each}#view@user:{each}", {"type": "doc", "ids": [each]}

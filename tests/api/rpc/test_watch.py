@@ -361,6 +361,7 @@ async def test_stream_ends_with_a_token_before_the_connection_age(
     assert f"go on from the snap token {responses[-1].changes.snap_token}" in explanation(ended)
 
 
+@pytest.mark.slow
 async def test_store_failure_ends_the_stream_without_details(
     channel: grpc.aio.Channel, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:

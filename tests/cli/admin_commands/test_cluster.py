@@ -140,6 +140,7 @@ def test_every_node_lists_all_members_with_their_shares(shared: Nodes) -> None:
     assert all(line.endswith("serving") for line in table[1:])
 
 
+@pytest.mark.slow
 def test_zones_are_shown_with_their_totals(shared: Nodes) -> None:
     east, west = shared.known("zones")
     assert (east["zone"], len(east["members"]), east["weight"]) == ("east", 2, 2)

@@ -205,6 +205,7 @@ def test_repair_reports_when_it_is_not_needed(uri: str) -> None:
     assert result.output.endswith("nothing to repair\n")
 
 
+@pytest.mark.slow
 def test_repair_adds_the_trigger_that_a_table_lacks_if_its_owner_runs_it(server: PostgresServer, uri: str) -> None:
     run("migrate", "up", f"--database-uri={uri}")
     name = uri.rpartition("/")[2]

@@ -153,6 +153,7 @@ def test_a_list_shows_workloads_load_and_systems_and_starts_nothing() -> None:
     assert all(row.endswith("ringward, ringward-postgres") for row in rows)
 
 
+@pytest.mark.slow
 def test_given_peer_is_added_to_the_selected_systems() -> None:
     result = invoke("--list", "--workload=nesting", "--depth=1", "--system=ringward", "--openfga=127.0.0.1:1")
     assert result.output.splitlines()[1].endswith("ringward, openfga")

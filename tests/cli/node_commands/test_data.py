@@ -26,6 +26,7 @@ def test_patterns_filter_reads(ringward: Run) -> None:
     assert found("document$public", "team") == {PLAN[2], OTHERS[0]}
 
 
+@pytest.mark.slow
 def test_relationships_are_counted_and_read_by_prefix_and_relations(ringward: Run) -> None:
     ringward("data", "write", *PLAN, *OTHERS)
     token = ringward("data", "token").output.strip()

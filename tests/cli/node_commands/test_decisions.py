@@ -103,6 +103,7 @@ def test_an_older_node_gives_no_warning(logged: Run, monkeypatch: pytest.MonkeyP
     assert (len(result.stdout.splitlines()), result.stderr) == (3, "")
 
 
+@pytest.mark.slow
 def test_sampling_is_named_only_when_it_may_explain_missing_checks(logged: Run, run: Run, tmp_path: Path) -> None:
     assert logged("decisions", "--subject", "user:nobody").stderr == ""
     options = ("--decisions-enabled", "--decisions-durable", "--decisions-sample-allowed=0.5")

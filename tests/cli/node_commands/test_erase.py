@@ -2,7 +2,10 @@
 
 import json
 
+import pytest
 
+
+@pytest.mark.slow
 def test_erase_reports_counts_and_exits_with_1_while_something_remains(ringward):
     ringward("data", "write", "document:plan#owner@user:zoe@x.org", "team:zoe@x.org#member@user:ann")
     printed = ringward("erase", "user:zoe@x.org", "--reason", "DSR-311 of Zoe@x.org", code=1).stdout

@@ -39,6 +39,7 @@ def test_a_pipeline_fails_in_the_chosen_direction(ringward, draft, option, code)
     assert ringward("schema", "read").stdout.strip() == (SCHEMA if code == 3 else draft).strip()
 
 
+@pytest.mark.slow
 def test_revived_rows_are_named(ringward, tmp_path):
     ringward("schema", "write", "-", stdin=WITHOUT_TEAMS)
     assert f"revived: {REVIVED}" in ringward("schema", "diff", "-", stdin=SCHEMA).stdout

@@ -83,6 +83,7 @@ def test_a_slow_deletion_shows_the_elapsed_time(run, node, monkeypatch, is_termi
     assert ("\x1b" in result.stderr) == is_terminal
 
 
+@pytest.mark.slow
 def test_ctrl_c_cancels_the_call(node):
     command = [sys.executable, "-m", "ringward", "tenant", "delete", "acme", "--yes", *node.at]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:

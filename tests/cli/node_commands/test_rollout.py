@@ -95,6 +95,7 @@ def test_fingerprint_ignores_only_comments_and_layout():
     assert len(set(map(tenants.fingerprint, others))) == len(others)
 
 
+@pytest.mark.slow
 def test_summary_comes_first_and_current_tenants_get_no_version(cli):
     shown = cli("schema diff - --all-tenants", V2).stdout
     assert shown.startswith("4 tenants: 0 current, 3 to be changed, 1 without a schema, 0 different\n")
@@ -135,6 +136,7 @@ def test_skipping_the_schema_of_most_tenants_is_no_success(cli, tmp_path):
     assert written(cli, V2, f"--tenants ? --skip-different --previous {tmp_path}/old.perm") == ["a", "b", "c"]
 
 
+@pytest.mark.slow
 def test_many_different_tenants_get_a_short_list_and_a_command_that_helps(cli, tmp_path):
     for tenant in "defghijkl":
         cli(f"schema write - --tenant {tenant}", V1)
@@ -153,6 +155,7 @@ def test_previous_names_the_only_schemas_to_replace(cli, tmp_path):
     assert written(cli, V2, f"--tenants ? --previous {tmp_path}/old.perm", 4) == ["b"]
 
 
+@pytest.mark.slow
 def test_last_tenant_stops_all_writes(cli):
     cli("data write doc:1#owner@user:ann doc:1#guest@user:eve --tenant c")
     for option, text, code in (

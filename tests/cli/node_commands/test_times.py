@@ -50,6 +50,7 @@ def test_invalid_times_write_nothing(ringward, words, message):
     assert stored(ringward) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "command"),
     [

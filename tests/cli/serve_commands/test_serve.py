@@ -8,6 +8,7 @@ import socket
 import urllib.request
 from pathlib import Path
 
+import pytest
 import trustme
 
 from ringward.cli.serve_commands.serve import reachable
@@ -16,6 +17,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.programs import REAL_START, finished, read_until, started
 
 
+@pytest.mark.slow
 def test_prints_its_addresses_and_stops_on_sigterm(tmp_path: Path) -> None:
     with started(
         "serve", "--grpc-port=0", "--http-port=0", "--server-host=127.0.0.1", home=tmp_path, code=REAL_START

@@ -71,6 +71,7 @@ async def revoke(client: Client, document: str) -> None:
     await client.call("Data.Delete", request)
 
 
+@pytest.mark.slow
 async def test_acknowledged_writes_survive_kill_and_restart(uri: str, tmp_path: Path) -> None:
     with node(uri, tmp_path) as running:
         assert running.place == f"PostgreSQL at {uri.partition('@')[2]}"

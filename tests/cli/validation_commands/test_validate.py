@@ -72,6 +72,7 @@ def test_a_schema_may_exceed_the_default_limit_of_a_node(tmp_path: Path) -> None
     assert result.exit_code == 0, result.output
 
 
+@pytest.mark.slow
 def test_filters_read_all_pages(tmp_path: Path) -> None:
     documents = [str(number) for number in range(2500)]
     relationships = "".join(f"  - doc:{number}#viewer@user:1\n  - doc:1#viewer@user:{number}\n" for number in documents)

@@ -112,6 +112,7 @@ def test_owners_do_not_depend_on_the_seed_of_a_process() -> None:
     assert len(told) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pattern", ["10.0.{0}.{1}:5000", "ringward-{0}-{1}.ringward.default.svc.cluster.local:5000"])
 def test_shares_are_equal_within_a_tenth_at_3_to_100_members(pattern: str) -> None:
     ring = None

@@ -227,6 +227,7 @@ async def test_a_server_that_does_not_answer_is_unavailable(
             await first_view(url)
 
 
+@pytest.mark.slow
 async def test_a_non_dns_server_is_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
     class Parrot(asyncio.DatagramProtocol):
         def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -104,6 +104,7 @@ async def test_a_killed_member_vanishes_by_itself(engine: Engine) -> None:
             await wait_for_members(one, ANN, within_s=engine.vanish_s)
 
 
+@pytest.mark.slow
 async def test_lost_backend_raises_and_can_be_retried(engine: Engine) -> None:
     one = node_of(engine)
     announcing = asyncio.create_task(one.announce(ANN))

@@ -97,6 +97,7 @@ async def test_concurrent_joins_are_coalesced(redis: OwnRedis) -> None:
             task.cancel()
 
 
+@pytest.mark.slow
 async def test_an_emptied_redis_is_filled_again_by_the_next_renewal(redis: OwnRedis) -> None:
     one = node_of(redis, lease_s=1.5)
     async with announced(one, ANN):
@@ -105,6 +106,7 @@ async def test_an_emptied_redis_is_filled_again_by_the_next_renewal(redis: OwnRe
         await wait_for_members(one, ANN)
 
 
+@pytest.mark.slow
 async def test_a_redis_started_again_empty_is_filled_by_the_same_announcement(redis: OwnRedis) -> None:
     one = node_of(redis, lease_s=3.0)
     async with announced(one, ANN):
@@ -194,6 +196,7 @@ async def test_an_unresponsive_redis_is_unavailable(silent: OwnRedis) -> None:
             await anext(one.views())
 
 
+@pytest.mark.slow
 async def test_a_hung_redis_is_detected_at_the_next_poll(redis: OwnRedis) -> None:
     async with asyncio.timeout(PATIENCE_S), aclosing(node_of(redis, poll_s=0.1).views()) as views:
         assert await anext(views) == frozenset()
@@ -201,6 +204,7 @@ async def test_a_hung_redis_is_detected_at_the_next_poll(redis: OwnRedis) -> Non
             await anext(views)
 
 
+@pytest.mark.slow
 @pytest.mark.alone
 async def test_leaving_an_unresponsive_redis_takes_a_second(redis: OwnRedis) -> None:
     one = node_of(redis)

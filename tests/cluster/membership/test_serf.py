@@ -52,6 +52,7 @@ async def test_agents_without_our_tags_are_not_members(agents: OwnAgents) -> Non
         assert await anext(views) == frozenset()
 
 
+@pytest.mark.slow
 async def test_tags_that_others_delete_are_set_again(agents: OwnAgents) -> None:
     agent = agents.new()
     with capture_logs() as events:
@@ -121,6 +122,7 @@ async def test_an_agent_that_wants_another_key_is_unavailable(agents: OwnAgents,
         await one.announce(ANN)
 
 
+@pytest.mark.slow
 async def test_a_matching_auth_key_is_accepted(agents: OwnAgents) -> None:
     one = SerfMembership.of(agents.new(auth=SECRET).url())
 
@@ -128,6 +130,7 @@ async def test_a_matching_auth_key_is_accepted(agents: OwnAgents) -> None:
         await wait_for_members(one, ANN)
 
 
+@pytest.mark.slow
 async def test_an_agent_that_leaves_the_others_is_lost(agents: OwnAgents) -> None:
     agent = agents.new()
     one = SerfMembership.of(agent.url())
@@ -141,6 +144,7 @@ async def test_an_agent_that_leaves_the_others_is_lost(agents: OwnAgents) -> Non
             await announcing
 
 
+@pytest.mark.slow
 async def test_a_hung_agent_is_detected(agents: OwnAgents) -> None:
     agent = agents.new()
     one = impatient(agent)

@@ -55,6 +55,7 @@ async def test_bytes_may_come_one_by_one(agent: OwnAgent) -> None:
         assert (await rpc.members())[0].name == agent.name
 
 
+@pytest.mark.slow
 async def test_events_interleave_with_replies(agent: OwnAgent) -> None:
     async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc:
         await rpc.subscribe()

@@ -61,6 +61,7 @@ async def test_an_unknown_service_is_not_found() -> None:
         assert refused.value.code() is grpc.StatusCode.NOT_FOUND
 
 
+@pytest.mark.slow
 async def test_watch_reports_a_status_change() -> None:
     async with serving(FakeOwn()) as there, grpc.aio.insecure_channel(there.address) as channel:
         stub: Any = HealthStub(channel)

@@ -137,6 +137,7 @@ async def test_paused_peer_times_out_once_then_fails_fast() -> None:
             assert state_of(peers) is BreakerState.CLOSED
 
 
+@pytest.mark.slow
 async def test_later_calls_fail_with_the_first_timeout() -> None:
     with peer_process() as there:
         async with asking() as peers:
@@ -149,6 +150,7 @@ async def test_later_calls_fail_with_the_first_timeout() -> None:
             await first
 
 
+@pytest.mark.slow
 async def test_patient_call_ends_when_the_peer_is_paused() -> None:
     with peer_process() as there:
         async with asking() as peers:
@@ -158,6 +160,7 @@ async def test_patient_call_ends_when_the_peer_is_paused() -> None:
                 await ask(peers, there.address, timeout_s=PEER_TIMEOUT_S, is_patient=True)
 
 
+@pytest.mark.slow
 async def test_peer_paused_before_the_first_call_times_out() -> None:
     with peer_process() as there:
         there.signal(signal.SIGSTOP)
@@ -167,6 +170,7 @@ async def test_peer_paused_before_the_first_call_times_out() -> None:
             await assert_fails_fast(peers, there.address)
 
 
+@pytest.mark.slow
 async def test_calls_resume_after_packet_loss() -> None:
     async with serving_by_proxy(FakeOwn()) as (_, proxy), asking() as peers:
         assert await ask(peers, proxy.address) == answered(request())
@@ -294,6 +298,7 @@ async def test_listener_of_another_service_is_reported() -> None:
     await server.stop(0)
 
 
+@pytest.mark.slow
 async def test_silent_listener_times_out_once() -> None:
     with socket.create_server(("127.0.0.1", 0)) as mute:
         address = f"127.0.0.1:{mute.getsockname()[1]}"

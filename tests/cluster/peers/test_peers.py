@@ -77,6 +77,7 @@ async def test_a_refused_request_does_not_count_against_the_peer() -> None:
         assert (peers.states[0].failed, state_of(peers)) == (0, BreakerState.CLOSED)
 
 
+@pytest.mark.slow
 async def test_a_patient_call_outlasts_its_timeout_while_the_peer_is_heard() -> None:
     own = FakeOwn()
     async with serving(own) as there, asking(settings=tolerating(silence_s=3600)) as peers:
@@ -123,6 +124,7 @@ async def is_answered(peers: Peers, address: str) -> bool:
     return True
 
 
+@pytest.mark.slow
 async def test_cancelling_stops_the_work_at_the_peer_at_whatever_moment() -> None:
     """A task is cancelled after every number of turns it may take, from before it asks to after it was answered."""
     own = FakeOwn()
@@ -157,6 +159,7 @@ async def test_the_first_to_ask_may_be_cancelled_while_the_stream_is_being_opene
         assert await ask(peers, there.address) == answered(request())
 
 
+@pytest.mark.slow
 async def test_a_timeout_ends_the_call_on_both_sides() -> None:
     own = FakeOwn()
     async with serving(own) as there, asking() as peers:
@@ -483,6 +486,7 @@ async def test_an_oversized_frame_fails_with_resource_exhausted() -> None:
             await ask(peers, there.address, request(entity_id="x" * 100_000))
 
 
+@pytest.mark.slow
 async def test_logging_is_bounded_for_callers_with_changing_names() -> None:
     stranger = ClusterKey("another", "test")
     async with serving(FakeOwn()) as there:

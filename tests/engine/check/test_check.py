@@ -137,6 +137,7 @@ class TestVerdicts:
         assert await _verdict("doc:a#loop@user:u", "doc:a#owner@user:u") is ALLOWED
         assert await _verdict("doc:a#loop@user:v", "doc:a#owner@user:u") is DENIED
 
+    @pytest.mark.slow
     async def test_ten_thousand_levels_are_walked_and_not_recursed_into(self) -> None:
         rows = [f"folder:f{n}#parent@folder:f{n + 1}" for n in range(10_000)]
         assert await _verdict("folder:f0#view@user:u", *rows, "folder:f10000#viewer@user:u") is ALLOWED

@@ -44,6 +44,7 @@ def runner() -> Iterator[asyncio.Runner]:
         yield runner
 
 
+@pytest.mark.slow
 @settings(max_examples=500, deadline=None)
 @given(case=cases())
 def test_the_engine_agrees_with_the_naive_evaluator(runner: asyncio.Runner, case: Case) -> None:
@@ -52,6 +53,7 @@ def test_the_engine_agrees_with_the_naive_evaluator(runner: asyncio.Runner, case
         assert runner.run(_outcomes(alone, DEEP)) == _naive(alone, depth=None)
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(case=cases(), depth=st.integers(0, 8))
 def test_a_bound_on_depth_turns_answers_into_errors_but_never_into_other_answers(

@@ -57,6 +57,7 @@ def test_looking_up_entities_is_checking_every_entity(
 SCOPES = st.dictionaries(st.sampled_from(TYPES), st.frozensets(st.sampled_from(IDS)), max_size=2)
 
 
+@pytest.mark.slow
 @settings(max_examples=250, deadline=None)
 @given(case=cases(), name=PREDICATES, scope=SCOPES)
 def test_a_scope_leaves_out_entities_and_adds_none(

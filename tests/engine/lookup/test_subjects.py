@@ -160,6 +160,7 @@ class TestWhoIsFound:
         assert await found(reader, "view", beyond="b") == "c d"
         assert await found(reader, "view", beyond="d") == ""
 
+    @pytest.mark.slow
     async def test_a_long_list_is_found_window_by_window_and_the_rules_are_read_once(self) -> None:
         names = [f"{number:04}" for number in range(3000)]
         reader = store(

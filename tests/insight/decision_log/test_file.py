@@ -47,6 +47,7 @@ async def test_records_are_found_in_order_across_files_and_the_oldest_are_remove
     assert await found(log, DecisionQuery("t1", entity="a:8")) == ["8"]
 
 
+@pytest.mark.slow
 async def test_follow_continues_across_rotation(tmp_path: Path) -> None:
     log = log_at(tmp_path / "log", max_bytes=250)
     await log.write([line(0)])
@@ -62,6 +63,7 @@ async def test_follow_continues_across_rotation(tmp_path: Path) -> None:
     assert seen == [str(number) for number in range(8)]
 
 
+@pytest.mark.slow
 async def test_following_an_idle_log_yields_heartbeats(tmp_path: Path) -> None:
     async with aclosing(log_at(tmp_path / "log").search(DecisionQuery("t1", follows=True))) as decisions:
         assert await anext(decisions) is None

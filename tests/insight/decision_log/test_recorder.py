@@ -89,6 +89,7 @@ async def test_a_record_identifies_the_caller() -> None:
     assert (found.request_id, found.trace_id, found.cached) == ("r1", "a" * 32, True)
 
 
+@pytest.mark.slow
 async def test_a_full_queue_drops_records_unless_blocking_is_enabled() -> None:
     taken: list[str] = []
     recorder, queue = recorder_of(DecisionLogSettings(queue_size=2), taken)

@@ -2,6 +2,8 @@
 
 from contextlib import AsyncExitStack
 
+import pytest
+
 from tests.support.cluster_load import client_of
 from tests.support.fleet import ClusterNode, fleet_of
 
@@ -10,6 +12,7 @@ SCHEMA = (
 )
 
 
+@pytest.mark.slow
 async def test_an_old_token_sees_a_ban_on_every_node(database_uri, tmp_path):
     options = (f"--database-uri={database_uri}", "--service-snap-tokens=at-least-as-new")
     with fleet_of([ClusterNode(name, tmp_path, *options) for name in "abcd"]) as fleet:

@@ -60,6 +60,7 @@ async def test_a_leaving_node_drains_without_losing_calls(fleet: Fleet) -> None:
     load.ensure_exact()
 
 
+@pytest.mark.slow
 async def test_restarting_all_nodes_one_after_the_other_loses_no_call(fleet: Fleet) -> None:
     """Clients call by a list of all nodes; what was sent to one is not sent again to another."""
     everybody = "ipv4:" + ",".join(addresses(fleet).values())

@@ -217,6 +217,7 @@ FAULTS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("fault", "hits", "ring", "options", "has_pooler"), FAULTS)
 async def test_answers_stay_exact_and_the_service_recovers(tmp_path, fault, hits, ring, options, has_pooler):
     async with AsyncExitStack() as stack:

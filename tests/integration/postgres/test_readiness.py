@@ -68,6 +68,7 @@ async def operations_of(settings: NodeSettings) -> AsyncIterator[Operations]:
             stop.set()
 
 
+@pytest.mark.slow
 async def test_a_node_is_live_but_not_ready_during_a_database_outage(server: PostgresServer) -> None:
     async with operations_of(settings_of(server)) as operations:
         await operations.until("")
@@ -98,6 +99,7 @@ async def test_a_node_says_that_its_replica_was_promoted_and_serves_on() -> None
             assert await operations.metric('ringward_replica_reads_total{outcome="unrelated"}') >= 1
 
 
+@pytest.mark.slow
 async def test_a_node_that_waits_for_its_database_says_so_until_it_is_there(server: PostgresServer) -> None:
     await asyncio.to_thread(server.stop, "fast")
     async with operations_of(settings_of(server)) as operations:
@@ -107,6 +109,7 @@ async def test_a_node_that_waits_for_its_database_says_so_until_it_is_there(serv
         await operations.until("")
 
 
+@pytest.mark.slow
 async def test_a_read_only_database_is_named_as_such(server: PostgresServer) -> None:
     async with operations_of(settings_of(server)) as operations:
         await operations.until("")

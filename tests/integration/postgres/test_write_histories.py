@@ -94,6 +94,7 @@ async def set_standby(admin, name):
     await admin.execute("SELECT pg_reload_conf()")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rounds", [1, *if_extended(4)])
 async def test_no_acknowledged_write_is_missing_and_no_refused_one_is_visible(tmp_path, rounds):
     async with AsyncExitStack() as stack:

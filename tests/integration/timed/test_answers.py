@@ -194,6 +194,7 @@ async def test_the_token_of_an_answer_before_its_transition_shows_that_answer_on
     assert answer.outcome is Verdict.ALLOWED
 
 
+@pytest.mark.slow
 async def test_a_tenant_that_cannot_be_brought_up_to_date_holds_up_no_other(store, clock):
     for tenant in ("locked", "other"):
         await grant(store, ANN, end=10, tenant=tenant)

@@ -79,6 +79,7 @@ async def test_a_further_page_continues_at_the_head(client, clock):
     assert (page.subject_ids, headers["ringward-snap-token"]) == (["cy"], "replaced")
 
 
+@pytest.mark.slow
 async def test_watch_reports_starts_and_ends_without_any_check(client, channel, clock):
     token = await apply(client, timed(ANN, 10, 20))
     watch = channel.unary_stream(

@@ -207,6 +207,7 @@ async def test_times_are_read_only_after_a_change_of_a_tenant_that_has_them(stor
     assert [await scans(), await scans()] == [2, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_gaps", [False, True])
 @pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 16))])
 async def test_concurrent_filters_equal_the_naive_evaluator(store, clock, node, monkeypatch, seed, has_gaps):

@@ -184,6 +184,7 @@ async def test_a_deletion_counts_pending_relationships_once(store, deletes):
     assert (await store.apply("t1", AtomicChange(deletes=[DOC]))).deleted == 0
 
 
+@pytest.mark.slow
 async def test_the_feed_with_times_keeps_a_copy_equal(store, clock):
     chance, copy = seeded(1), {}
     since = (await store.head("t1")).snapshot
@@ -204,6 +205,7 @@ async def test_the_feed_with_times_keeps_a_copy_equal(store, clock):
         assert await state(store) == tuple({key: p for key, (op, p) in copy.items() if op is kind} for kind in kinds)
 
 
+@pytest.mark.slow
 async def test_a_snapshot_with_a_time_reads_what_the_transitions_will_write(store, clock):
     chance, wanted = seeded(2), Wanted(("viewer",), ("viewer",), ("viewer",))
     subjects = [*(f"user:{n}" for n in range(4)), *(f"group:{n}#member" for n in range(3))]
@@ -256,6 +258,7 @@ async def test_a_scan_finds_what_was_given_times_in_one_relation(store, clock, m
     assert await scan() == await scan(first) == {"ann", "ben"}
 
 
+@pytest.mark.slow
 async def test_the_next_transition_is_found_from_the_one_that_is_known(store, clock):
     chance = seeded(3)
     update = await store.read_head(None, {"t1": None})

@@ -144,6 +144,7 @@ async def test_headers_beyond_the_bound_have_a_status(victim: Victim) -> None:
         assert (await wire.answer(1)).code == grpc.StatusCode.RESOURCE_EXHAUSTED.value[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Kind.PING, Kind.SETTINGS])
 async def test_control_frame_flood_without_reading_gets_backpressure(victim: Victim, kind: Kind) -> None:
     async with connected(victim.address) as wire:

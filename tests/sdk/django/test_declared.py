@@ -119,6 +119,7 @@ def test_a_manager_filters_as_it_does_outside_of_requests(app, declare, reconcil
     assert request.run(reconciled) == loaded(app.Book, "shares.person") != set()
 
 
+@pytest.mark.slow
 def test_a_manager_that_may_vary_is_refused_unless_all_rows_count(app, declare, reconciled, monkeypatch):
     for method in app.REFUSED.values():
         monkeypatch.setattr(app.Alive, "get_queryset", method)
@@ -233,6 +234,7 @@ def test_where_refuses_what_the_column_cannot_hold(app, declare, caplog):
             declare(Related("shares.person", where=where))
 
 
+@pytest.mark.slow
 def test_a_proxy_declares_the_groups_of_django(app, declare, reconciled, ringward_client, monkeypatch):
     monkeypatch.setattr(app.DeclaredGroup, "__ringward__", Entity("group", relations={"member": "user"}), raising=False)
     declare(Related("groups", relation="member"))

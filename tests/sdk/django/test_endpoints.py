@@ -164,6 +164,7 @@ def outcome(api, request, user):
     return status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("group", REQUESTS)
 def test_each_request_admits_the_right_users(api, group):
     found = {}
@@ -195,6 +196,7 @@ def test_a_superuser_passes_all_checks_but_runs_no_undecided_handler(app, api):
     assert [outcome(api, each, "stranger") for each in requests] == [["secret", "own"], SECRET, 201, 403]
 
 
+@pytest.mark.slow
 def test_an_anonymous_or_inactive_user_is_refused(app, api):
     from django.test import override_settings
 
@@ -219,6 +221,7 @@ def test_an_outage_is_a_503_and_changes_nothing(api, outage):
     assert (rows(api), api.MAIL, send("get /documents/1/", "owner").status_code) == (before, [], 200)
 
 
+@pytest.mark.slow
 def test_the_browsable_api_offers_only_parents_that_take_comments(api):
     for user, offered in (("viewer", [True, False]), ("stranger", [False, True])):
         text = send("get /comments/ format=api", user).text
@@ -227,6 +230,7 @@ def test_the_browsable_api_offers_only_parents_that_take_comments(api):
     assert [">secret</textarea>" in send("get /comments/1/ format=api", each).text for each in USERS] == [0, 0, 1, 1]
 
 
+@pytest.mark.slow
 def test_the_strict_mode_and_the_frozen_filter_change_nothing(api, monkeypatch):
     from django.test import override_settings
 
@@ -240,6 +244,7 @@ def test_the_strict_mode_and_the_frozen_filter_change_nothing(api, monkeypatch):
         assert tuple(outcome(api, "patch /documents/1/", each) for each in USERS) == EDITS
 
 
+@pytest.mark.slow
 def test_the_system_check_names_exactly_the_handlers_that_are_refused(api, caplog):
     from django.core.checks import run_checks
 
@@ -285,6 +290,7 @@ def test_an_invalid_parent_is_named(api, monkeypatch):
         send("get /documents/1/comments/", "owner")
 
 
+@pytest.mark.slow
 def test_the_system_check_names_mistakes_in_a_views_attributes(api, monkeypatch):
     from django.core.checks import run_checks
 
@@ -301,6 +307,7 @@ def test_the_system_check_names_mistakes_in_a_views_attributes(api, monkeypatch)
         assert text in warned()
 
 
+@pytest.mark.slow
 def test_the_system_check_names_a_create_that_ignores_the_parent(api, monkeypatch):
     from django.core.checks import run_checks
     from django.test import override_settings
@@ -320,6 +327,7 @@ def test_a_team_cannot_adopt_the_membership_of_another(api):
     assert outcome(api, "patch /teams/2/ memberships=1", "stranger") == 403
 
 
+@pytest.mark.slow
 def test_a_form_offers_only_the_comments_of_viewable_documents(api, monkeypatch):
     monkeypatch.setattr(api.Documents, "serializer_class", api.WithComments.serializer_class)
     text = send("get /documents/2/ format=api", "stranger").text
@@ -332,6 +340,7 @@ def test_a_parent_outside_the_schema_takes_no_rows(api, monkeypatch, caplog):
     assert "mistyped" in caplog.text
 
 
+@pytest.mark.slow
 def test_importing_the_guard_patches_nothing_and_uses_no_private_names():
     program = """
 import sys

@@ -48,6 +48,7 @@ def plan(app):
     return document
 
 
+@pytest.mark.slow
 def test_the_admin_shows_and_changes_only_permitted_rows(app, plan):
     ann, ben, cy = map(browser, app.users)
     base = "/admin/drive/document/"
@@ -260,6 +261,7 @@ def test_an_invalid_requirement_is_named(app, declare, related, message):
         app.ringward.verify()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("field", "status"), [("folder", 400), ("place", 400), ("folder_id", 403)])
 def test_a_serializer_sets_a_key_only_with_its_permission(app, ben, required, field, status, either_guard):
     for folder in ("shown", "secret", "absent"):
@@ -292,6 +294,7 @@ def test_a_key_is_not_set_from_its_other_side(ben, required, either_guard):
     assert [ben.patch("/folders/own/", {"document_set": each}, JSON).status_code for each in ([1], [])] == [403, 200]
 
 
+@pytest.mark.slow
 def test_editable_columns_offer_and_take_no_foreign_rows(app, ben, site, configure):
     configure(site.DocumentAdmin, list_display=("id", "folder"), list_editable=("folder",))
     assert "secret" not in ben.get(DOCUMENTS).text
@@ -299,6 +302,7 @@ def test_editable_columns_offer_and_take_no_foreign_rows(app, ben, site, configu
         assert ben.post(DOCUMENTS, {"_save": "", **formset("form", {"id": 2, "folder": folder})}).status_code == status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["raw_id_fields", "autocomplete_fields"])
 def test_a_widget_names_no_foreign_row(ben, site, configure, option):
     configure(site.DocumentAdmin, **{option: ("folder",)})
@@ -327,6 +331,7 @@ def test_a_list_filter_names_no_foreign_row(ben, site, configure):
         assert ("=hidden" in text, "secret" in text) == (True, False)
 
 
+@pytest.mark.slow
 def test_the_admin_sets_a_key_only_with_its_permission(app, ben, site, configure, required):
     def save(page, folder, **more):
         return ben.post(DOCUMENTS + page, {"owner": 2, "folder": folder, **more}).status_code
@@ -345,6 +350,7 @@ def test_an_inline_offers_and_takes_no_foreign_rows(ben):
         assert ben.post(page, {"username": "di", **formset("owned", {"folder": folder})}).status_code == status
 
 
+@pytest.mark.slow
 def test_an_inline_obeys_the_admin_of_its_model(app, ben, site, configure, required):
     def save(page, name, row):
         data = {"id": name, "owner": 2, **formset("document_set", row)}
@@ -366,6 +372,7 @@ def test_an_inline_obeys_the_admin_of_its_model(app, ben, site, configure, requi
     assert app.Document.objects.get(pk=1).title == "the plan"
 
 
+@pytest.mark.slow
 def test_a_refused_deletion_names_no_foreign_row(app, ben, site, configure, ringward_client):
     from django.contrib.admin import TabularInline
     from django.db.models import PROTECT

@@ -152,6 +152,7 @@ def admin_page(api, method, action, *, order=1, body="{", **attributes):
     return response.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", [1, -1])
 def test_the_admin_renderers_page_of_an_error_is_decided_like_a_get(api, order):
     def titles(**attributes):
@@ -230,6 +231,7 @@ def test_a_field_whose_rows_are_no_plain_queryset_offers_only_viewable_rows(api)
     assert offered(lambda rows, _: [*rows.values("pk")]) == set()
 
 
+@pytest.mark.slow
 def test_a_filter_form_offers_only_the_values_of_viewable_rows(api, app):
     from django.test import modify_settings
     from django_filters import rest_framework as filters

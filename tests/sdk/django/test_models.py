@@ -70,6 +70,7 @@ def test_a_delivery_does_not_commit_a_transaction_of_raw_sql(app, ringward_clien
     assert (app.Folder.objects.count(), stored(ringward_client)) == (0, set())
 
 
+@pytest.mark.slow
 def test_each_way_of_writing_is_delivered_with_its_commit(app, recording, ringward_client):
     ann, ben, cy = app.users
     team, other = app.Team.objects.create(), app.Team.objects.create()
@@ -140,6 +141,7 @@ def test_a_row_whose_own_id_is_refused_blocks_no_other_until_it_is_deleted(app, 
     assert (stored(ringward_client), app.ringward.outbox_status()) == ({"folder:f#owner@user:1"}, (0, 0, {}))
 
 
+@pytest.mark.slow
 def test_the_commands_deliver_after_an_outage_and_repair_a_lost_change(app, ringward_client, outage):
     from django.db import connection
 

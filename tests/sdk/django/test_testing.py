@@ -173,6 +173,7 @@ def project(tmp_path, application_uri, ringward_client, ringward_address, ringwa
     return run
 
 
+@pytest.mark.slow
 def test_a_suite_without_a_test_tenant_delivers_nothing(project):
     assert project("manage.py", "test", tests=UNPREPARED) == REAL
 
@@ -189,6 +190,7 @@ def test_a_kept_database_delivers_nothing(project):
         assert project("manage.py", "test", *words, tests=UNPREPARED) == REAL
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", ["1", pytest.param("2", marks=pytest.mark.extended)])
 def test_the_mixin_gives_each_test_a_tenant_with_the_class_data(project, workers):
     words = ("manage.py", "test", "--parallel", workers)

@@ -9,7 +9,6 @@ from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive import SCHEMA, stored
 from tests.sdk.drive.fixtures import app, outage, views_installed
 from tests.sdk.drive.views.fixtures import USERS, ask, call, cases, reset, ringward_schema
-from tests.support.extended import if_slow
 
 __all__ = ("app", "ask", "cases", "outage", "ringward_django", "ringward_schema", "views_installed")
 
@@ -34,7 +33,8 @@ def is_admitted(cases, case, user):
     return True
 
 
-@pytest.mark.parametrize("is_strict", [False, *if_slow(True)])
+@pytest.mark.slow
+@pytest.mark.parametrize("is_strict", [False, True])
 def test_each_view_admits_the_right_users(cases, is_strict):
     from django.test import override_settings
 
@@ -108,6 +108,7 @@ def test_get_object_shows_what_another_request_wrote_while_the_handler_waited(ca
     assert ask(cases.Set, "post", "owner", wait_for_lock, get_object=lambda _: cases.DOCUMENTS.get(pk=1)).data == "new"
 
 
+@pytest.mark.slow
 def test_the_log_names_the_marks_for_views_that_are_unchecked_on_purpose(cases, ask, caplog):
     for _ in range(2):
         ask(cases.Set, "post", "viewer", cases.serializes_queryset, pk=None)

@@ -17,7 +17,6 @@ from ringward_client.outbox import committed, leases
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive import SCHEMA, settings, stored
 from tests.sdk.drive.histories import KEPT, DjangoApplication, SqlalchemyApplication
-from tests.support.extended import if_slow
 from tests.support.programs import ROOT
 from tests.support.seeds import seeded
 
@@ -109,6 +108,7 @@ def levels_since(client, token):
     return levels.values()
 
 
+@pytest.mark.slow
 def test_each_commit_of_a_history_is_delivered_before_it_returns(application, ringward_client, rounds):
     chance = seeded(1)
     for number in range(4):
@@ -122,7 +122,8 @@ def test_each_commit_of_a_history_is_delivered_before_it_returns(application, ri
         assert application.sql("SELECT entity FROM ringward_outbox") == []
 
 
-@pytest.mark.parametrize("application", [SqlalchemyApplication, *if_slow(DjangoApplication)], indirect=True)
+@pytest.mark.slow
+@pytest.mark.parametrize("application", [SqlalchemyApplication, DjangoApplication], indirect=True)
 def test_a_faulty_history_leaves_no_difference_and_never_goes_back(
     application, application_uri, ringward_client, ringward_tenant, new_relay, monkeypatch
 ):

@@ -202,6 +202,7 @@ def test_a_writer_needs_no_privilege_on_the_outbox_and_no_search_path(engine, st
     assert (outbox.deliver(), stored(ringward_client)) == (2, {ANN, BEN})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("application_uri", ["postgres"], indirect=True)
 def test_row_level_security_deletes_nothing_and_blocks_no_other_type(engine, start, ringward_client, restricted):
     with closing(start()):

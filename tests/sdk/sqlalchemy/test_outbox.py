@@ -75,6 +75,7 @@ def commit(session, *changes):
     session.commit()
 
 
+@pytest.mark.slow
 def test_each_kind_of_statement_is_delivered_with_its_commit(session, outbox, ringward_client):
     ann, ben = session.get(User, "ann"), session.get(User, "ben")
     team = Team(memberships=[Membership(user_id="cy", role="admin")])
@@ -184,6 +185,7 @@ def test_a_mark_of_an_unknown_type_is_kept_and_blocks_no_other(engine, outbox, r
     assert outbox.status().refused == {"newer:1": "no model declares the type of newer:1"}
 
 
+@pytest.mark.slow
 def test_a_delayed_grant_does_not_overtake_its_revocation(session, outbox, ringward_client, relay, monkeypatch):
     held = []
 

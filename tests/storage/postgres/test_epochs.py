@@ -58,6 +58,7 @@ async def test_a_snapshot_is_lost_only_with_a_write_that_it_saw(store, other, fa
             await store.has_times("t1", after[0])
 
 
+@pytest.mark.slow
 async def test_the_migration_gives_up_beside_a_long_dump_and_changes_nothing(database, other):
     migrations = Migrations(lambda: asyncpg.connect(database), patience_s=0.1)
     await Migrations(lambda: asyncpg.connect(database)).down(6)

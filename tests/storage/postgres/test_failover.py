@@ -62,6 +62,7 @@ async def _succeeds(store: PostgresStorage) -> bool:
     return True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tells", [True, False])
 async def test_a_connection_to_a_standby_is_known_to_be_read_only(
     standby: PostgresServer, monkeypatch: pytest.MonkeyPatch, tells: bool
@@ -98,6 +99,7 @@ async def test_a_store_leaves_the_demoted_server_as_soon_as_the_name_leads_elsew
     await store.close()
 
 
+@pytest.mark.slow
 async def test_a_write_that_a_failover_interrupts_is_applied_once_on_the_new_server(
     primary: PostgresServer, standby: PostgresServer, name: ServerName
 ) -> None:

@@ -46,6 +46,7 @@ async def all_fail(store: PostgresStorage, error: type[AuthzError], text: str) -
 # --- stopped and started ---
 
 
+@pytest.mark.slow
 async def test_stopped_and_started_again_the_store_goes_on(own_server: PostgresServer) -> None:
     async with opened(PostgresSettings(own_server.uri())) as store:
         written = await write_to(store, "t1", [Changeset(tuples(ANN))])
@@ -58,6 +59,7 @@ async def test_stopped_and_started_again_the_store_goes_on(own_server: PostgresS
         await write_to(store, "t1", [Changeset(tuples("doc:2#viewer@user:ann"))])
 
 
+@pytest.mark.slow
 async def test_a_restart_while_idle_fails_no_read(own_server: PostgresServer) -> None:
     async with opened(PostgresSettings(own_server.uri(), min_connections=4)) as store:
         written = await write_to(store, "t1", [Changeset(tuples(ANN))])
@@ -104,6 +106,7 @@ async def test_crashes_under_load_lose_nothing_acknowledged(own_server: Postgres
 # --- refused ---
 
 
+@pytest.mark.slow
 async def test_calls_and_pings_share_one_connection_while_the_server_is_full(own_server: PostgresServer) -> None:
     async with opened(PostgresSettings(own_server.uri(), min_connections=1, acquire_timeout_s=NEVER_S)) as store:
         others: list[asyncpg.Connection] = []
@@ -121,6 +124,7 @@ async def test_calls_and_pings_share_one_connection_while_the_server_is_full(own
                 group.create_task(write_to(store, "t1", []))
 
 
+@pytest.mark.slow
 async def test_a_wrong_password_raises_storage_failed(own_server: PostgresServer) -> None:
     own_server.execute("CREATE ROLE guarded LOGIN PASSWORD 'right'")
     rules = own_server.folder / "data" / "pg_hba.conf"
@@ -140,6 +144,7 @@ async def test_a_wrong_password_raises_storage_failed(own_server: PostgresServer
             await write_to(store, "t1", [])
 
 
+@pytest.mark.slow
 async def test_missing_tables_error_suggests_migrate_up(own_server: PostgresServer) -> None:
     own_server.execute("CREATE DATABASE bare")
     with pytest.raises(StorageFailed, match="ringward migrate up"):
@@ -153,6 +158,7 @@ async def test_dropped_tables_fail_every_operation(own_server: PostgresServer) -
         await all_fail(store, StorageFailed, "ringward migrate up")
 
 
+@pytest.mark.slow
 async def test_a_read_only_database_serves_snapshots_but_fails_heads_writes_and_pings(
     own_server: PostgresServer,
 ) -> None:
@@ -174,6 +180,7 @@ async def test_a_read_only_database_serves_snapshots_but_fails_heads_writes_and_
 # --- killed ---
 
 
+@pytest.mark.slow
 async def test_killed_connections_are_replaced(own_server: PostgresServer) -> None:
     async with opened(PostgresSettings(own_server.uri())) as store:
         for _ in range(5):
@@ -185,6 +192,7 @@ async def test_killed_connections_are_replaced(own_server: PostgresServer) -> No
             await store.head("t1")
 
 
+@pytest.mark.slow
 async def test_a_statement_the_operator_cancels_fails_alone(own_server: PostgresServer) -> None:
     settings = PostgresSettings(own_server.uri())
     pool = await Pool.open(settings.writer_uri, place="PostgreSQL", settings=settings)
@@ -202,6 +210,7 @@ async def test_a_statement_the_operator_cancels_fails_alone(own_server: Postgres
     await pool.close()
 
 
+@pytest.mark.slow
 @pytest.mark.alone
 async def test_a_server_that_hangs_is_given_up_after_the_time_of_a_statement(own_server: PostgresServer) -> None:
     settings = PostgresSettings(own_server.uri(), connect_timeout_s=0.5, acquire_timeout_s=0.5)

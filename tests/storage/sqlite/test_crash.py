@@ -11,6 +11,8 @@ import time
 from collections import Counter
 from pathlib import Path
 
+import pytest
+
 from ringward.model.attributes import AttributeKind, AttributeValue
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import SubjectRef
@@ -36,6 +38,7 @@ def acknowledged_before_kill(path: Path, first: int, *, lines: int, delay_s: flo
     return {int(number): token for number, token in whole}
 
 
+@pytest.mark.slow
 async def test_acknowledged_writes_survive_kill_9_whole(path: Path, rounds) -> None:
     moments = random.Random()
     tokens: dict[int, str] = {}

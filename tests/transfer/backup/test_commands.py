@@ -137,6 +137,7 @@ def test_a_long_history_is_restored_in_order(source: NodeClient, target: NodeCli
     assert read_versions(target) == records
 
 
+@pytest.mark.slow
 def test_an_export_that_is_cut_anywhere_is_refused(target: NodeClient, export: Path) -> None:
     whole = export.read_bytes()
     for size in range(1, len(whole) - 1):

@@ -21,7 +21,6 @@ from ringward.node_access.pages import current_snap_token, read_items
 from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.change_copier import ChangeCopier
-from tests.support.extended import if_slow
 from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify
 from tests.support.programs import read_until, started
@@ -120,7 +119,8 @@ WAYS = {
 }
 
 
-@pytest.mark.parametrize("stores", [("embedded", "postgres"), *if_slow(("postgres", "embedded"))], ids="-to-".join)
+@pytest.mark.slow
+@pytest.mark.parametrize("stores", [("embedded", "postgres"), ("postgres", "embedded")], ids="-to-".join)
 @settings(max_examples=30)
 @given(writes=WRITES)
 @example(
@@ -140,6 +140,7 @@ def test_every_transfer_method_preserves_access(nodes, stores, writes):
         assert access(target) == expected, name
 
 
+@pytest.mark.slow
 def test_a_copy_to_a_target_without_times_warns_and_fails_on_a_future_expiry(nodes, tmp_path):
     source = tenant_on(nodes["postgres"])
     target = client_for(nodes["embedded"], source.tenant)

@@ -163,6 +163,7 @@ def test_exactly_the_recursive_and_the_conditional_uses_are_refused() -> None:
     assert seen == {"recursive", "caveat"}
 
 
+@pytest.mark.slow
 async def test_checks_answer_as_in_spicedb_and_a_small_depth_only_fails() -> None:
     random, seen = seeded(2), Counter[int]()
     for each in _translated(random, [None, None, True, False]):
@@ -178,6 +179,7 @@ async def test_checks_answer_as_in_spicedb_and_a_small_depth_only_fails() -> Non
     assert seen.keys() == {DENIED, CAVEATED, ALLOWED}
 
 
+@pytest.mark.slow
 async def test_lookups_and_explanations_answer_as_in_spicedb() -> None:
     random = seeded(3)
     for each in _translated(random, [True, False]):
@@ -198,6 +200,7 @@ async def test_lookups_and_explanations_answer_as_in_spicedb() -> None:
                 assert (verdict is Verdict.ALLOWED) == ((id_, user.id) in allowed), str(each.case)
 
 
+@pytest.mark.slow
 async def test_list_filters_answer_as_in_spicedb() -> None:
     """The column holds one link of a document, which may have more."""
     random = seeded(4)

@@ -125,6 +125,7 @@ def test_a_filter_on_the_condition_does_not_drop_it(vans: Run) -> None:
     assert len(stored(vans)) == 3
 
 
+@pytest.mark.slow
 def test_a_later_import_replaces_the_relationship(vans: Run) -> None:
     for ending, count, code in [
         ("", 1, 0),

@@ -207,6 +207,7 @@ def test_on_a_replica_a_transaction_that_commits_late_is_not_lost_either(address
     assert (code, "replicated: equal, 2 relationships" in output) == (0, True), output
 
 
+@pytest.mark.slow
 def test_a_deletion_with_an_id_that_a_crash_gave_again_is_imported(address, run):
     with postgres_server(synchronous_commit="on") as server:
         at = ("--address", address, "--tenant", "crashed")

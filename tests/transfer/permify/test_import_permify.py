@@ -96,6 +96,7 @@ def test_attributes_of_every_kind_keep_their_values(
     )
 
 
+@pytest.mark.slow
 def test_rows_that_the_schema_does_not_admit_are_named(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
@@ -182,6 +183,7 @@ def test_from_start_also_applies_deletions_since_the_last_run(
     assert stored(run, address, tenant) == sorted([OWNERS[0], OWNERS[2]])
 
 
+@pytest.mark.slow
 def test_another_database_of_the_same_name_is_copied_from_its_start(
     run: Run, address: str, databases: Databases, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
@@ -242,6 +244,7 @@ def test_a_dry_run_writes_nothing(run: Run, address: str, permify: PermifyStore,
     assert stored(run, address, tenant) == sorted(OWNERS)
 
 
+@pytest.mark.slow
 def test_a_tenant_with_another_schema_requires_the_schema_option(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:

@@ -29,6 +29,7 @@ def ringward(run: Run, address: str, tenant: str, tmp_path: Path, monkeypatch: p
     return ringward
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["state lost", "collected", "recreated", "deleted"])
 def test_revoked_grants_are_listed_or_reconciled(
     ringward: Run, permify: PermifyStore, permify_uri: str, tenant: str, event: str, monkeypatch: pytest.MonkeyPatch
@@ -93,6 +94,7 @@ def test_schema_write_makes_permifys_the_latest_again(ringward: Run, permify_uri
     assert ringward("schema", "read").output == imported
 
 
+@pytest.mark.slow
 def test_a_ban_that_no_longer_fits_is_reported(
     ringward: Run, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
@@ -117,6 +119,7 @@ def test_a_bad_schema_stops_only_its_tenant(
     assert ringward("data", "read").output.split() == [ANN]
 
 
+@pytest.mark.slow
 def test_omitted_versions_and_bundles_are_reported(
     ringward: Run, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:

@@ -192,6 +192,7 @@ async def test_a_failed_merge_leaves_the_index_in_use(storage, pipeline, monkeyp
     assert (await pipeline.can("ann", "bob"), pipeline.indexes.merges) == ([False, True], 1)
 
 
+@pytest.mark.slow
 async def test_a_merge_parses_long_ids_in_small_batches(storage, pipeline, monkeypatch):
     members, add_pages, sizes = (
         [f"group:{'g' * 1000}#member@user:{n}" for n in range(2000)],
@@ -228,6 +229,7 @@ async def test_packing_needs_room_for_its_peak(storage, monkeypatch):
     assert ([entry["rows"] for entry in logs], pipeline.indexes.relationships) == ([302], 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("meanwhile", "loads", "verdicts"),
     [

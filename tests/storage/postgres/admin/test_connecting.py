@@ -52,6 +52,7 @@ async def test_an_unreachable_server_is_retried_with_backoff_until_a_deadline() 
     assert "hush" not in str(failure.value)
 
 
+@pytest.mark.slow
 async def test_a_server_that_comes_ends_the_wait(own_server: PostgresServer) -> None:
     own_server.stop()
 
@@ -95,6 +96,7 @@ async def test_an_invalid_option_is_named(databases: Databases, options: str, ca
     assert cause in await failure_at(f"{databases.server.uri()}?{options}")
 
 
+@pytest.mark.slow
 async def test_a_missing_database_and_a_wrong_password_are_named(own_server: PostgresServer) -> None:
     missing = await failure_at(own_server.uri("not_there"))
     assert missing.endswith('does not have the database named in its URI (database "not_there" does not exist)')
@@ -127,6 +129,7 @@ async def test_open_connection_returns_a_usable_connection(own_server: PostgresS
     await connection.close()
 
 
+@pytest.mark.slow
 async def test_is_migrated_distinguishes_current_outdated_and_forbidden_tables(own_server: PostgresServer) -> None:
     own_server.execute("CREATE DATABASE empty")
     assert await is_migrated(PostgresSettings(own_server.uri()))

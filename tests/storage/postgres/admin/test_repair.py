@@ -110,6 +110,7 @@ async def test_a_restored_database_is_not_served_from_until_it_is_repaired(resto
     assert await rows(restored) == stored
 
 
+@pytest.mark.slow
 async def test_a_database_that_needs_no_repair_is_left_alone(source: PostgresServer, restored: PostgresServer) -> None:
     del restored  # wrote to the source
     before = await Repair(settings_of(source)).examine()
@@ -204,6 +205,7 @@ async def test_a_repair_goes_through_pgbouncer(restored: PostgresServer) -> None
         await ensure_ready(partial(fetch, by_way))
 
 
+@pytest.mark.slow
 async def test_a_restored_horizon_counts_too(restored: PostgresServer) -> None:
     await fetch(restored, "UPDATE ringward.horizon SET snapshot = '9000000:9000001:9000000'")
     counter = await Repair(settings_of(restored)).examine()

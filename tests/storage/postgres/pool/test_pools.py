@@ -202,6 +202,7 @@ async def test_five_hundred_cancelled_statements_leave_a_usable_pool(database: s
     await pool.close()
 
 
+@pytest.mark.slow
 async def test_a_transaction_cancelled_at_any_await_happens_whole_or_not_at_all(pool: Pool) -> None:
     async def write(name: str) -> None:
         async with pool.transaction() as connection:
@@ -243,6 +244,7 @@ async def test_cancelled_twice_a_statement_still_ends_on_the_server(pool: Pool) 
     assert "0 in use" in repr(pool)
 
 
+@pytest.mark.slow
 async def test_a_statement_over_its_time_is_cancelled_and_fails_as_unavailable(database: str, pool: Pool) -> None:
     hasty = await Pool.open(database, place="PostgreSQL", settings=PostgresSettings(database, statement_timeout_s=1))
     with pytest.raises(Unavailable, match="does not answer in time"):

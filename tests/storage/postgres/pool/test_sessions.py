@@ -83,6 +83,7 @@ async def opened(stack, settings):
     return store
 
 
+@pytest.mark.slow
 async def test_an_unconfirmed_commit_is_no_success_where_warnings_are_hidden(stack, route):
     server = stack.enter_context(postgres_server(synchronous_standby_names="away", client_min_messages="error"))
     migrate(server.uri())
@@ -169,6 +170,7 @@ async def test_a_day_of_retention_has_24_hours_when_daylight_saving_time_begins(
     assert await store.history.remove(120 * 3600) == 0
 
 
+@pytest.mark.slow
 async def test_other_defaults_change_nothing(stack, with_defaults):
     settings = await with_defaults(
         search_path="",

@@ -75,6 +75,7 @@ async def test_a_stalled_holder_is_ended_with_the_other_sessions_of_its_node(dat
     assert [row["pid"] for row in left] == pids[2:]
 
 
+@pytest.mark.slow
 async def test_a_holder_that_runs_a_long_statement_is_left_alone(database, connect):
     observer, holder = await connect(), await connect()
     working = asyncio.create_task(holder.execute(begin("t1") + "; SELECT pg_sleep(300)"))

@@ -102,6 +102,7 @@ async def test_a_pool_recovers_although_every_caller_gives_up(store, proxy):
     await store.head("t1")
 
 
+@pytest.mark.slow
 async def test_a_silent_connection_to_the_replica_is_replaced(stack, database, proxy):
     store = await opened(stack, database, proxy.uri)
     written = await write_to(store, "t1", GRANT)
@@ -122,6 +123,7 @@ async def test_a_write_is_applied_once_if_its_commit_and_the_watchdog_go_silent(
     assert await admin.fetchval("SELECT count(*) FROM ringward.transactions") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slow", ["statement", pytest.param("network", marks=pytest.mark.extended)])
 async def test_a_slow_statement_runs_once_and_costs_the_pool_no_connection(store, proxy, slow):
     before = store.counts.pools["writer"]

@@ -83,6 +83,7 @@ async def test_late_commit_is_reported_once(store: PostgresStorage, database: st
     assert await changes_since(store, start) == [[f"+doc:{name}#viewer@user:1"] for name in ("old", "young", "younger")]
 
 
+@pytest.mark.slow
 async def test_late_commit_wakes_waiters(store: PostgresStorage, database: str) -> None:
     old = await SlowWriter.begin(database, "t1", "old")
     since = await write_to(store, "t1", [])
@@ -164,6 +165,7 @@ async def test_snapshot_with_running_or_future_transactions_is_refused(store: Po
 # --- how much at a time ---
 
 
+@pytest.mark.slow
 async def test_a_reading_ends_before_the_commit_that_would_exceed_its_rows(
     store: PostgresStorage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -180,6 +182,7 @@ async def test_a_reading_ends_before_the_commit_that_would_exceed_its_rows(
     assert found == [[700, 0, 700], [0], [5, 0, 1300, 0]]  # the first part of a large one is empty
 
 
+@pytest.mark.slow
 async def test_feed_of_a_concurrently_deleted_tenant_is_complete_or_refused(store: PostgresStorage) -> None:
     await store.tenants.create("gone", "")
     start = await head_of(store, "gone")

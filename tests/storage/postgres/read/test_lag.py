@@ -90,6 +90,7 @@ async def test_a_replica_that_is_gone_lags_behind_what_is_written(
         replica.start()
 
 
+@pytest.mark.slow
 async def test_without_a_replica_there_is_no_lag(primary: PostgresServer) -> None:
     async with opened(primary, None) as store:
         assert await store.replica_lag_s() is None

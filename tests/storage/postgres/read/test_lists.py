@@ -63,6 +63,7 @@ async def test_concurrent_listings_of_one_snapshot_are_batched(store: PostgresSt
     assert len(statements) <= 2
 
 
+@pytest.mark.slow
 async def test_listings_with_different_cursors_are_batched(store: PostgresStorage, statements: list[str]) -> None:
     snapshot = await filled(store)
 

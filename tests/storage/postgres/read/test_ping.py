@@ -18,6 +18,7 @@ from tests.support.store_examples import tuples
 from tests.support.writes import write_to
 
 
+@pytest.mark.slow
 async def test_a_node_is_not_ready_while_a_head_read_hangs(store, database):
     before = (await store.read_head(None, {"t1": None})).head
     await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:ann"))])

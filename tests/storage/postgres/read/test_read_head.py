@@ -149,6 +149,7 @@ async def test_any_tenant_may_have_changed_if_there_are_too_many_schemas_to_scan
 # --- statements ---
 
 
+@pytest.mark.slow
 async def test_tables_are_read_only_after_commits() -> None:
     with postgres_server(autovacuum="off") as server:  # any transaction of the server changes the position
         migrate(server.uri())
@@ -233,6 +234,7 @@ async def test_transactions_and_rows_are_found_by_index(
                 assert "(id >= " in node["Index Cond"] or "(id = " in node["Index Cond"]
 
 
+@pytest.mark.slow
 async def test_head_reads_stay_cheap_during_a_long_transaction(own_server: PostgresServer) -> None:
     """Its id stays in progress in every head, far below the newest. Other ids in progress would cost blocks too."""
     async with opened(own_server.uri()) as store:
@@ -263,6 +265,7 @@ async def blocks_of_head_read(store: PostgresStorage, connection: asyncpg.Connec
 # --- timeline ---
 
 
+@pytest.mark.slow
 async def test_a_server_started_again_has_another_timeline(own_server: PostgresServer) -> None:
     async with opened(own_server.uri()) as store:
         before = await store.read_head(None, {"t1": await one(store, "doc:1#viewer@user:1")})
@@ -273,6 +276,7 @@ async def test_a_server_started_again_has_another_timeline(own_server: PostgresS
         assert before.head.timeline == again.head.timeline != after.head.timeline
 
 
+@pytest.mark.slow
 async def test_a_replica_promoted_has_another_timeline(own_server: PostgresServer) -> None:
     async with opened(own_server.uri()) as store:
         before = await store.read_head(None, {"t1": await one(store, "doc:1#viewer@user:1")})

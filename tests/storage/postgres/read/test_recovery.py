@@ -53,6 +53,7 @@ async def revoke_by_schema(store):
     await store.schemas.write("t1", SCHEMA.replace("view = viewer", "view = viewer not viewer"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("revoke", [revoke_by_data, revoke_by_schema])
 @pytest.mark.parametrize("access", ["plain role", "hidden recovery", *if_extended("pooler")])
 async def test_a_revocation_with_a_reused_id_is_seen_at_an_equal_position(stack, access, revoke):
@@ -101,6 +102,7 @@ async def test_a_passing_failure_does_not_make_head_reads_slower_for_good(store,
     assert POSITION in statements[-1]
 
 
+@pytest.mark.slow
 async def test_writes_that_a_crash_has_lost_are_forgotten(stack):
     server = stack.enter_context(postgres_server(synchronous_commit="off"))
     migrate(server.uri())

@@ -84,6 +84,7 @@ async def test_a_replica_that_has_replayed_enough_answers(primary: PostgresServe
         assert store.counts.replica_reads["answered"] == 1
 
 
+@pytest.mark.slow
 async def test_with_replay_paused_everything_is_answered_exactly(
     primary: PostgresServer, replica: PostgresServer
 ) -> None:
@@ -123,6 +124,7 @@ async def test_reads_with_a_replica_see_their_own_concurrent_writes(
             group.create_task(change(store, name))
 
 
+@pytest.mark.slow
 async def test_a_dead_replica_is_skipped_until_it_recovers(primary: PostgresServer) -> None:
     with replica_of(primary) as replica:
         async with opened(primary, replica.uri()) as store:
@@ -201,6 +203,7 @@ async def revoked(store: PostgresStorage) -> Snapshot:
     return await write_to(store, "t1", [Changeset(tuples_deleted=tuples(ANN))])
 
 
+@pytest.mark.slow
 async def test_a_revocation_holds_after_replica_promotion(primary: PostgresServer) -> None:
     with replica_of(primary) as replica:
         async with opened(primary, replica.uri()) as store:
@@ -216,6 +219,7 @@ async def test_a_revocation_holds_after_replica_promotion(primary: PostgresServe
             assert "it takes writes itself" in store.replica.trouble
 
 
+@pytest.mark.slow
 async def test_an_independent_server_is_not_read_from(primary: PostgresServer) -> None:
     with postgres_server() as stranger:
         migrate(stranger.uri())
@@ -327,6 +331,7 @@ def without_writer() -> Iterator[None]:
         set_writer_lost(False)
 
 
+@pytest.mark.slow
 async def test_a_lost_writer_is_not_waited_for(primary: PostgresServer, replica: PostgresServer) -> None:
     async with opened(primary, replica.uri()) as store:
         old = await write_to(store, "lost", [Changeset(tuples(ANN))])

@@ -227,6 +227,7 @@ async def test_only_one_runner_collects_at_a_time(store: PostgresStorage, raw: a
     assert (report.horizon.xmax, report.tuples_removed) == (last.xmax, 1)
 
 
+@pytest.mark.slow
 async def test_a_collection_cancelled_anywhere_is_finished_by_the_next(
     store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:

@@ -16,7 +16,6 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import TupleFilter
 from tests.support.eventually import eventually
-from tests.support.extended import if_slow
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, migrate, postgres_server
 from tests.support.store_examples import tuples
@@ -105,7 +104,8 @@ _WRITES: dict[str, Callable[[PostgresStorage], Awaitable[object]]] = {
 _KINDS = list(_WRITES)
 
 
-@pytest.mark.parametrize("kind", [*_KINDS[:2], *if_slow(*_KINDS[2:])])  # each waits two seconds
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", _KINDS)  # each waits two seconds
 async def test_a_commit_that_is_not_acknowledged_in_time_is_neither_cancelled_nor_called_a_success(
     server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection, kind: str
 ) -> None:
@@ -117,6 +117,7 @@ async def test_a_commit_that_is_not_acknowledged_in_time_is_neither_cancelled_no
     await commits_wait(raw, 0)
 
 
+@pytest.mark.slow
 async def test_unacknowledged_commit_is_invisible_until_replicated(
     server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
@@ -129,6 +130,7 @@ async def test_unacknowledged_commit_is_invisible_until_replicated(
     await write_to(store, "t1", [Changeset(tuples("doc:2#viewer@user:1"))])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["cancel", "terminate"])
 async def test_a_commit_whose_wait_an_administrator_ends_is_no_success(
     server: PostgresServer, raw: asyncpg.Connection, way: str
@@ -158,6 +160,7 @@ async def test_cancelled_caller_does_not_cancel_the_commit(
         await commits_wait(raw, 1)
 
 
+@pytest.mark.slow
 async def test_while_commits_wait_heads_are_read_and_further_writes_end_before_they_begin(
     server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
@@ -181,6 +184,7 @@ async def test_while_commits_wait_heads_are_read_and_further_writes_end_before_t
     await eventually(writes_go_on)
 
 
+@pytest.mark.slow
 async def test_closing_a_store_does_not_wait_for_the_standby(server: PostgresServer, raw: asyncpg.Connection) -> None:
     store = await PostgresStorage.open(PostgresSettings(server.uri(), statement_timeout_s=2.0))
     async with standby_away(server, raw):

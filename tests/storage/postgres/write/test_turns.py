@@ -71,6 +71,7 @@ async def test_writes_that_wait_for_locks_hold_up_no_other_tenant(open_store, co
     assert await connection.fetchval(_LIVE) == 121
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["tenant", "filter"])
 async def test_long_deletions_hold_up_no_other_tenant(open_store, connection, kind):
     store = await open_store(max_connections=4)
@@ -104,6 +105,7 @@ async def test_a_deletion_outlasts_the_time_limit(store, open_store, connection,
     assert await connection.fetchval(_LIVE) == 0
 
 
+@pytest.mark.slow
 async def test_a_commit_that_has_begun_is_reported_after_not_after(store, connection):
     await connection.execute(HOLD_COMMITS)
     left_s = 0.1

@@ -178,6 +178,7 @@ async def test_locks_are_taken_in_ascending_order(pool: Pool, raw: asyncpg.Conne
     assert locks == [(1, "ShareLock", True), (2, "ExclusiveLock", True), (3, "ExclusiveLock", False)]
 
 
+@pytest.mark.slow
 async def test_the_server_limits_the_wait_for_locks_sent_with_begin(database: str, raw: asyncpg.Connection) -> None:
     """The limit must hold without the driver's timer, since the node may be gone."""
     await raw.execute("SELECT pg_advisory_lock(1)")
@@ -234,6 +235,7 @@ async def test_the_snapshot_of_a_write_has_the_current_id_offset(
     assert await tuples_at(store, snapshot) == ["doc:1#viewer@user:1"]
 
 
+@pytest.mark.slow
 async def test_writing_or_deleting_tuples_takes_three_round_trips(pool: Pool, store: PostgresStorage) -> None:
     schema = RequiredSchema(await store.schemas.write("t1", "entity user {}"), must_be_latest=True)
     many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(999)]
@@ -368,6 +370,7 @@ async def behind_wire(uri: str) -> AsyncIterator[tuple[Wire, Pool]]:
             await asyncio.wait(filter(None, wire.connections))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loses", ["answer", "commit"])
 async def test_a_group_whose_connection_is_lost_while_it_commits_is_applied_once(
     database: str, raw: asyncpg.Connection, loses: str
@@ -382,6 +385,7 @@ async def test_a_group_whose_connection_is_lost_while_it_commits_is_applied_once
     assert await stored(raw) == ["1", "2"]
 
 
+@pytest.mark.slow
 async def test_unknown_outcome_is_reported(database: str, raw: asyncpg.Connection) -> None:
     """The row a transaction leaves is collected at once, so nothing tells whether it was there."""
     await raw.execute("""
@@ -400,6 +404,7 @@ async def test_unknown_outcome_is_reported(database: str, raw: asyncpg.Connectio
     assert await stored(raw) == ["1"]
 
 
+@pytest.mark.slow
 async def test_a_write_that_still_commits_after_its_connection_was_lost_is_waited_for_and_not_applied_again(
     database: str, raw: asyncpg.Connection
 ) -> None:

@@ -119,6 +119,7 @@ def tiny(monkeypatch):
     monkeypatch.setattr("ringward.cluster.invoker.index.packed.packed_index.DECODED_SHARE", 1)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("tiny")
 @pytest.mark.parametrize("keeps_all", [True, False])
 def test_reads_equal_the_store(monkeypatch, rounds, keeps_all):
