@@ -46,7 +46,9 @@ async def bytes_per_answer(tuples: int = TUPLES, checks: int = CHECKS) -> float:
         entries_before = len(cache.answers) + len(cache.sub_checks)
         bytes_before = _traced_bytes()
         await _check(invoker, questions[WARM_UP:])
-        return (_traced_bytes() - bytes_before) / (len(cache.answers) + len(cache.sub_checks) - entries_before)
+        added_bytes = _traced_bytes() - bytes_before
+        added_entries = len(cache.answers) + len(cache.sub_checks) - entries_before
+        return added_bytes / added_entries
     finally:
         tracemalloc.stop()
         await storage.close()

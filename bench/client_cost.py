@@ -59,9 +59,11 @@ async def measure(address: str, *, rounds: int = 30, calls: int = 100) -> dict[s
                 return all([await awaited.check(*question) for _ in range(calls)])
 
             results = {}
-            for name, first, second in (("Client", bare, client), ("AsyncClient", async_bare, async_client)):
-                pairs = [(await _cpu_s(first), await _cpu_s(second)) for _ in range(rounds)]
-                results[name] = (median(a for a, _ in pairs) / calls * 1e6, median(b / a for a, b in pairs) - 1)
+            for name, bare_round, client_round in (("Client", bare, client), ("AsyncClient", async_bare, async_client)):
+                pairs = [(await _cpu_s(bare_round), await _cpu_s(client_round)) for _ in range(rounds)]
+                bare_us = median(bare_s for bare_s, _ in pairs) / calls * 1e6
+                overhead = median(client_s / bare_s for bare_s, client_s in pairs) - 1
+                results[name] = (bare_us, overhead)
             return results
 
 

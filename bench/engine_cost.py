@@ -80,15 +80,15 @@ async def load(storage: Storage, rows: Iterable[RelationTuple]) -> None:
 async def _check_all(invoker: Invoker, questions: Sequence[Question]) -> None:
     """Print the mean of one half, measured as a whole, and percentiles of the other half, measured one by one."""
     asked = [CheckRequest(TENANT, (question,), DEPTH) for question in questions]
-    requests = asked[::2]
-    timed = asked[1::2]
-    await invoker.check(requests.pop())  # compiles the schema
+    together = asked[::2]
+    one_by_one = asked[1::2]
+    await invoker.check(together.pop())  # compiles the schema
     started = time.process_time()
-    answers = [(await invoker.check(request)).answers[0] for request in requests]
-    mean_us = (time.process_time() - started) / len(requests) * 1e6
+    answers = [(await invoker.check(request)).answers[0] for request in together]
+    mean_us = (time.process_time() - started) / len(together) * 1e6
     allowed = 100 * sum(answer.verdict() is Verdict.ALLOWED for answer in answers) / len(answers)
     _print(f"check never seen before, mean of {len(answers)} ({allowed:.0f} % allowed)", mean_us, "µs")
-    quantiles = statistics.quantiles([await _cost_us(invoker, request) for request in timed], n=100)
+    quantiles = statistics.quantiles([await _cost_us(invoker, request) for request in one_by_one], n=100)
     _print("… median", quantiles[49], "µs")
     _print("… 99th percentile", quantiles[98], "µs")
     _print("… members looked at, mean", statistics.mean(answer.check_count for answer in answers), "")

@@ -109,19 +109,15 @@ class _Worker:
         """Send the operations that must be cached, then unmeasured load, and encode the requests of the measurement."""
         if self._task.process == 0:
             await self._send_once(self._encode(self._task.source.warm_up()))
-        requests = None if schedule.requests is None else schedule.requests // 10
-        max_requests = None if schedule.max_requests is None else schedule.max_requests // 10
-        short = replace(
-            schedule, duration_s=warm_up_s, requests=requests, max_requests=max_requests, before=None, after=None
-        )
-        tried = await self._load(replace(short, min_requests=0))
+        warmed = await self._load(_warm_up_schedule(schedule, warm_up_s))
+        # Estimate how many requests this process will send in the measurement.
         if schedule.rate_per_s is not None:
             expected = sum(1 for _ in schedule.starts_s()) // self._task.processes
         elif schedule.requests is not None:
             expected = schedule.requests // self._task.processes
         else:
-            tried_s = tried.ended_s - tried.began_s
-            expected = int(tried.sent * schedule.duration_s / tried_s * _SPARE_RATIO) if tried_s else 0
+            warmed_s = warmed.ended_s - warmed.began_s
+            expected = int(warmed.sent * schedule.duration_s / warmed_s * _SPARE_RATIO) if warmed_s else 0
         if schedule.max_requests is not None:
             expected = min(expected, schedule.max_requests // self._task.processes)
         # Encode the expected requests now, so that encoding takes no time from the measurement.
@@ -162,6 +158,19 @@ class _Worker:
     def _encode(self, operations: Iterator[Operation]) -> Iterator[Call]:
         encode = lru_cache(_ENCODE_CACHE_SIZE)(self._task.endpoint.request)
         return ((operation, encode(operation)) for operation in operations)
+
+
+def _warm_up_schedule(schedule: Schedule, warm_up_s: float) -> Schedule:
+    """Shorten a schedule to ``warm_up_s`` and to a tenth of its requests, without additional phases."""
+    return replace(
+        schedule,
+        duration_s=warm_up_s,
+        requests=None if schedule.requests is None else schedule.requests // 10,
+        max_requests=None if schedule.max_requests is None else schedule.max_requests // 10,
+        min_requests=0,
+        before=None,
+        after=None,
+    )
 
 
 async def _work(commands: BinaryIO, answers: BinaryIO) -> None:

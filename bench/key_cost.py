@@ -47,7 +47,7 @@ def scoped_key_cost_us() -> float:
     scoped = AdmissionControl(keys, limits)
     unscoped = AdmissionControl(None, limits)
     rounds = [(_admit_us(scoped, calls), _admit_us(unscoped, calls)) for _ in range(_ROUNDS)]
-    return min(first for first, _ in rounds) - min(second for _, second in rounds)
+    return min(scoped_us for scoped_us, _ in rounds) - min(unscoped_us for _, unscoped_us in rounds)
 
 
 def _admit_us(admission: AdmissionControl, calls: list[tuple[str, _FakeCall]]) -> float:

@@ -196,7 +196,8 @@ class Runner:
                     assert restart is not None
                     await restart(None, workload.cached_answers)
                     await warm_up_tenants(self._running[system], endpoint, workload)
-            await self._measure([each for each in series if await self._answers_agree(each, endpoints)], endpoints)
+            agreed = [each for each in series if await self._answers_agree(each, endpoints)]
+            await self._measure(agreed, endpoints)
 
     async def _answers_agree(self, workload: Workload, endpoints: _Endpoints) -> bool:
         self._show_status(f"{workload}: comparing answers")
@@ -217,8 +218,10 @@ class Runner:
         rows = {lane: self._row(workload, lane[0]) for lane, workload in lanes.items()}
         for turn in range(self._options.runs):
             order = product(_rotated(endpoints, turn), _rotated(range(len(series)), turn))
-            # Skip lanes that don't exist on this system, or that have failed in an earlier turn.
-            for lane in filter(generators.__contains__, order):
+            for lane in order:
+                # The system cannot run this workload, or has failed in an earlier turn.
+                if lane not in generators:
+                    continue
                 system = lane[0]
                 workload = lanes[lane]
                 where = f"{workload} on {_system_label(system)}"
@@ -237,16 +240,14 @@ class Runner:
             add_carried(list(rows.values()), turn)
 
     async def _generator(self, lane: _Lane, workload: Workload, endpoint: BenchEndpoint) -> _Generator:
+        system, _ = lane
         endpoint = styled_endpoint(endpoint, workload)
+        folder_name = f"{workload} {_system_label(system)}"
         if workload.uses_h2load:
-            return H2load(
-                endpoint, next(workload.source.warm_up()), self._new_folder(f"{workload} {_system_label(lane[0])}")
-            )
-        running = self._running[lane[0]]
+            return H2load(endpoint, next(workload.source.warm_up()), self._new_folder(folder_name))
+        running = self._running[system]
         if workload.is_import:
-            return ImportLoad(
-                workload, running=running, folder=self._new_folder(f"{workload} {_system_label(lane[0])}")
-            )
+            return ImportLoad(workload, running=running, folder=self._new_folder(folder_name))
         if lane in self._generators:
             self._generators[lane].assign(workload.source, endpoint)
         else:
@@ -281,7 +282,7 @@ class Runner:
 
     async def _send_load(self, running: RunningSystem, generator: _Generator) -> tuple[Sample, Sequence[CallResult]]:
         """Measure the load that the generator has prepared, with the CPU limit applied only during the load."""
-        servers = [pid for name, pid in running.processes.items() if name != "database"]
+        servers = running.server_pids
         # A system that was not started here has no processes to limit.
         cpu_limit = self._options.cpu_limit if servers else 0.0
         # The CPU time for loading a tenant must not count for the requests.

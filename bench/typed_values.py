@@ -34,7 +34,7 @@ def to_dataclass(kind: type[T], value: object, place: str) -> T:
     declared = {each.name: each for each in fields(kind)}  # type: ignore[arg-type]
     if unknown := sorted(table.keys() - declared.keys()):
         raise UnexpectedValue(f"{place}: unknown {', '.join(map(repr, unknown))}")
-    required = {name for name, each in declared.items() if each.default is each.default_factory is MISSING}
+    required = {name for name, each in declared.items() if each.default is MISSING and each.default_factory is MISSING}
     if missing := sorted(required - table.keys()):
         raise UnexpectedValue(f"{place}: missing {', '.join(map(repr, missing))}")
     return kind(**{name: _convert(types_of[name], each, f"{place}.{name}") for name, each in table.items()})

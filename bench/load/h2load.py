@@ -143,8 +143,8 @@ def read_output(output: str, answer_bytes: int) -> tuple[int, Counter[str]]:
 def read_log(log: Path) -> tuple[array[float], float]:
     """Return the latencies of the successful requests, and the time from the first request to the last answer."""
     latencies_s = array("d")
-    starts_us = [0]
-    ends_us = [0]
+    starts_us = []
+    ends_us = []
     with log.open(encoding="ascii") as lines:
         for line in lines:
             start_us, status, latency_us = map(int, line.split("\t")[:3])
@@ -152,7 +152,7 @@ def read_log(log: Path) -> tuple[array[float], float]:
             ends_us.append(start_us + latency_us)
             if 200 <= status < 300:
                 latencies_s.append(latency_us / 1e6)
-    return latencies_s, (max(ends_us) - min(starts_us[1:], default=0)) / 1e6
+    return latencies_s, (max(ends_us, default=0) - min(starts_us, default=0)) / 1e6
 
 
 async def _run(*arguments: str, within_s: float) -> str:

@@ -194,26 +194,31 @@ async def generate_load(
     """
     recorder = _Recorder(connection, schedule.deadline_s)
     if schedule.max_requests is not None:
-        calls = islice(calls, len(range(process, schedule.max_requests, processes)))
+        calls = islice(calls, _share(schedule.max_requests, process, processes))
     duration_s = schedule.duration_s if schedule.requests is None else _COUNTED_LOAD_TIMEOUT_S
+    # To reach ``min_requests``, a load may go on past its duration.
+    overtime_s = _COUNTED_LOAD_TIMEOUT_S if schedule.min_requests else 0
     # A timeout is a result, not a failure: it cancels the open requests, which then count as UNANSWERED.
     with suppress(TimeoutError), _no_garbage_collection():
-        async with asyncio.timeout(
-            duration_s + answer_timeout_s + (_COUNTED_LOAD_TIMEOUT_S if schedule.min_requests else 0)
-        ):
+        async with asyncio.timeout(duration_s + answer_timeout_s + overtime_s):
             if schedule.rate_per_s is not None:
-                max_open = math.inf if schedule.deadline_s else -(-schedule.max_open // processes)
+                max_open = math.inf if schedule.deadline_s else math.ceil(schedule.max_open / processes)
                 await _open_loop(recorder, calls, islice(schedule.starts_s(), process, None, processes), max_open)
             else:
                 if schedule.requests is not None:
-                    calls = islice(calls, len(range(process, schedule.requests, processes)))
-                callers = len(range(process, schedule.callers, processes))
+                    calls = islice(calls, _share(schedule.requests, process, processes))
+                callers = _share(schedule.callers, process, processes)
                 # With fewer callers than processes, only the processes that have a caller share the minimum.
-                min_share = -(-schedule.min_requests // min(processes, schedule.callers))
+                min_share = math.ceil(schedule.min_requests / min(processes, schedule.callers))
                 part = replace(schedule, duration_s=duration_s, callers=callers, min_requests=min_share)
                 await _closed_loop(recorder, calls, part)
     recorder.check_answers(endpoint)
     return recorder.result
+
+
+def _share(total: int, process: int, processes: int) -> int:
+    """Return one process's share of a total: three processes divide 10 into 4, 3 and 3."""
+    return len(range(process, total, processes))
 
 
 class _Recorder:
