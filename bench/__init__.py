@@ -1,8 +1,12 @@
 """Measures Ringward, alone or beside Permify, SpiceDB and OpenFGA; ``ringward bench`` runs it.
 
-Systems get the same data, and must agree on a sample of answers before they are measured. They then take turns, so
-that noise on the machine affects all of them alike. Start at runner.py. The manual explains the method in
+Systems get the same data, and must agree on some answers before they are measured. They then take turns, so that
+noise on the machine affects all of them alike. Start at runner.py. The manual explains the method in
 ``docs/reference/benchmark.md``, and has the figures in ``docs/performance.md``.
+
+A *system* is a server or cluster under test: Ringward, its *baseline* (another build of Ringward), or a *peer* (another
+product). A *workload* is a dataset with operations on it. A *sample* is one measurement of one workload on one system,
+and a *turn* takes one sample of every system. A *new* check was not asked before, so its answer cannot be cached.
 
     workloads/      the datasets, and the operations that are sent to them
     systems/        starts each system, and encodes operations as its requests

@@ -32,6 +32,7 @@ _CHECK = (
 )
 
 Round = Callable[[], Awaitable[bool]]
+"""Sends one round of checks, and returns whether all were allowed."""
 
 
 async def measure(address: str, *, rounds: int = 30, calls: int = 100) -> dict[str, tuple[float, float]]:

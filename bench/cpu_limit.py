@@ -1,7 +1,7 @@
 """Limits the CPU time of child processes with cgroups v1 or v2, as Kubernetes limits a pod.
 
-Each process gets a group below that of this process. In v2 the groups are threaded, because a group that has processes
-of its own can't have other children with controllers.
+Each process gets a cgroup below that of this process. In v2 these cgroups have the type ``threaded``: a cgroup that
+contains processes, as ours does, can pass a controller only to children of that type.
 """
 
 from __future__ import annotations

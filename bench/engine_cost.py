@@ -33,7 +33,7 @@ from ringward.storage.sqlite.store import SqliteStorage
 TENANT = "bench"
 BATCH = 1_000
 DEPTH = 100
-SHAPES = 200  # questions of each shape
+SHAPES = 200
 EXPLAINED = 500
 
 
@@ -78,7 +78,10 @@ async def load(storage: Storage, rows: Iterable[RelationTuple]) -> None:
 
 
 async def _check_all(invoker: Invoker, questions: Sequence[Question]) -> None:
-    """Print the mean of one half, measured as a whole, and percentiles of the other half, measured one by one."""
+    """Print the mean and the percentiles of a check's cost.
+
+    Half of the checks are timed together, for the mean. The other half are timed one by one, for the percentiles.
+    """
     asked = [CheckRequest(TENANT, (question,), DEPTH) for question in questions]
     together = asked[::2]
     one_by_one = asked[1::2]
@@ -95,7 +98,7 @@ async def _check_all(invoker: Invoker, questions: Sequence[Question]) -> None:
 
 
 async def _explain_some(storage: Storage, invoker: Invoker, questions: Sequence[Question]) -> None:
-    """Print what explanations cost, and how many times as much as the check before them."""
+    """Print the cost of explaining a check, also as a multiple of the cost of that check."""
     explainer = Explainer(storage, invoker)
     costs_us: dict[Verdict, list[float]] = {verdict: [] for verdict in Verdict}
     ratios: dict[Verdict, list[float]] = {verdict: [] for verdict in Verdict}

@@ -27,7 +27,7 @@ from ringward.bench.workloads.workload import OperationSource
 
 _CONNECTIONS = 4  # to each server, from all processes together
 _WARM_UP_CALLERS = 32
-_ENCODE_CACHE_SIZE = 1_024  # the size of the cache of encoded requests, so that a repeated one is encoded once
+_ENCODE_CACHE_SIZE = 1_024  # requests; a repeated operation is encoded only once
 # A closed loop prepares this many times the requests that the rate of its warm-up predicts. That rate may be too low,
 # since the warm-up may have had to encode its requests while sending.
 _SPARE_RATIO = 2.0
@@ -69,6 +69,7 @@ class LoadGenerator:
         Raises:
             GeneratorFailed: A process has ended, or the workload ran out of operations.
         """
+        # The message None is the start signal.
         return LoadResult.merge(await self._exchange(None))
 
     def kill(self) -> None:
@@ -126,6 +127,7 @@ class _Worker:
     async def measure(self, schedule: Schedule) -> LoadResult | GeneratorFailed:
         """Generate the load; return GeneratorFailed instead of a result if too few operations were left for it."""
         result = await self._load(schedule)
+        # A load that has reached ``max_requests`` is complete, however early it ended.
         if schedule.max_requests is not None and result.sent >= schedule.max_requests // self._task.processes:
             return result
         if schedule.deadline_s is not None:
@@ -135,6 +137,7 @@ class _Worker:
             is_short = result.ended_s - result.began_s < schedule.duration_s / 2
         else:
             is_short = result.sent < schedule.requests / self._task.processes / 2
+        # A load can also be short because the system is slow. It fails only if the operations have run out.
         if is_short and next(self._calls, None) is None:
             return GeneratorFailed("the workload has no operations left that were not sent before")
         return result

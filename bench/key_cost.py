@@ -1,7 +1,8 @@
 """Measures what a scoped key adds to a check: ``python -m ringward.bench.key_cost``.
 
-It runs the admission steps of a check (identify the caller, check its role and its tenant) on a node with many named
-keys and on an open one, alternately, and takes the difference of their lowest CPU times.
+A scoped key is limited to some roles and tenants. The program runs the admission steps of a check (identify the caller,
+check its role and its tenant) with a thousand such keys and without authentication, in alternating rounds. The figure
+is the difference between the fastest round of each.
 """
 
 from __future__ import annotations

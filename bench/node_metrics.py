@@ -60,6 +60,7 @@ async def read_cache_counts(address: str, *, lookups: str, hits: str) -> CheckCo
         MetricsUnavailable: The metrics could not be read, or lack one of the two.
     """
     text = await _read(address)
+    # Each line is "name value"; the slice drops the separator.
     values = dict(line.rpartition(" ")[::2] for line in text.splitlines() if line.startswith((lookups, hits)))
     if missing := {lookups, hits} - values.keys():
         raise MetricsUnavailable(f"the metrics at {address} lack {min(missing)}, so cache hits cannot be confirmed")

@@ -2,7 +2,7 @@
 
 Workloads describe operations in Ringward's own terms; the endpoint of each system encodes them as its requests and
 decodes the replies. Operations, workloads and endpoints can be pickled: the processes that generate load receive them.
-The ``tenant`` of an operation is the number of one of its dataset's tenants.
+A dataset may have several tenants. The ``tenant`` of an operation selects one by its number, counted from 0.
 """
 
 from __future__ import annotations
@@ -20,7 +20,16 @@ BATCH = 500
 """The number of tuples in each write that loads a dataset."""
 
 Feature: TypeAlias = Literal["permify-api", "rest", "authzen", "restart", "index", "times", "changes"]
-"""A capability of some systems. Those without Permify's API get only plain checks, entity lookups and tuple writes."""
+"""A capability that only some systems have.
+
+    permify-api  Permify's gRPC API. Systems without it get only plain checks, entity lookups and tuple writes.
+    rest         That API over HTTP.
+    authzen      AuthZEN evaluations.
+    restart      The benchmark can restart the servers with other limits.
+    index        The in-memory tenant index.
+    times        Relationships that expire.
+    changes      Conditional writes and ``ringward import``.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,12 +17,15 @@ from pathlib import Path
 # Nice values.
 _PREFERRED = -10
 _LOWEST = 19
-_USUAL = os.getpriority(os.PRIO_PROCESS, 0)
+_USUAL = os.getpriority(os.PRIO_PROCESS, 0)  # that of this process at its start
+
 _AUTOGROUPS_ENABLED = Path("/proc/sys/kernel/sched_autogroup_enabled")
 _WRITE_PAUSE_S = 0.11
 _WRITE_ATTEMPTS = 10
+# A shell script that waits until its input closes, then sets the session's nice value to $1, in up to five attempts.
 _RESTORE_AT_END_OF_INPUT = 'read _; for _ in 1 2 3 4 5; do echo "$1" >/proc/self/autogroup && break; sleep 0.2; done'
 
+# ``nice -n`` adds to the current value, and 39 reaches 19 even from -20.
 LOWEST_PRIORITY = ("sh", "-c", '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 39 "$@"', "sh")
 """A command prefix that sets the lowest priority. The command must be started in a new session."""
 
@@ -38,10 +41,12 @@ def usual_priority() -> tuple[str, ...]:
 
 @contextmanager
 def preferred(pids: Sequence[int]) -> Iterator[str]:
-    """Raise the priority of processes and their sessions while the context lasts, and yield what was achieved.
+    """Raise the priority of processes and their sessions while the context lasts.
 
-    Afterwards they have their former nice values, and the session of this process has its former weight: it is usually
-    that of the user's shell. The other processes must have sessions of their own, which end with them.
+    It yields a sentence for the report, which says how far that succeeded.
+
+    At the end it restores the nice values, and the weight of this process's session, which is usually shared
+    with the user's shell. It does not restore other sessions, so each other process must have its own.
     """
     with ExitStack() as restoring:
         yield _prefer(pids, restoring)

@@ -32,7 +32,7 @@ class CheckCounts:
     Attributes:
         asked: Checks by clients; for a peer, lookups in its cache of checks and sub-checks.
         evaluated: How many of these were not answered from a cache.
-        rounds: Rounds of reads; None for a peer.
+        rounds: The rounds that these evaluations took; one each if all data was in memory. None for a peer.
     """
 
     asked: int

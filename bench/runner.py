@@ -46,9 +46,10 @@ from ringward.cluster.task_group import all_results
 from ringward.local.postgres_server import PostgresMissing, PostgresServer
 
 _MAX_DIFFERENCES = 5  # shown for each workload
-_CALLERS_BESIDE = 4
+_CALLERS_BESIDE = 4  # for the unmeasured operations of ``Workload.beside``
 _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
-_Lane: TypeAlias = tuple[BenchSystem, int]  # a system, and the position of a workload in its series
+# A lane is one workload on one system, and gives one row. The number is the position of the workload in its series.
+_Lane: TypeAlias = tuple[BenchSystem, int]
 _Generator: TypeAlias = LoadGenerator | H2load | NeighbourLoad | ImportLoad
 _FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded, CpuLimitUnavailable)
 
@@ -89,7 +90,7 @@ class Runner:
         self._progress = progress
         self._folder = folder
         self._running: dict[BenchSystem, RunningSystem] = {}
-        self._generators: dict[_Lane, LoadGenerator] = {}
+        self._generators: dict[_Lane, LoadGenerator] = {}  # kept, so that later series reuse their processes
         self._overhead: Mapping[str, int] = {}  # processes whose CPU time counts for no system
         self._stack = AsyncExitStack()  # systems and load generators
 
@@ -184,6 +185,7 @@ class Runner:
                 self._progress.print(f"{name} {value:.1f}")
 
     async def _compare_and_measure(self, series: Sequence[Workload], endpoints: _Endpoints) -> None:
+        """Apply the limits that a series sets for the nodes, and measure the workloads on which all systems agree."""
         workload = series[0]
         async with AsyncExitStack() as stack:
             if workload.index_share is not None:
@@ -261,6 +263,10 @@ class Runner:
         return self._generators[lane]
 
     async def _sample(self, system: BenchSystem, generator: _Generator, *, workload: Workload, turn: int) -> Sample:
+        """Warm up, and take one sample.
+
+        For an overload, the first load only measures the capacity, and a second one gives the sample.
+        """
         options = self._options
         schedule = schedule_of(workload, options, turn, nodes=_nodes(system))
         # An overload is relative to the capacity. Measure that anew for each sample: the speed of a machine drifts.
@@ -401,7 +407,10 @@ def _nodes(system: BenchSystem) -> int:
 
 
 async def compare_answers(endpoints: _Endpoints, workload: Workload) -> Sequence[str]:
-    """Send the workload's sample to all systems, and describe each failed, differing or unexpected answer."""
+    """Send the operations of ``OperationSource.sample`` to all systems, and describe each failed or wrong answer.
+
+    An answer is wrong if it differs from another system's, or from the expected one.
+    """
     operations = list(workload.source.sample())
     answers = {_system_label(system): await _answers(endpoint, operations) for system, endpoint in endpoints.items()}
     differences = []

@@ -20,6 +20,7 @@ from ringward.local.processes import resident_bytes
 
 _LOAD_S = 900.0
 _POLL_S = 0.2
+# Probes are the checks that are sent while a tenant loads.
 _PROBES = Schedule(_LOAD_S, rate_per_s=200.0, arrivals="constant")
 _DIFFERENT_PROBES = 6_000
 
@@ -59,9 +60,10 @@ async def wait_until_loaded(running: RunningSystem) -> None:
 
 @asynccontextmanager
 async def limited_index(running: RunningSystem, endpoint: BenchEndpoint, workload: Workload) -> AsyncIterator[None]:
-    """Restart the nodes with an index that holds the workload's share of the dataset, and without the limit afterwards.
+    """Restart the nodes with an index that holds only ``workload.index_share`` of the dataset.
 
-    A build without an index is restarted as well, so that both begin with empty caches.
+    At the end of the context they are restarted without the limit. A build without an index is restarted as
+    well, so that all builds begin with empty caches.
     """
     assert running.restart is not None
     assert workload.index_share is not None

@@ -33,8 +33,8 @@ _NEW_TENANT = DriveData(100)
 class NeighbourLoad:
     """Sends a workload while another tenant is quiet, floods the system with writes, or also deletes all documents.
 
-    The sample beside a delete lasts as long as the delete, so that no quiet time dilutes it. The flood goes on
-    meanwhile, because writes that wait for the delete can hold what other tenants need.
+    With a delete, the sample lasts exactly as long as the delete, so that all its latencies are affected. The flood of
+    writes continues during the delete, because writes that wait for it can hold resources that other tenants need.
     """
 
     def __init__(

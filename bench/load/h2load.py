@@ -27,7 +27,7 @@ FAILED = "FAILED"
 """The error of requests without a successful HTTP response."""
 
 _CONNECTIONS = 4
-_SPARE_S = 30.0
+_SPARE_S = 30.0  # how long h2load may run beyond its duration
 _GRPC_PREFIX = struct.Struct("!BI")  # of each message: whether it is compressed, and its length
 _GRPC_HEADERS = {"content-type": "application/grpc", "te": "trailers"}
 
@@ -98,12 +98,14 @@ class H2load:
             body = _GRPC_PREFIX.pack(0, len(body)) + body
             headers = {**headers, **_GRPC_HEADERS}
             connections = min(_CONNECTIONS, callers)
+            # -c is the number of connections, and -m that of concurrent streams on each, rounded up.
             options = (f"-c{connections}", f"-m{-(-callers // connections)}", *options)
         else:
             # HTTP/1.1 needs a connection for each concurrent request.
             options = ("--h1", f"-c{callers}", "-m1", *options)
         body_file = self._folder / "body"
         body_file.write_bytes(body)
+        # One thread (-t) sends the file as the body (-d) for the duration (-D).
         return await _run(
             *("-t1", f"-D{max(1, round(duration_s * 1_000))}ms", f"-d{body_file}", *options),
             *(f"-H{name}: {value}" for name, value in headers.items()),
@@ -122,7 +124,8 @@ def h2load_version() -> str:
 def read_output(output: str, answer_bytes: int) -> tuple[int, Counter[str]]:
     """Return the number of requests in h2load's output, and the number of each error.
 
-    Requests that are still open at the end may have received an answer each, which hides as many errors.
+    The count of NO_MESSAGE may be a little too low: the bytes received include answers to requests that were still open
+    when h2load stopped.
 
     Args:
         answer_bytes: The length of a correct answer.

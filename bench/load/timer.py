@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _CLOCK_MONOTONIC = 1  # the clock of time.monotonic
-_ABSOLUTE = 1
+_ABSOLUTE = 1  # TFD_TIMER_ABSTIME
 _ITIMERSPEC = struct.Struct("qqqq")  # interval (0: none) and time, each as seconds and nanoseconds
 
 

@@ -45,9 +45,10 @@ class PostgresServer:
     """A PostgreSQL server, running or not, that accepts connections without a password.
 
     Attributes:
-        folder: Holds its data directory and its log.
+        folder: Holds its data directory and the log of its messages.
         host: The address that it listens on.
-        through: A command prefix for its programs. If this process runs as root, so does the prefix.
+        through: A command prefix for its programs, for example to enter a network namespace. It runs before the
+            switch to ``plain_user``, so it keeps this process's privileges.
         environment: Environment variables for its programs, each as ``NAME=value``.
     """
 
@@ -93,6 +94,7 @@ class PostgresServer:
         data = self.folder / "data"
         log = ("-X", log_at, "--wal-segsize=1") if log_at else ()
         _run("initdb", "-D", data, "-U", SUPERUSER, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", *log)
+        # Accept clients from directly connected networks too, for a ``host`` other than the loopback address.
         with (data / "pg_hba.conf").open("a", encoding="ascii") as rules:
             rules.write("host all all samenet trust\n")
         if log_at:
@@ -187,7 +189,7 @@ def migrate(uri: str) -> None:
 
 
 def plain_user() -> str | None:
-    """Return the user for programs that refuse to run as root, or None if this process does not run as root."""
+    """Return the unprivileged user for programs that refuse root, or None if this process does not run as root."""
     return "nobody" if os.geteuid() == 0 else None
 
 

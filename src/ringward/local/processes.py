@@ -15,6 +15,7 @@ _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 def process_tree(pid: int) -> list[int]:
     """Return the ids of a process and of all its descendants."""
     found = [pid]
+    # The list grows while it is iterated, so the loop also visits the children that it finds.
     for parent in found:
         with suppress(OSError):  # a process can end while it is listed, and so can each of its threads
             for task in Path(f"/proc/{parent}/task").iterdir():
@@ -31,6 +32,7 @@ def cpu_s(pids: Iterable[int]) -> float:
     total_s = 0.0
     for pid in pids:
         with suppress(OSError):
+            # The fields follow the command's name, which is in parentheses and may contain spaces.
             fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
             clock = ~pid << 3 | 2  # what clock_getcpuclockid(3) returns; Python does not offer it
             # These two fields are cutime and cstime, the time of the children that have ended.
@@ -65,4 +67,5 @@ def peak_bytes(pids: Iterable[int]) -> int:
 
 def reset_peak(pid: int) -> None:
     """Reset the peak memory of a process to its current resident memory."""
+    # proc(5) defines the value 5 for this.
     Path(f"/proc/{pid}/clear_refs").write_text("5")
