@@ -21,7 +21,8 @@ MIN_SAMPLES = 3
 def compare_runs(before: BenchRun, after: BenchRun) -> str:
     """Return the differences between two runs as Markdown."""
     runs = {"before": before, "after": after}
-    earlier, later = ({_identity(row): row for row in run.rows} for run in (before, after))
+    earlier = {_identity(row): row for row in before.rows}
+    later = {_identity(row): row for row in after.rows}
     facts = (
         f"- {which}: {name}: {markdown_text(value)}"
         for which, run in runs.items()
@@ -32,11 +33,11 @@ def compare_runs(before: BenchRun, after: BenchRun) -> str:
         if only := [(_load(row), row.system) for key, row in rows.items() if key not in others]:
             tables.append(ReportTable(f"Measured {which} alone", ("load", "system"), only))
     if shared := [name for name in before.measures if name in after.measures]:
-        cells = [
-            (name, f"{old:.4g}", f"{new:.4g}", f"{_change(old, new):+.0%}")
-            for name in shared
-            for old, new in ((before.measures[name], after.measures[name]),)
-        ]
+        cells = []
+        for name in shared:
+            old = before.measures[name]
+            new = after.measures[name]
+            cells.append((name, f"{old:.4g}", f"{new:.4g}", f"{_change(old, new):+.0%}"))
         text = "Each was measured once in a run, so a change may be noise."
         tables.append(ReportTable("Starting and idling", ("what", "before", "after", "change"), cells, text))
     warnings = (f"**{markdown_text(warning)}**" for warning in _warnings(before, after))
@@ -44,13 +45,15 @@ def compare_runs(before: BenchRun, after: BenchRun) -> str:
 
 
 def _changes(pairs: Sequence[tuple[ResultRow, ResultRow]]) -> ReportTable:
-    found = [
-        (row, figure, old[name], new[name])
-        for earlier, row in pairs
-        for old, new in ((figures_of(earlier), figures_of(row)),)
-        for name, figure in FIGURES.items()
-        if name in old and name in new
-    ]
+    found = []
+    for earlier, row in pairs:
+        before = figures_of(earlier)
+        after = figures_of(row)
+        found += [
+            (row, figure, before[name], after[name])
+            for name, figure in FIGURES.items()
+            if name in before and name in after
+        ]
     comparable = [(row, figure, old, new) for row, figure, old, new in found if min(len(old), len(new)) >= MIN_SAMPLES]
     changed = [(row, figure, old, new) for row, figure, old, new in comparable if _is_change(old, new)]
     text = (

@@ -109,9 +109,10 @@ def _recovery_s(calls: Sequence[CallResult], *, ended_s: float, usual_s: float) 
     """Return the time from the end of the overload to the end of the last window whose calls failed or were slow."""
     for number in reversed(range(round(_AFTER_S / _WINDOW_S))):
         window = [call for call in calls if (call.start_s - ended_s) // _WINDOW_S == number]
-        if window and (
-            _answered_share(window) < 0.99 or median(call.latency_s for call in window) > 2 * usual_s + _SLACK_S
-        ):
+        if not window:
+            continue
+        slow_s = 2 * usual_s + _SLACK_S
+        if _answered_share(window) < 0.99 or median(call.latency_s for call in window) > slow_s:
             return (number + 1) * _WINDOW_S
     return 0.0
 

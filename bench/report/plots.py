@@ -83,7 +83,7 @@ def _beside_jobs(measures: Mapping[str, float], machine: str) -> Drawing:
     colours = dict(zip(systems, cycle(_COLOURS), strict=False))
     height = 0.8 / len(systems)
     for (figure, target), axes in zip(_BESIDE_JOBS.items(), drawing.subplots(1, 2, sharey=True), strict=True):
-        for (system, job, _), value in (each for each in values.items() if each[0][-1] == figure):
+        for (system, job, _), value in ((name, value) for name, value in values.items() if name[-1] == figure):
             place = jobs.index(job) - 0.4 + height * (systems.index(system) + 0.5)
             bar = axes.barh(place, value, height, color=colours[system], log=True)
             axes.bar_label(bar, [f"{value:.0f}"], padding=3, fontsize=7)

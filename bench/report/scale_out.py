@@ -25,6 +25,8 @@ SYSTEMS = ("ringward-postgres", "ringward-no-ring", "ringward-cluster", "ringwar
 DEFAULTS = {"systems": SYSTEMS, "nodes": (3, 6), "cpu_limit": 0.2}
 """The options that ``--scale-out`` sets, unless they are given."""
 
+_SINGLE_NODE = SYSTEMS[0]
+_NO_RING = SYSTEMS[1]
 _CPU = "server_cpu_us"
 _TEXT = (
     "Carried is the throughput relative to one node in the same turn, and needs a CPU limit. Efficiency is the CPU "
@@ -57,7 +59,7 @@ def add_carried(rows: Sequence[ResultRow], turn: int) -> None:
     for row in rows:
         if "nodes" not in row.parameters:
             continue
-        if single_per_s := singles.get(_same_build(SYSTEMS[0], row)):
+        if single_per_s := singles.get(_same_build(_SINGLE_NODE, row)):
             sample = row.samples[turn]
             carried = sample_figures(sample).get("per_s", 0) / single_per_s
             row.samples[turn] = replace(sample, figures={**sample.figures, "carried": carried})
@@ -91,8 +93,8 @@ def _summary(rows: Sequence[ResultRow]) -> Iterator[Sequence[str]]:
         carried = figures_of(row).get("carried")
         value = cpu_us[load, row.system, nodes]
         if nodes and value:
-            single = cpu_us.get((load, _same_build(SYSTEMS[0], row), None))
-            no_ring = cpu_us.get((load, _same_build(SYSTEMS[1], row), nodes))
+            single = cpu_us.get((load, _same_build(_SINGLE_NODE, row), None))
+            no_ring = cpu_us.get((load, _same_build(_NO_RING, row), nodes))
             yield (
                 *(load, system_text(row)),
                 *(f"{pick(carried):.2f}" if carried else MISSING for pick in (median, min)),

@@ -25,15 +25,14 @@ def share_tables(run: BenchRun, targets: Targets) -> Iterator[ReportTable]:
 
 
 def _cells(run: BenchRun, row: ResultRow, targets: Targets) -> Sequence[str]:
-    name = f"{row.system}-baseline"
-    baselines = [other for other in run.rows if other.system == name and is_same_load(row, other)]
+    baseline = f"{row.system}-baseline"
+    baselines = [other for other in run.rows if other.system == baseline and is_same_load(row, other)]
     figures = medians_of(row)
     cpu_us = figures.get("cpu_us")
     baseline_us = medians_of(baselines[0]).get("cpu_us") if baselines else None
     applying = [target for target in targets.target if target.applies_to(row)]
-    limits = (
-        each.at_most for target in applying for each in target.against if (each.system, each.figure) == (name, "cpu_us")
-    )
+    relatives = (relative for target in applying for relative in target.against)
+    limits = (each.at_most for each in relatives if (each.system, each.figure) == (baseline, "cpu_us"))
     outcomes = {result.outcome for target in applying for result in row_results(run, row, target)}
     # One missed limit outweighs all that were met.
     result = next((each.value for each in (Outcome.MISSED, Outcome.MET) if each in outcomes), "")

@@ -194,7 +194,8 @@ def _entries(found: Mapping[str, object], key: str) -> Iterator[tuple[str, objec
     for number, entry in enumerate(entries, 1):
         table = entry if isinstance(entry, dict) else {}
         names = [str(table[name]) for name in ("workload", "system", "measure") if name in table]
-        yield f"{key} {number} ({', '.join(names)})" if names else f"{key} {number}", entry
+        place = f"{key} {number} ({', '.join(names)})" if names else f"{key} {number}"
+        yield place, entry
 
 
 def _target(entry: object, place: str) -> PerformanceTarget:
@@ -276,13 +277,14 @@ def _absolute(
         value = (max if is_maximum else min)(figures_of(row)[name])
         wanted = f"{wanted} in every sample"
     outcome = _outcome(value <= limit if is_maximum else value >= limit)
-    note = _failure_note(row)
+    measured = FIGURES[name].text(value)
+    # Too many failed requests count as a miss, whatever the figure is.
+    if note := _failure_note(row):
+        return _result(row, name, wanted, Outcome.MISSED, measured, note)
     # Latency includes the load generator's own delay, so say when that may have caused the miss.
     if outcome is Outcome.MISSED and name.endswith("_ms") and lateness_ms(row) > limit / 2:
-        note = note or f"the load generator itself was {lateness_ms(row):.1f} ms late"
-    return _result(
-        row, name, wanted, Outcome.MISSED if _failure_note(row) else outcome, FIGURES[name].text(value), note
-    )
+        note = f"the load generator itself was {lateness_ms(row):.1f} ms late"
+    return _result(row, name, wanted, outcome, measured, note)
 
 
 def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterator[TargetResult]:
