@@ -1,7 +1,8 @@
 """Shows which figures changed between two runs by more than noise.
 
 A figure counts as changed if every sample of one run is above every sample of the other, and its median moved by at
-least a tenth: whole runs on one machine differ by about that much. Fewer than three samples a run show nothing.
+least a tenth: whole runs on one machine differ by about that much. A figure with fewer than three samples in either run
+is not compared.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ def compare_runs(before: BenchRun, after: BenchRun) -> str:
         for name, value in (("machine", run.machine), ("began", run.began), ("command", run.command))
     )
     tables = [_changes([(row, later[key]) for key, row in earlier.items() if key in later])]
+    # A row that only one run has cannot be compared, so it is just listed.
     for which, rows, others in (("before", earlier, later), ("after", later, earlier)):
         if only := [(_load(row), row.system) for key, row in rows.items() if key not in others]:
             tables.append(ReportTable(f"Measured {which} alone", ("load", "system"), only))

@@ -66,8 +66,8 @@ FIGURES: Mapping[str, Figure] = {
 """All figures, under the names that targets use.
 
 CPU time is for each completed request, or for each item of it. Memory is the maximum so far; the database's is shared
-by all systems. Systems count their own hits, and peers include those of sub-checks. Ringward also counts its round
-trips, without the reads of the head, which checks share.
+by all systems. ``hit_ratio`` comes from each system's own counters, which for a peer include sub-checks.
+``round_trips`` exists only for Ringward, and leaves out head reads, since many checks share one.
 """
 
 _PERCENTILES = {"p50_ms": 50.0, "p90_ms": 90.0, "p99_ms": 99.0, "p99_9_ms": 99.9, "max_ms": 100.0}

@@ -106,7 +106,12 @@ def overload_table(rows: Sequence[ResultRow]) -> ReportTable | None:
 
 
 def _recovery_s(calls: Sequence[CallResult], *, ended_s: float, usual_s: float) -> float:
-    """Return the time from the end of the overload to the end of the last window whose calls failed or were slow."""
+    """Return how long after the overload calls still failed or were slow, in whole windows of ``_WINDOW_S``.
+
+    Args:
+        ended_s: The end of the overload, counted from the start of the load.
+        usual_s: The median latency before the overload.
+    """
     for number in reversed(range(round(_AFTER_S / _WINDOW_S))):
         window = [call for call in calls if (call.start_s - ended_s) // _WINDOW_S == number]
         if not window:

@@ -66,6 +66,7 @@ def _overview(rows: Sequence[ResultRow], machine: str) -> Drawing:
     for name, axes in zip(names, drawing.subplots(1, len(names), sharey=True, squeeze=False)[0], strict=True):
         for row, load in zip(rows, loads, strict=True):
             if value := median(figures_of(row).get(name, (0,))):
+                # The bars of one load lie side by side, in a band of height 0.8 around its label.
                 place = lines.index(load) - 0.4 + height * (systems.index(system_text(row)) + 0.5)
                 bar = axes.barh(place, value, height, color=colours[system_text(row)], log=True)
                 axes.bar_label(bar, [FIGURES[name].text(value)], padding=3, fontsize=7)
@@ -227,4 +228,5 @@ def _svg(drawing: Drawing) -> str:
 
 
 def _nines(percentile: float) -> float:
+    """Return a percentile as its number of nines: 1 for 90, 2 for 99, 3 for 99.9."""
     return -math.log10(1 - percentile / 100)

@@ -103,6 +103,7 @@ def _tables(run: BenchRun, results: Sequence[TargetResult]) -> Iterator[ReportTa
     yield ReportTable("Figures", columns, [tuple(_row_cells(row, shown)) for row in rows], _FIGURES_TEXT)
     systems = [(system.name, system.version, system.note) for system in run.systems]
     yield ReportTable("Systems", ("system", "version", "settings"), systems)
+    # The suites have only measures. In a run with rows, most measures are about starting and idling.
     if run.measures:
         measures = [(name, f"{value:.4g}") for name, value in run.measures.items()]
         yield ReportTable("Starting and idling" if run.rows else "Measures", ("what", "figure"), measures)

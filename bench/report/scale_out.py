@@ -52,7 +52,7 @@ _SAMPLES_TEXT = (
 def add_carried(rows: Sequence[ResultRow], turn: int) -> None:
     """Add the figure ``carried`` to a workload's samples of one turn, if they had a CPU limit.
 
-    It is a cluster's throughput divided by that of the single node of the same build.
+    It says how many single nodes a cluster is worth: its throughput, divided by that of one node of the same build.
     """
     rows = [row for row in rows if _is_scaled(row) and len(row.samples) > turn and row.samples[turn].cpu_limit]
     singles = {row.system: sample_figures(row.samples[turn]).get("per_s") for row in rows}

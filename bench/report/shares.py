@@ -13,7 +13,11 @@ _COLUMNS = ("shape", "schema", "CPU µs", "database", "baseline", "share", "targ
 
 
 def share_tables(run: BenchRun, targets: Targets) -> Iterator[ReportTable]:
-    """One table for each system and size on which request shapes were measured."""
+    """Yield a table for each system and size on which request shapes were measured.
+
+    Request shapes are the workloads with the parameter ``schema``. The column ``share`` is the CPU time divided
+    by the baseline's, and ``target`` is the limit for that.
+    """
     groups: dict[str, list[ResultRow]] = {}
     for row in run.rows:
         if "schema" in row.parameters and not row.system.endswith("-baseline"):

@@ -1,13 +1,17 @@
 """Compares the results of a run with the targets of ``targets.toml``.
 
-A ``[[target]]`` applies to the rows of a workload and system; parameters, loop, rate and callers narrow it. ``at_most``
-and ``at_least`` limit the median of figures (see ``FIGURES``). ``against`` limits a figure relative to that of another
-system under the same load in the same run, or under the load with other ``parameters``; if that system was not
-measured, ``otherwise`` is the limit, if given. The system or size of an ``is_optional`` target need not be in the run.
-With ``in_every_sample``, ``at_most`` and ``at_least`` limit the worst sample instead of the median. A target with a
-``benchmark`` is checked only by that option; those of ``--scale-out`` and ``--overload`` need a CPU limit.
-A ``[[measure]]`` limits a figure that is taken once; a ``*`` in its name stands for any text.
-``source`` explains the limit.
+A ``[[target]]`` limits figures (see ``FIGURES``) of the rows of one ``workload`` and ``system``. Its other keys are:
+
+    parameters, loop, rate_per_s, callers
+                       Select only the rows that have these values.
+    at_most, at_least  Limits for the median of each named figure.
+    in_every_sample    Apply these two to the worst sample instead of the median.
+    against            Limits relative to another row of the same run; see ``RelativeLimit``.
+    is_optional        Don't fail if the system or the size was not in the run.
+    benchmark          Check the target only in that benchmark. Those of scale-out and overload need a CPU limit.
+    source             The reason for the limit.
+
+A ``[[measure]]`` limits a number that is measured once in a run; a ``*`` in its name stands for any text.
 """
 
 from __future__ import annotations
@@ -42,7 +46,7 @@ class InvalidTargets(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class RelativeLimit:
-    """A limit relative to another system, or to the same workload with other parameters.
+    """A limit relative to another system under the same load, or under the same workload with other parameters.
 
     Attributes:
         system: The system to compare with.
