@@ -125,9 +125,8 @@ async def _synchronizing(
     )
     # Change rows outside a session, so that the worker has to deliver all changes.
     async with engine.begin() as connection:
-        changes = (
-            await connection.execute(sa.update(_Document).where(_Document.id > rows * 0.9).values(owner="new"))
-        ).rowcount
+        updated = await connection.execute(sa.update(_Document).where(_Document.id > rows * 0.9).values(owner="new"))
+        changes = updated.rowcount
     yield ApplicationFigure("one worker, changes a second", changes / await _seconds(outbox.deliver), at_least=1000)
     if (await outbox.reconcile()).differences:
         raise RuntimeError("the worker has left differences")
@@ -148,12 +147,13 @@ async def _writing(
         arguments = (Path(__file__).with_name("application_writer.py"), uri, node.address, name, str(members))
         sides.append(await stack.enter_async_context(_writer(python, "-P", *arguments)))
         server.execute("VACUUM ANALYZE", name)
-    names = {each: f"{each} of a declared row" for each in ("insert", "update", "delete")}
-    for kind, name in (names | {"join": f"new member of a team of {members}"}).items():
+    row_kinds = {each: f"{each} of a declared row" for each in ("insert", "update", "delete")}
+    for kind, name in (row_kinds | {"join": f"new member of a team of {members}"}).items():
         times: dict[Any, list[float]] = {side: [] for side in sides}
-        for number in range(1, 1 + (_ROUNDS if kind in names else _ROUNDS // 10 + 1)):
+        rounds = _ROUNDS if kind in row_kinds else _ROUNDS // 10 + 1
+        for number in range(1, rounds + 1):
             # Reverse the order in every other round, so that neither side always goes first.
-            for side in sides[:: (-1) ** number]:
+            for side in reversed(sides) if number % 2 else sides:
                 times[side].append(await side(f"{kind} {number}\n"))
         ours, *theirs = map(median, times.values())
         yield ApplicationFigure(f"{name}, ms", 1000 * ours)
@@ -208,7 +208,7 @@ async def _listing(
     def permitted(user: str, client: AsyncClient = node.client, key: Any = _Document.id) -> Awaitable[Any]:
         return permitted_async(client, f"user:{user}", "view", "document", key)
 
-    async def written_in(user: str) -> Any:
+    async def hard_coded(user: str) -> Any:
         return _Document.folder.in_(sa.bindparam(None, [*shares[user]], literal_execute=True))
 
     async def lookup() -> None:
@@ -221,7 +221,7 @@ async def _listing(
     # folders' ids hard-coded.
     references: dict[str, Callable[[], Awaitable[Any]]] = {
         "small": partial(permitted, "small", other.client, _Document.__table__.c.id),
-        **{user: partial(written_in, user) for user in shares},
+        **{user: partial(hard_coded, user) for user in shares},
     }
     for user, reference in references.items():
         sides = {

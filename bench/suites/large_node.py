@@ -158,7 +158,10 @@ class MeasuredNode:
         # Read the peak only now, not after the first merge: the small types merge first.
         if merges and await self._is_complete():
             peak["peak bytes a relationship in a merge"] = await self._per_relationship(self.peak_bytes)
-        return {"merges": merges, **peak, **(failures if merges or any(failures.values()) else {})}
+        figures = {"merges": merges, **peak}
+        if merges or any(failures.values()):
+            figures.update(failures)
+        return figures
 
     async def beside_import(self, rows: int, *, file: Path, rate_per_s: float) -> Mapping[str, float]:
         """Send checks at a fixed rate while ``ringward import`` adds the rows."""

@@ -79,11 +79,13 @@ class LargeTenantRunner:
         progress.set_total(len(self.parts))
         for size, parts in self.parts.items():
             progress.describe(f"filling and measuring {size} tuples")
+            # The parts that share a node form one group, and each other part is a group of its own.
             together = [part for part in parts if part in _ON_ONE_NODE]
+            groups = [together] if together else []
+            groups += [[part] for part in parts if part not in together]
             with ExitStack() as stack:
                 parent = self._options.keep or stack.enter_context(server_folder())
-                # The parts that share a node form one group, and each other part is a group of its own.
-                for group in filter(None, (together, *([part] for part in parts if part not in together))):
+                for group in groups:
                     try:
                         async with (
                             large_database(parent, LargeData(size)) as database,  # undoes the changes of other parts
