@@ -3,8 +3,8 @@
 They measure only Ringward and its baseline, and report named figures instead of rows of samples.
 Start at large_tenant.py, beside_jobs.py or application.py; each runs one benchmark.
 
-    --large      large_tenant.py runs the parts, and large_node.py measures one node
-    --jobs       beside_jobs.py measures checks beside each job of jobs.py
+    --large      large_tenant.py measures how cost grows with a tenant's size; large_node.py measures one node for it
+    --jobs       beside_jobs.py measures how much each job of jobs.py, such as an import, delays checks
     both         large_database.py fills PostgreSQL with one large tenant, and changes it by SQL
     application  application.py measures a SQLAlchemy application; application_writer.py is its writing process
 """

@@ -1,7 +1,11 @@
-"""Measures a SQLAlchemy application's first load, outbox and list pages, for ``ringward bench application``.
+"""Measures a SQLAlchemy application that uses Ringward's client, for ``ringward bench application``.
 
-The application has documents in folders of a hundred, on the PostgreSQL server of the node. One user owns 50
-documents; the others may view a fortieth and a half of the folders. The sides of each comparison take turns.
+It times the first copy of the application's rows to Ringward, the outbox that delivers later changes, and
+list pages that are filtered by permission.
+
+The application has documents in folders of a hundred, on the PostgreSQL server of the node. The user
+``small`` owns 50 documents, ``medium`` may view a fortieth of the folders, and ``large`` half of them.
+The two sides of each comparison take turns.
 """
 
 from __future__ import annotations
@@ -120,6 +124,7 @@ async def _synchronizing(
         await connection.run_sync(_ApplicationBase.metadata.create_all)
         await connection.execute(sa.text(_FILL.format(rows=rows, folders=rows // 100)))
         await connection.execute(sa.text("TRUNCATE ringward_outbox"))  # as if the rows were older than the triggers
+    # Each row gives two relationships: its parent and its owner.
     yield ApplicationFigure(
         "first load, relationships a second", 2 * rows / await _seconds(partial(outbox.reconcile, repair=True))
     )
@@ -175,6 +180,8 @@ def _python_of(baseline: Path | None) -> list[str]:
 
 @asynccontextmanager
 async def _writer(*command: str | Path) -> AsyncIterator[Callable[[str], Awaitable[float]]]:
+    """Run ``application_writer.py``, and yield a function that sends it a line and returns the seconds it reports."""
+
     async def write(line: str) -> float:
         process.stdin.write(line.encode())
         if not (answer := await process.stdout.readline()):
@@ -241,7 +248,10 @@ async def _listing(
     ]
     yield ApplicationFigure("node's CPU for the largest filter, ms", 1000 * median(ours for ours, _ in pairs))
     yield ApplicationFigure(
-        "  relative to a lookup", median(ours / max(theirs, 0.01) for ours, theirs in pairs), at_most=1 / 50
+        # The lower bound keeps the divisor above 0.
+        "  relative to a lookup",
+        median(ours / max(theirs, 0.01) for ours, theirs in pairs),
+        at_most=1 / 50,
     )
 
 
@@ -293,6 +303,7 @@ async def _seconds(work: Callable[[], Awaitable[object]]) -> float:
 
 
 async def _cpu_s(node: _NodeProcess, work: Callable[[], Awaitable[object]], times: int) -> float:
+    """Run the work several times, and return the node's mean CPU time for one run."""
     before_s = cpu_s([node.pid])
     for _ in range(times):
         await work()

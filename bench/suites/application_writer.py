@@ -1,7 +1,10 @@
-"""Commits one change of a declared row for each line of input, and prints how long it took, delivery included.
+"""Commits one change for each line of input, and prints how long it took, delivery to Ringward included.
 
-``application.py`` runs this file with the Python of each build that it compares, so it uses only the client of 0.2.0.
-The arguments are a database, a node, a tenant and the size of a large team.
+A line is a kind of change and a number, such as ``update 7``. The arguments are a database, a node, a tenant
+and the size of a large team.
+
+``application.py`` runs this file with the Python of each build that it compares, so it may use only what
+the client of 0.2.0 offers.
 """
 
 from __future__ import annotations

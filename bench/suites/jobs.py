@@ -29,7 +29,8 @@ from ringward.proto.base.v1.service_pb2 import SchemaWriteRequest
 
 Work = Callable[[], Awaitable[None]]
 
-_USUAL_SIZE = 1_100_000  # the rows of the jobs are given for this size, and scale with it
+# The numbers of rows and writes below apply to a tenant of this size, and scale with the actual size.
+_USUAL_SIZE = 1_100_000
 _IMPORTED = 200_000
 _DELETED = 60_000
 _INSERTED_AT_ONCE = 10_000
@@ -64,9 +65,9 @@ class Jobs:
 
     @asynccontextmanager
     async def busy_loops(self) -> AsyncIterator[Work]:
-        """Keep each core busy with a process that has nothing to do with the node: the floor for the other jobs.
+        """Keep each core busy with an unrelated process, which shows the latency that the scheduler alone adds.
 
-        They have the usual priority, like the backends of PostgreSQL that work for a job.
+        The processes have the usual priority, like the backends of PostgreSQL that work for a job.
         """
         loop = partial(run_program, _BUSY_LOOP, log=self._folder / "job.log", within_s=MAX_S)
 
@@ -136,6 +137,7 @@ class Jobs:
     async def writing_schemas(self) -> AsyncIterator[Work]:
         """Write versions of a large schema to a new tenant, one after the other."""
         endpoint = PermifyEndpoint(self._running.addresses[:1], await self.new_tenant())
+        # Enlarge the drive's schema with ``_SCHEMA_TYPES`` copies of its document type, each under another name.
         document = DriveData().schema.partition("entity document")[2]
         schema = DriveData().schema + "".join(f"entity kind{'x' * n}{document}" for n in range(_SCHEMA_TYPES // 2))
         schema += "".join(f"entity sort{'x' * n}{document}" for n in range(_SCHEMA_TYPES // 2))
@@ -152,7 +154,7 @@ class Jobs:
     async def merging(self) -> AsyncIterator[Work]:
         """Add rows until the node has merged its index.
 
-        A tenant that is too small to be packed never merges, so the job also ends after ``imported_rows`` rows.
+        The index of a small tenant is never merged, so the job also ends after ``imported_rows`` rows.
         """
         merges = partial(self._running.metric_total, "ringward_index_merges_total")
 

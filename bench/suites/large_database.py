@@ -1,4 +1,8 @@
-"""Fills a PostgreSQL server with one large tenant by SQL, and keeps it for later runs."""
+"""Fills a PostgreSQL server with one large tenant by SQL, and keeps it for later runs.
+
+The table ``drive`` holds one copy of the drive's tuples, numbered by ``place``. All statements generate their
+rows from it, by combining each id with the number of a copy (see ``workloads/large.py``).
+"""
 # ruff: noqa: S608 - statements contain only constants and numbers
 
 from __future__ import annotations
@@ -24,9 +28,11 @@ _MAX_SCRIPT_S = 6 * 3_600.0
 _COLUMNS = "entity_type, entity_id, relation, subject_type, subject_id, subject_relation"
 _VALUES = f"""entity_type, {UUID_SQL.format("entity_id")}, relation,
     subject_type, {UUID_SQL.format("subject_id")}, subject_relation"""
-# At this level, index builds and inserts that follow a TRUNCATE in their transaction write no WAL.
+# Settings for the fill. With wal_level minimal, neither index builds nor inserts after a TRUNCATE write WAL.
 _FILLING = {"wal_level": "minimal", "max_wal_senders": "0", "maintenance_work_mem": "256MB", "jit": "off"}
 
+# Creates a transaction for each batch of rows, drops the indexes, inserts all copies, and builds the indexes again. The
+# table ``filled`` records the last transaction, for ``_RESTORE``.
 _FILL = """
 SET session_replication_role = replica; -- no triggers, so no history
 SET max_parallel_maintenance_workers = 0;
@@ -58,6 +64,7 @@ CREATE TABLE filled AS SELECT id AS newest FROM ringward.transactions ORDER BY i
 CHECKPOINT;
 """
 
+# Wraps one statement in a transaction of the large tenant, with triggers off.
 _CHANGE = f"""
 SET session_replication_role = replica;
 BEGIN;
@@ -79,6 +86,7 @@ VACUUM ANALYZE ringward.tuples;
 CHECKPOINT;
 """
 
+# Undoes all changes since the fill: removes later rows and transactions, and revives deleted rows.
 _RESTORE = f"""
 SET enable_seqscan = off;
 DELETE FROM ringward.tuples WHERE created > (TABLE filled);
@@ -114,7 +122,9 @@ class LargeDatabase:
         )
 
     async def insert(self, rows: int, *, offset: int) -> None:
-        """Add rows in one transaction, from copies of the drive with negative numbers.
+        """Add new rows in one transaction.
+
+        They come from copies -1, -2 … of the drive, which neither the fill nor an import uses.
 
         Args:
             offset: How many rows were added before.

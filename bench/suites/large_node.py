@@ -1,4 +1,4 @@
-"""Measures one node over a large tenant: its memory, its load, and the CPU of its requests."""
+"""Measures one node over a large tenant: its memory, its time to load the tenant, and the CPU of its requests."""
 
 from __future__ import annotations
 
@@ -44,7 +44,8 @@ class MeasuredNode:
         self._idle_bytes = resident_bytes([self._pid])
         self._checks = data.checks()
         self._others: Mapping[str, Iterator[Operation]] = {"bulk check": data.bulk_checks(), "lookup": data.lookups()}
-        self._batch = data.drive.size // 10  # 10 000, or fewer below the size of a full copy
+        # The unit for numbers of rows and checks: 10 000, or fewer if the tenant is smaller than one full copy.
+        self._batch = data.drive.size // 10
 
     @classmethod
     @asynccontextmanager
@@ -95,13 +96,14 @@ class MeasuredNode:
     async def compare(self, reference: MeasuredNode, *, kind: str, runs: int, against: str) -> Mapping[str, float]:
         """Send the same requests to this node and the reference in turns, and compare their CPU time.
 
-        The first turn is a warm-up. Each node goes first for half of a turn, since the second finds the rows in the
-        cache of a shared database.
+        The first turn is a warm-up. Each turn has the order A, B, B, A, because the node that goes second finds the
+        rows in the cache of a shared database.
 
         Args:
             kind: ``check``, ``bulk check`` or ``lookup``.
             against: What the names of the figures call the reference.
         """
+        # Send fewer bulk checks and lookups than checks, and few enough that no node runs out of them.
         count = reference._batch // 8 if kind == "check" else reference._batch // max(200, 2 * (runs + 1))
         turns = []
         for _ in range(runs + 1):
@@ -208,6 +210,7 @@ class MeasuredNode:
         return sum(use.cpu_s for use in meter.read()) * 1e6 / len(calls)
 
     async def _completeness(self, event: str) -> Mapping[str, float]:
+        """Return figures that are 0 as long as the node holds the whole tenant and has evicted nothing."""
         return {
             f"incomplete tenants after {event}": float(not await self._is_complete()),
             f"evictions until the end of {event}": await self._metric("evictions_total"),

@@ -1,4 +1,8 @@
-"""Runs the parts of ``--large``, each of which measures nodes with a certain budget over one large tenant."""
+"""Measures how memory and CPU time grow with the size of one tenant, for ``--large``.
+
+The benchmark has parts, such as ``load`` and ``merge``, which ``-w`` selects. Each part starts nodes with
+a certain memory budget for their index. ``docs/reference/benchmark.md`` lists the parts and their budgets.
+"""
 
 from __future__ import annotations
 
@@ -38,9 +42,11 @@ _WHOLE_BYTES = 110
 _PARTIAL_BYTES = 20
 _BASELINE_PARTS = {f"baseline-{budget}": budget for budget in (_PARTIAL_BYTES, _WHOLE_BYTES, 200)}
 _ON_ONE_NODE = ("load", "check", "lookup", "delete")
-_PARTS = (*_ON_ONE_NODE, "partial", *_BASELINE_PARTS, "memory-limit", "merge", "import")  # the slowest to undo last
+# The parts in the order in which they run. Those whose changes to the database take longest to undo come last.
+_PARTS = (*_ON_ONE_NODE, "partial", *_BASELINE_PARTS, "memory-limit", "merge", "import")
 _KINDS = ("check", "bulk check", "lookup")
-_MEDIUM_SIZE = 5_000_000  # the largest for the baseline's load, deletes and imports
+# Up to this size, ``delete`` and ``import`` run, and ``load`` also measures the baseline. Above it, ``memory-limit`` runs.
+_MEDIUM_SIZE = 5_000_000
 _IMPORTED = 1_000_000
 _RATE_PER_S = 500.0
 
@@ -110,6 +116,7 @@ def _choose_parts(sizes: Sequence[int], patterns: Sequence[str], *, has_baseline
     def matches(size: int, part: str, pattern: str) -> bool:
         absent = ("memory-limit",) if size <= _MEDIUM_SIZE else ("delete", "import")
         exists = part not in absent and (has_baseline or part not in _BASELINE_PARTS)
+        # A pattern may select a part at all sizes ("load"), or at one ("load tuples=5000000").
         return exists and (fnmatchcase(part, pattern) or fnmatchcase(f"{part} tuples={size}", pattern))
 
     for pattern in patterns:
