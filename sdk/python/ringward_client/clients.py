@@ -87,7 +87,15 @@ class _ClientBase:
         )
         access = NodeAccess(address, fixed_token, tenant, bool(tls), ca, certificate, key, files.server_name, timeout)
         channels = Channels(access, [*_CHANNEL_OPTIONS, *keepalive_options()])
-        self._scope = Scope(address, tenant, depth, timeout, callable(token), RetryBudget(), RetryBudget())
+        self._scope = Scope(
+            address,
+            tenant,
+            depth,
+            timeout,
+            renews_token=callable(token),
+            read_budget=RetryBudget(),
+            write_budget=RetryBudget(),
+        )
         self._blocking = Connection(channels, access, token_function)
         self._async = AsyncConnection(channels, access, token_function)
 

@@ -151,12 +151,13 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         for place, each in enumerate(filters):
             path, create = each if isinstance(each, tuple | list) else (each, FieldListFilter.create)
             fields = get_fields_from_path(self.model, path) if isinstance(path, str) else []
-            if any(field.related_model and self._guarded_admin(field.related_model) for field in fields):
-                is_plain_key = each is path and fields[-1].related_model
-                filters[place] = (
-                    path,
-                    RelatedOnlyFieldListFilter if is_plain_key else partial(restricted_filter, create),
-                )
+            if not any(field.related_model and self._guarded_admin(field.related_model) for field in fields):
+                continue
+            # A bare path to a relation, for which the admin has chosen no filter class.
+            if each is path and fields[-1].related_model:
+                filters[place] = (path, RelatedOnlyFieldListFilter)
+            else:
+                filters[place] = (path, partial(restricted_filter, create))
         return filters
 
     def get_urls(self) -> list[Any]:

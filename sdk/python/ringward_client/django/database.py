@@ -190,7 +190,10 @@ class _DjangoCatalog:
     """
 
     def __init__(self, *, is_sqlite: bool) -> None:
-        self._ids = (models.IntegerField, models.CharField, models.TextField, *[models.UUIDField] * (not is_sqlite))
+        # The fields whose text in SQL is the id. SQLite stores a UUID without its hyphens.
+        self._ids: tuple[type, ...] = (models.IntegerField, models.CharField, models.TextField)
+        if not is_sqlite:
+            self._ids += (models.UUIDField,)
 
     def column(self, column: Any) -> Column:
         schema, table = split_identifier(column.model._meta.db_table)

@@ -217,13 +217,18 @@ def _manager_filter(
     where = sorted((column.name, sorted(map(id_text, values))) for column, values in source.where)
     key = f"{kind}.{source.name}:{digest(related.path, source.subject_type, source.subject_relation, where)}"
     manager = ManagerFilter(kind, key, f"{kind}.{source.name} (from {related.path!r})", related.all_rows)
+    if related.all_rows:
+        return Restriction(), manager
     if related.all_rows is not None:
-        return Restriction() if related.all_rows else _shown_rows(field, source), manager
+        return _shown_rows(field, source), manager
     try:
         rows = _shown_rows(field, source)
     except InvalidDeclaration as error:
         return Restriction(), manager._replace(refusal=str(error))
-    return Restriction(reads=rows.reads), manager._replace(conditions=rows.conditions) if rows.conditions else None
+    watched = Restriction(reads=rows.reads)
+    if not rows.conditions:  # the manager hides nothing
+        return watched, None
+    return watched, manager._replace(conditions=rows.conditions)
 
 
 def _shown_rows(field: Any, source: Source) -> Restriction:

@@ -58,12 +58,16 @@ class Endpoint:
         self.name = f"{type(view).__name__}.{self._handler}"
 
         names = [self.action, ASYNC_NAMES.get(self.action, self.action), self._handler]
-        marks = (getattr(each, "ringward_exemption", "") for each in (*(getattr(view, n, None) for n in names), view))
+        # A mark on a method takes precedence over one on the view.
+        candidates = (*(getattr(view, name, None) for name in names), view)
+        marks = (getattr(each, "ringward_exemption", "") for each in candidates)
         self.mark: str = next(filter(None, marks), "")
 
-        names += ("update", "aupdate") if self.action == "partial_update" else ()
+        if self.action == "partial_update":
+            names += ("update", "aupdate")
         self._mapped: str = next(filter(None, map(self._mapping.get, names)), "")
-        self.permission = self._mapped or self.named(_VERBS.get(_METHODS.get(self.action, self.method), "change"))
+        verb = _VERBS.get(_METHODS.get(self.action, self.method), "change")
+        self.permission = self._mapped or self.named(verb)
         self.target = self._target()
 
     def named(self, *names: str) -> str:

@@ -63,7 +63,7 @@ def restriction_of(manager: Any, *, key: Any = None, replaced: Collection[Any] =
         # Drop the conditions that read only replaced fields. That is sound only for the operands of an AND.
         if query.where.connector == models.Q.AND:
             query.where.children = [
-                each for each in query.where.children if not set() < {*_reads(each, query, key)} <= ignored
+                each for each in query.where.children if not _is_nonempty_subset({*_reads(each, query, key)}, ignored)
             ]
         if not query.where:
             return Restriction()
@@ -92,6 +92,10 @@ def _evaluated(manager: Any) -> tuple[Any, Any]:
         except Exception as error:
             raise InvalidDeclaration(f"raises {error!r} outside of a request") from error
         return instance, rows
+
+
+def _is_nonempty_subset(items: set[Any], others: set[Any]) -> bool:
+    return bool(items) and items <= others
 
 
 def _refuse_query() -> NoReturn:

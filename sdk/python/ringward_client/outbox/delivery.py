@@ -134,9 +134,8 @@ class Delivery:
             return [], [], {entities[0]: reason}
         # Bisect to find the unreadable entities, so that they block no others.
         middle = entities[len(entities) // 2]
-        low, high = (
-            self._read(transaction, [m for m in marks if (m.entity < middle) is side]) for side in (True, False)
-        )
+        low = self._read(transaction, [mark for mark in marks if mark.entity < middle])
+        high = self._read(transaction, [mark for mark in marks if mark.entity >= middle])
         return low[0] + high[0], low[1] + high[1], low[2] | high[2]
 
     def _rows_of_deleted(self, deletions: Collection[Mark]) -> tuple[list[Row], set[str]]:
@@ -157,13 +156,13 @@ class Delivery:
             rows += self.stored.attributes(entity={"type": kind, "ids": [*ids]})
             # The id ``*`` would match wildcard grants, and an empty list would match every subject of the type.
             for row in self.stored.relationships(subject={"type": kind, "ids": [*ids - {"*"}] or [""]}):
-                if (row[0], row[2]) not in declared:
+                entity_type, entity_id, relation, _, subject_id, _, _ = row
+                if (entity_type, relation) not in declared:
                     rows.append(row)
-                elif f"{kind}:{row[4]}" in wrapped and row[1] not in deleted.get(row[0], ()):
-                    dependents[row[0]].add(f"{row[0]}:{row[1]}")
-        return rows, {
-            each for kind in dependents if self.database.stores(declarations[kind]) for each in dependents[kind]
-        }
+                elif f"{kind}:{subject_id}" in wrapped and entity_id not in deleted.get(entity_type, ()):
+                    dependents[entity_type].add(f"{entity_type}:{entity_id}")
+        kinds_here = [kind for kind in dependents if self.database.stores(declarations[kind])]
+        return rows, {each for kind in kinds_here for each in dependents[kind]}
 
     def _marks_of_dependents(self, entities: Collection[str]) -> Iterator[Mark]:
         """Yield a mark for each dependent, flagged as deleted if a cascade has removed its row too."""

@@ -124,12 +124,14 @@ def _watches(declaration: Declaration, catalog: Catalog) -> Iterator[Watch]:
         for column, via in (*((each, None) for each in columns), *source.reads):
             found[_place(source, column, via, catalog)].append((source, column))
     for number, ((key, subject, via), uses) in enumerate(found.items()):
+        is_own = number == 0
         stored = [None if each is None else catalog.column(each) for each in (key, subject, via)]
-        name = digest(declaration.type, number == 0, [each and each[1:4] for each in stored])
+        # Installed triggers contain both digests, so their inputs must stay the same in every release.
+        name = digest(declaration.type, is_own, [each and (each.table, each.name, each.is_id) for each in stored])
         names = sorted({catalog.column(each).name for each in (key, *(column for _, column in uses))})
         sources = [*{id(source): source for source, _ in uses}.values()]
         version = digest(name, names, sorted(_meaning(each, catalog) for each in sources))
-        yield Watch(name, version, declaration.type, catalog.column(key), stored[1], names, number == 0, via, sources)
+        yield Watch(name, version, declaration.type, catalog.column(key), stored[1], names, is_own, via, sources)
 
 
 def _place(source: Source, column: Any, via: Any, catalog: Catalog) -> tuple[Any, Any, Any]:

@@ -170,8 +170,9 @@ def _canonical_key(value: Any, column: Any) -> Any:
 
 
 def _holds(column: Any, ids: Collection[str]) -> Any:
+    """Return the condition that a column refers to one of the ids, in any case if the key ignores case."""
     if (key := caseless_key(column)) is None:
         return holds(column, ids)
-    return (column if repr(column.type) == repr(key.type) else _canonical_key(column, column)).in_(
-        values_of(column, ids)
-    )
+    # A column of another type than the key may not ignore case, so compare the key of the row that it refers to.
+    compared = column if repr(column.type) == repr(key.type) else _canonical_key(column, column)
+    return compared.in_(values_of(column, ids))

@@ -62,9 +62,9 @@ class SqliteTriggers:
         Triggers of 0.3.0 lack some unique keys. They pass, since only REPLACE needs those; a renewal adds them.
         """
         present = self._definitions.get(watch.name, {})
-        keys = (
-            [each for each in self._keys(watch) if each.is_plain and not _has_same_mark(each, watch)] if present else []
-        )
+        keys = []
+        if present:
+            keys = [each for each in self._keys(watch) if each.is_plain and not _has_same_mark(each, watch)]
         return (
             bool(self.columns(watch))
             and self.installed.get(watch.name, "").lower() == watch.key.table.lower()
