@@ -3,6 +3,9 @@
 A failed call raises, and never looks like a denial. Both clients run the same operations: generators that yield steps
 and do no I/O. A connection performs those steps, blocking or with asyncio. The package imports nothing from the server.
 
+A *declared model* is a Django or SQLAlchemy model whose ``__ringward__`` says which of its columns are relations and
+attributes. The *outbox* copies their changes to Ringward. A *list filter* is an SQL condition for the permitted rows.
+
     the interface     clients.py, values.py, errors.py, typed.py (for generated types), pending.py (a missing await)
     operations        operations.py (checks and lookups), data.py, administration.py, watching.py
     running them      steps.py (retries and paging), connection.py (gRPC channels), tokens.py (bearer tokens)

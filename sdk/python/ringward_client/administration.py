@@ -17,7 +17,7 @@ from .values import Ban, ErasureResult, Tenant
 def create_tenant(scope: Scope, tenant: str, name: str = "", *, reason: str = "") -> Steps[None]:
     """Register a tenant.
 
-    The key needs the role ``admin``.
+    The API key needs the role ``admin``.
     """
     call = new_call(scope, "/base.v1.Tenancy/Create", "base.v1.TenantCreate", id=tenant, name=name)
     yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
@@ -26,14 +26,14 @@ def create_tenant(scope: Scope, tenant: str, name: str = "", *, reason: str = ""
 def delete_tenant(scope: Scope, tenant: str, *, reason: str = "") -> Steps[None]:
     """Delete a tenant with all its schemas and data.
 
-    The key needs the role ``admin``.
+    The API key needs the role ``admin``.
     """
     call = new_call(scope, "/base.v1.Tenancy/Delete", "base.v1.TenantDelete", id=tenant)
     yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
 
 
 def tenants(scope: Scope) -> Items[Tenant]:
-    """Yield the registered tenants that the key may use."""
+    """Yield the registered tenants that the API key may use."""
     return paged(
         scope,
         new_call(scope, "/base.v1.Tenancy/List", "base.v1.TenantList"),
@@ -76,7 +76,7 @@ def erase(
 ) -> Steps[ErasureResult]:
     """Permanently erase a subject, with its history and its logged decisions.
 
-    The call takes two seconds or more. The key needs the role ``admin``.
+    The call takes two seconds or more. The API key needs the role ``admin``.
 
     Args:
         dry_run: Only report what would happen.

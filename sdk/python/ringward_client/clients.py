@@ -32,7 +32,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 Pem = bytes | str | PathLike[str] | None
 
-_SAME: Any = object()
+_SAME: Any = object()  # the default of ``using(tenant=…)``, which must differ from None
 _CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
     ("grpc.lb_policy_name", "round_robin"),
     ("grpc.use_local_subchannel_pool", 1),  # a forked process must not find its parent's sockets
@@ -123,6 +123,8 @@ def stored_rows(client: _ClientBase, wait: Callable[[Coroutine[Any, Any, Any]], 
     return StoredRows(client._scope, (lambda steps: wait(client._async.run(steps))) if wait else client._blocking.run)
 
 
+# The next four functions turn an operation into a method of a client: blocking or for asyncio, and with one result or
+# many.
 def _blocking(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[Concatenate[_ClientBase, P], T]:
     @wraps(operation)
     def method(self: _ClientBase, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -158,6 +160,7 @@ def _async_iterating(
     return method
 
 
+# For ``permitted`` of Django and SQLAlchemy. These are not methods, so they take the client as their first argument.
 permitted_rows = _blocking(operations.permitted_rows)
 permitted_rows_async = _awaited(operations.permitted_rows)
 

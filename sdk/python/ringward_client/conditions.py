@@ -42,7 +42,8 @@ class Expressions(Protocol[E]):
 def columns_of(declaration: Declaration) -> dict[str, Any]:
     """Return the declared relations and boolean attributes that are one column of the entity's row, by their names.
 
-    They apply only to rows of the declared class.
+    A name is ``public`` for an attribute, and ``owner@user`` or ``team@team#member`` for a relation.
+    The columns apply only to rows of the declared class.
     """
     found: dict[str, list[Any]] = {}
     for source in declaration.sources:

@@ -40,7 +40,7 @@ PING_INTERVAL_MS = 6_000
 PING_TIMEOUT_MS = 3_000
 """If a ping gets no answer within this time, the connection is closed, and its calls fail as unavailable."""
 
-_GEVENT_THREADS = 1_000  # as many as a worker of Gunicorn has connections
+_GEVENT_THREADS = 1_000  # one for each connection that a Gunicorn worker accepts
 
 T = TypeVar("T")
 Options = Sequence[tuple[str, int | str]]
@@ -91,12 +91,15 @@ def keepalive_options() -> Options:
     return [
         ("grpc.keepalive_time_ms", PING_INTERVAL_MS),
         ("grpc.keepalive_timeout_ms", PING_TIMEOUT_MS),
-        ("grpc.http2.ping_timeout_ms", PING_TIMEOUT_MS),  # without it gRPC waits a minute, whatever the other says
-        ("grpc.keepalive_permit_without_calls", 1),  # or the first call after a pause would find the dead connection
+        # With keepalive_timeout_ms alone, gRPC would still wait a minute for the answer to a ping.
+        ("grpc.http2.ping_timeout_ms", PING_TIMEOUT_MS),
+        # Ping idle connections too. Otherwise the first call after a pause would be sent on a dead one.
+        ("grpc.keepalive_permit_without_calls", 1),
         ("grpc.http2.max_pings_without_data", 0),  # a watch sends nothing after its request
         ("grpc.initial_reconnect_backoff_ms", 100),
         ("grpc.max_reconnect_backoff_ms", 2_000),
-        ("grpc.min_reconnect_backoff_ms", 5_000),  # in fact the time limit for connecting; a frozen node still accepts
+        # Despite its name, this is the timeout for connecting. A frozen node accepts connections, and never answers.
+        ("grpc.min_reconnect_backoff_ms", 5_000),
     ]
 
 
@@ -106,11 +109,15 @@ def is_token_replaced(call: Call, headers: Mapping[str, object]) -> bool:
 
 
 class Channels:
-    """Opens a channel on first use, one for each process and event loop: a channel works in no other."""
+    """Opens a channel on first use.
+
+    Each process and event loop gets its own, since a channel works only where it was opened.
+    """
 
     def __init__(self, access: NodeAccess, options: Options = ()) -> None:
         self._access = access
         self._options = [*channel_options(access), *options]
+        # Maps (process id, loop) to a channel and its stubs. The loop is None for the blocking channel.
         self._open: dict[tuple[int, asyncio.AbstractEventLoop | None], tuple[Any, dict[object, Any]]] = {}
 
     def stub(self, call: Call, loop: asyncio.AbstractEventLoop | None, kind: str = "unary_unary") -> Any:
@@ -241,6 +248,7 @@ class _ConnectionBase:
         return send(call.request, timeout=timeout_s, metadata=self._metadata_of(call, token))
 
     def _open(self, call: Call, loop: asyncio.AbstractEventLoop | None, token: str) -> Any:
+        """Open the stream of a call, without a timeout."""
         return self.channels.stub(call, loop, "unary_stream")(call.request, metadata=self._metadata_of(call, token))
 
     def _idle_timeout_error(self, step: Receive) -> CallFailed:

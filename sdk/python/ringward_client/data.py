@@ -95,8 +95,9 @@ def attributes(scope: Scope, entity: str, **options: Unpack[ReadOptions]) -> Ite
 def current_token(scope: Scope) -> Steps[str]:
     """Return the snap token of the current state, so that you can read at it and then watch from it.
 
-    The key needs the role ``read``.
+    The API key needs the role ``read``.
     """
+    # Every read reports its snap token, so read with a filter that matches nothing.
     nothing = {"entity": {"type": "_", "ids": ["_"]}}
     call = new_call(scope, *_READ, tenant_id=scope.tenant, filter=nothing, page_size=1)
     response = yield from retried(call, read_policy, scope.read_budget)
@@ -158,6 +159,8 @@ def apply(
     Raises:
         PreconditionFailed: A precondition does not hold.
     """
+    # A ``Match`` of an entity alone gives two filters: for relationships, then for attributes. ``must_exist`` takes
+    # only the first.
     required = [{"must_exist": encoding.filters_of(each)[0]} for each in encoding.listed(must_exist)]
     forbidden = [
         {"must_not_exist": where} for each in encoding.listed(must_not_exist) for where in encoding.filters_of(each)
@@ -187,6 +190,7 @@ def apply(
 def _state(
     scope: Scope, *, snap_token: str = "", max_staleness: float | timedelta | None = None
 ) -> tuple[Scope, Fields]:
+    """Return the scope of a read, and the request field that selects the state to read."""
     return with_staleness(scope, max_staleness), {"snap_token": snap_token}
 
 

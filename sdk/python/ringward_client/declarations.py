@@ -12,7 +12,8 @@ from uuid import UUID
 
 log = logging.getLogger("ringward_client")
 
-_KINDS = {1: bool, 2: list, 3: str, 4: list, 5: int, 6: list, 7: float, 8: list}  # by base.v1.AttributeType
+# The Python type of an attribute's values, by the number of its base.v1.AttributeType.
+_KINDS = {1: bool, 2: list, 3: str, 4: list, 5: int, 6: list, 7: float, 8: list}
 
 
 class InvalidDeclaration(Exception):
@@ -71,7 +72,12 @@ class Entity:
 
 @dataclass(frozen=True, slots=True)
 class Restriction:
-    """Conditions of an ORM on the rows of a table, and their columns as in ``Source.reads``."""
+    """Conditions that select some rows of a table.
+
+    Attributes:
+        conditions: The ORM's expressions, all of which must hold.
+        reads: The columns that they depend on, as in ``Source.reads``.
+    """
 
     conditions: Sequence[Any] = ()
     reads: Sequence[tuple[Any, Any]] = ()
@@ -84,6 +90,9 @@ class Restriction:
 class Source(NamedTuple):
     """The rows that hold a relation or an attribute, in terms of the ORM's tables and columns.
 
+    For ``Related("memberships.user")`` on a team, ``table`` is that of the memberships, ``key`` is its column
+    ``team_id``, and ``value`` is its column ``user_id``.
+
     Attributes:
         name: The name of the relation or attribute.
         key: The column with the entity's id.
@@ -91,8 +100,9 @@ class Source(NamedTuple):
         subject_type: Empty for an attribute.
         where: Columns, each with the values that count.
         kind: The Python type of an attribute's values, if the column's type determines it.
-        reads: Further columns that decide whether a row counts. Each is paired with the column of ``table`` that holds
-            the primary key of its row, or with None if it is in ``table`` itself.
+        reads: Further columns that decide whether a row counts, as pairs ``(column, via)``. For a column of another
+            table, ``via`` is the column of ``table`` that refers to its row, as in ``(users.is_active, user_id)``. For
+            a column of ``table`` itself, it is None.
         conditions: Further conditions, as the ORM's expressions.
         entity_conditions: Conditions that only require the entity to be of the declared subclass.
         requires: As in ``Related``.
@@ -189,7 +199,10 @@ def ensure_admitted(declarations: Collection[Declaration], schema: Any) -> None:
 
 
 def _loses_conditions(declaration: Declaration, name: str, schema: Any) -> bool:
-    """Return whether a relation accepts an undeclared subject set whose permission calls a rule with ``parameters``."""
+    """Return whether a relation accepts conditional subjects, which its declaration cannot write.
+
+    Such a subject is a subject set that is not declared, and whose permission calls a rule that uses ``parameters``.
+    """
     types = schema.entity_definitions
     declared = {(each.subject_type, each.subject_relation) for each in declaration.sources if each.name == name}
     return any(

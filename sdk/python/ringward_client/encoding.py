@@ -84,6 +84,7 @@ def context_of(data: Mapping[str, object] | None, facts: Iterable[Fact]) -> Any:
     Raises TypeError or ValueError for a value that cannot be sent exactly.
     """
     relationships, attributes = fact_fields(facts)
+    # Besides ``tuple``, a relationship's fields can only be its times.
     if any(len(fields) > 1 for fields in relationships):
         raise ValueError("a contextual relationship cannot have a start or an end")
     context = message("base.v1.Context")(tuples=[fields["tuple"] for fields in relationships], attributes=attributes)

@@ -30,6 +30,7 @@ _is_malformed_reference = re.compile(
     r"(invalid \S+: embedded message failed validation \| caused by: )*"
     r"invalid ((Entity|Subject|Tuple|RelationReference)(Filter)?\.(Id|Type|Relation)|\w+\.EntityType): "
 ).match
+# A read is *narrowed* if it selects by a prefix of the id or by several relations. Older nodes can do neither.
 _NARROWED_READ = "read by a prefix or by several relations"
 _resume_point = re.compile(r"; go on from the snap token (\S+)$").search
 # Nodes up to 0.3.0 send no detail code.

@@ -20,6 +20,7 @@ from .keys import id_text
 
 log = logging.getLogger("ringward_client")
 
+# The HTTP status, the WebSocket close code, and the text.
 _FORBIDDEN = (403, 1008, "Forbidden")
 _OUTAGE = (503, 1013, "Authorization is unavailable")
 _LISTS = (list, tuple, set, frozenset)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from enum import Enum
 
 LIMIT = 10_000
-"""How many ids are listed for a query by default."""
+"""The default for the maximum number of ids in a list filter that enumerates the permitted rows."""
 
 EXACT_COLLATIONS = (None, "", "C", "POSIX", "BINARY", "binary")
 """Collations that compare exactly; under any other, a foreign key may be spelled differently from its row's key."""

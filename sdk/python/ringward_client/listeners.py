@@ -27,7 +27,8 @@ class Listener(Protocol):
         """
 
 
-# Weak, since a request that another permission class denies never reaches the end of its guard.
+# Each listener is alone in a weak set. Clearing that set removes it from all copies of the context too. The set is weak
+# because a guard never removes its listener if another permission class denies the request.
 _listeners: ContextVar[tuple[WeakSet[Listener], ...]] = ContextVar("ringward_listeners", default=())
 
 

@@ -37,8 +37,8 @@ _DENIED = 2
 _LOOKUP_ENTITY = "/base.v1.Permission/LookupEntity", "base.v1.PermissionLookupEntity"
 _BULK_ITEMS = 100  # the contract's limit
 _PAGE_SIZE = 1000
-_LIST_ATTEMPTS = 5
-_PAUSES_S = (0.05, 0.2, 0.5, 1.0)
+_LIST_ATTEMPTS = 5  # how often ``lookup_subjects`` starts from the first page
+_PAUSES_S = (0.05, 0.2, 0.5, 1.0)  # before each retry
 
 
 class Scope(NamedTuple):
@@ -144,7 +144,7 @@ def permissions(scope: Scope, subject: Subject, entity: str, **options: Unpack[O
 def expand(scope: Scope, permission: str, entity: str, **options: Unpack[Options]) -> Steps[Expansion]:
     """Return the tree of relations and rules that make up a permission on an entity.
 
-    The key needs the role ``read``.
+    The API key needs the role ``read``.
     """
     scope, fields = _shared_fields(scope, **options)
     del fields["metadata"]["depth"]
@@ -340,7 +340,7 @@ def explain(
 ) -> Steps[Explanation]:
     """Return why a check is allowed or denied.
 
-    The key needs the role ``insight``.
+    The API key needs the role ``insight``.
     """
     scope, fields = _shared_fields(scope, **options)
     fields |= encoding.question_fields(subject, permission, entity)
@@ -414,7 +414,11 @@ def _check(scope: Scope, shared: Fields, question: Fields) -> Steps[bool]:
 
 
 def _report_verdict(scope: Scope, question: Fields, result: int = _ALLOWED) -> bool:
-    """Report a check or a lookup to the request's guards; return whether it allows."""
+    """Report a check or a lookup to the request's guards; return whether it allows.
+
+    Args:
+        result: The ``CheckResult``. A lookup has none, and is reported as allowed.
+    """
     ensure_complete(scope, result in (_ALLOWED, _DENIED), "a verdict")
     for listener in listeners():
         subject = ":".join(question["subject"].values())

@@ -18,15 +18,19 @@ _Use = tuple[str, str, bool]  # an entity type, one of its members, and whether 
 def negations(schema: Any, kind: str, relation: str) -> set[bool]:
     """Return a relation's polarities in a ``base.v1.SchemaDefinition``: True if a use denies, False if one grants.
 
+    With ``view = viewer not banned``, the result is ``{False}`` for ``viewer`` and ``{True}`` for ``banned``.
+
     An application may check any permission, even one that others exclude, and any relation that no permission uses.
     """
     types = dict(schema.entity_definitions)
     uses = _reachable(types, ((each, name, False) for each in types for name in types[each].permissions))
+    # Each relation that no permission excludes counts as a grant, whether or not a permission uses it.
     unused = [(each, name, False) for each in types for name in types[each].relations if (each, name, True) not in uses]
     return {use[2] for use in uses | _reachable(types, unused) if use[:2] == (kind, relation)}
 
 
 def _reachable(types: dict[str, Any], roots: Iterable[_Use]) -> set[_Use]:
+    """Return the roots and all members that they depend on, each with its polarity."""
     found = set()
     left = [*roots]
     while left:
@@ -42,6 +46,7 @@ def _reachable(types: dict[str, Any], roots: Iterable[_Use]) -> set[_Use]:
 
 
 def _operands(entity: Any, child: Any, *, denies: bool) -> Iterator[_Use]:
+    """Yield the members that a permission's expression names, each with its polarity."""
     operation = child.rewrite.rewrite_operation
     leaf = child.leaf
     if operation in (_UNION, _INTERSECTION, _EXCLUSION):
@@ -53,6 +58,7 @@ def _operands(entity: Any, child: Any, *, denies: bool) -> Iterator[_Use]:
     elif leaf.HasField("tuple_to_user_set"):
         link = leaf.tuple_to_user_set.tupleSet.relation
         name = leaf.tuple_to_user_set.computed.relation
+        # For ``@user.name``, the link is ``@`` with the subject's type, and not a relation.
         kinds = [link[1:]] if link[0] == "@" else [each.type for each in entity.relations[link].relation_references]
         yield entity.name, link, denies
         yield from ((kind, name, denies) for kind in kinds)

@@ -48,7 +48,10 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
 
 @pytest.fixture(scope="session")
 def ringward_address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The address of a node that serves from memory. Override it to use a node of your own."""
+    """Start a node that serves from memory, and yield its address.
+
+    Override this fixture to use a node of your own.
+    """
     home = tmp_path_factory.mktemp("ringward")
     variables = {name: value for name, value in os.environ.items() if not name.startswith(("RINGWARD_", "PERMIFY_"))}
     if max_size := os.environ.get("RINGWARD_SERVICE_SCHEMA_MAX_SIZE"):  # the application's schema may need it
@@ -74,13 +77,13 @@ def ringward_address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 @pytest.fixture
 def ringward_schema() -> str:
-    """The schema that each new tenant gets; none unless you override this fixture."""
+    """Return the schema that each new tenant gets, which is empty unless you override this fixture."""
     return ""
 
 
 @pytest.fixture
 def ringward_tenant(ringward_address: str, ringward_schema: str) -> str:
-    """The id of a new tenant."""
+    """Return the id of a new tenant."""
     tenant = f"test-{uuid4().hex}"
     if ringward_schema:
         with Client(ringward_address, tenant=tenant, timeout=60) as client:
@@ -90,20 +93,22 @@ def ringward_tenant(ringward_address: str, ringward_schema: str) -> str:
 
 @pytest.fixture
 def ringward_client(ringward_address: str, ringward_tenant: str) -> Iterator[Client]:
-    """A client for the test's tenant."""
+    """Yield a client for the test's tenant."""
     with Client(ringward_address, tenant=ringward_tenant, timeout=60) as client:
         yield client
 
 
 @pytest.fixture
 def ringward_async_client(ringward_address: str, ringward_tenant: str) -> AsyncClient:
-    """An AsyncClient for the test's tenant; it works on any event loop."""
+    """Return an AsyncClient for the test's tenant, which works on any event loop."""
     return AsyncClient(ringward_address, tenant=ringward_tenant, timeout=60)
 
 
 @pytest.fixture(autouse=True)
 def ringward_django(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Point Django's setting ``RINGWARD`` at the test's tenant. Override it with an empty fixture to keep yours.
+    """Point Django's setting ``RINGWARD`` at the test's tenant.
+
+    Override this fixture with an empty one to keep your own setting.
 
     The tenant starts with the rows that exist already, as from ``setUpTestData``. Without any, the node is started when
     the setting is first read, so tests that don't use it need none.

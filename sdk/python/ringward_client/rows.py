@@ -32,10 +32,12 @@ _PAGE_SIZE = 10_000
 _CHANGES_PER_CALL = 1000  # the default of database.max_data_per_write; halved if a node takes fewer
 
 # The limits of ``Comparison.mass_deletion``.
-_MAX_DELETED_PERCENT = 40  # below half, since the larger of two even shards deletes slightly less than that
+_MAX_DELETED_PERCENT = 40  # below half: repairing from the larger of two even shards deletes slightly less than half
 _FEW_DELETIONS = 2
-_MAX_REPLACED = 10  # stored rows, of all replaced relations together: a staging database replaces many small ones
-_MAX_OTHER_PERCENT = 5  # of all stored rows, that may be deleted beside such a replacement
+# A relation is *replaced* if new relationships take the place of its deleted ones. This is the most stored rows that
+# all replaced relations may have together, since a staging database would replace many small ones.
+_MAX_REPLACED = 10
+_MAX_OTHER_PERCENT = 5  # the share of all stored rows that may be deleted besides such a replacement
 
 
 class Difference(NamedTuple):
@@ -100,6 +102,7 @@ class Comparison:
         file.execute("CREATE TABLE rows (a, b, c, d, e, f, wanted, stored)")
         self.stored = file.executemany("INSERT INTO rows VALUES (?, ?, ?, ?, ?, ?, NULL, ?)", stored).rowcount
         self.wanted = file.executemany("INSERT INTO rows VALUES (?, ?, ?, ?, ?, ?, ?, NULL)", wanted).rowcount
+        # ``min(wanted) < ours`` finds a row for which the application has several different values.
         file.execute(
             "CREATE TABLE found AS SELECT a, b, c, d, e, f, max(wanted) AS ours, max(stored) AS theirs FROM rows"
             " GROUP BY a, b, c, d, e, f HAVING ours IS NOT theirs OR min(wanted) < ours ORDER BY a, b, c, d, e, f"
@@ -116,8 +119,9 @@ class Comparison:
     def mass_deletion(self, is_exempt: Callable[[Difference], bool] = lambda _: False) -> str:
         """Describe the deletions that suggest a wrong or partial database; empty if there are none.
 
-        Those are more than a few and a large share of one relation or attribute, or any if nothing is wanted.
-        In small relations, such as the people of a shift, each new relationship makes up for a deleted one.
+        A relation or attribute is suspect if it would lose more than a few rows, and a large share of them.
+        If the application has no rows at all, the share alone decides.
+        In a small relation, such as the people of a shift, each new relationship offsets a deleted one.
         """
         extra = map(Difference._make, self._file.execute("SELECT * FROM found WHERE ours IS NULL"))
         deleted = Counter((each.entity_type, each.name) for each in extra if not is_exempt(each))

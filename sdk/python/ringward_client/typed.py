@@ -49,7 +49,8 @@ class TypeName(str, Generic[Names_contra]):
 class Reference(str, Generic[Names_contra]):
     """The text ``type:id``, with a subclass for each entity type: ``Document(7) == "document:7"``.
 
-    A subclass declares the signatures of the functions below for its own names.
+    A generated subclass declares the signatures of ``relationship``, ``attribute``, ``subject_set``, ``match`` and
+    ``match_all`` with the names of its type. So their definitions here are hidden from type checkers.
     """
 
     __slots__ = ()

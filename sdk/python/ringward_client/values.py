@@ -106,8 +106,11 @@ Selection = str | Relationship | Match
 class Subjects:
     """The ids that have a permission; or, with ``everyone``, all subjects of the type except ``excluded``.
 
-    ``in`` takes an id as a text, an int or a UUID. ``user:7`` may be an id too, so it is never taken for the user 7:
-    it is false if either is excluded, and raises InvalidReference if only ``7`` is in ``ids``.
+    ``in`` takes an id without its type, as a text, an int or a UUID.
+    An id may contain a colon, so ``"user:7" in subjects`` is ambiguous, and never counts as a grant to the user 7:
+
+    - With ``everyone``, it is false if ``7`` or ``user:7`` is excluded.
+    - Otherwise it raises InvalidReference if ``ids`` has ``7`` but not ``user:7``.
     """
 
     ids: frozenset[str]

@@ -17,7 +17,7 @@ from .values import Commit
 
 log = logging.getLogger("ringward_client")
 
-_CHANGES_PER_TURN = 500
+_CHANGES_PER_TURN = 500  # how many are decoded before other tasks of the event loop may run
 _OPERATIONS = (1, 2, 3)  # of FeedChange: create, delete, schedule
 _FEED = "/ringward.v1.Feed/Watch"  # its messages extend those of _WATCH
 _WATCH = "/base.v1.Watch/Watch"
@@ -67,6 +67,7 @@ class _ResumableWatch:
         self._scope = scope
         self._request = request
         self._heartbeats = heartbeats
+        # Only a stream's start message confirms that the node applies filters and reports schema versions.
         self._needs_start = bool(request.entity_types or request.relations or request.with_schemas)
         self._failures = 0
         self._idle_s = _IDLE_S

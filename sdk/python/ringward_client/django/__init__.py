@@ -3,6 +3,9 @@
 An outage raises or gives 503, and never looks like a denial. ``RingwardGuard`` decides before a handler runs, and
 refuses a handler that it cannot decide (docs/adr/0028). Delivery itself is in ../outbox/.
 
+A *handler* is the method of a view that serves a request. A *key* is a foreign key field, or the value of a primary
+key. A function or class is *stock* if the REST framework defines it, and not the application.
+
     checks, lists     backend.py, entity_types.py, expressions.py, queries.py
     declarations      declared.py, managers.py (their filters), hidden_rows.py (whether hidden rows count)
     the outbox        outbox.py, database.py, tracking.py (commits, migrations), wrappers.py (until there are triggers)
@@ -12,7 +15,7 @@ refuses a handler that it cannot decide (docs/adr/0028). Delivery itself is in .
     foreign keys      foreign_keys.py (enforces ``requires``), bulk_writes.py
     warnings          system_checks.py, ineffective.py, routed_views.py, unguarded.py
     tests             testing.py
-    frozen            legacy/ (``RingwardPermission`` and ``RingwardFilter``)
+    legacy            legacy/ (the earlier ``RingwardPermission`` and ``RingwardFilter``, which no longer change)
 
 Start at backend.py for checks, at outbox.py for declared models, or at guard.py for the REST framework.
 """

@@ -205,6 +205,7 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         return obj is None or allows(request.user, self.ringward_permissions.get(action, action), obj)
 
     def _guarded(self, action: Callable[..., Any]) -> Callable[..., Any]:
+        """Wrap an action, so that it runs only if the user has one of its permissions on all selected rows."""
         names = [name for name in getattr(action, "allowed_permissions", ()) if name in ("view", "change", "delete")]
 
         @wraps(action)
@@ -217,6 +218,7 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         return guarded
 
     def _guarded_admin(self, model: Any) -> RingwardAdminMixin | None:
+        """Return the admin of a model on this site if it has the mixin; else None."""
         model = model if self.admin_site.is_registered(model) else model._meta.concrete_model
         admin = self.admin_site.get_model_admin(model) if self.admin_site.is_registered(model) else None
         return admin if isinstance(admin, RingwardAdminMixin) else None

@@ -40,6 +40,7 @@ class Choices:
             if not isinstance(field, ModelChoiceField) or field.queryset is None:
                 continue
             key = self._rules.key(type(form.instance), name)
+            # A choice must be visible, and settable too if the field is a key with ``requires``. None means no limit.
             limits = (self._visible(field.queryset.model), key and self._settable(key))
             allowed = Q(*(Q(pk__in=rows.values("pk")) for rows in limits if rows is not None))
             if allowed:
@@ -66,7 +67,7 @@ def restricted_form(form: Any, choices: Choices) -> Any:
 def restricted_filter(create: Any, field: Any, request: Any, *args: Any, field_path: str) -> Any:
     """Create a list filter that offers only the values of the rows in the list."""
     created = create(field, request, *args, field_path=field_path)
-    admin = args[-1]
+    admin = args[-1]  # Django passes the parameters, the model and its admin
     if isinstance(created, RelatedFieldListFilter | AllValuesFieldListFilter):
         used = {*admin.get_queryset(request).order_by().values_list(field_path, flat=True).distinct()}
         has_labels = isinstance(created, RelatedFieldListFilter)

@@ -1,7 +1,7 @@
 """Reports bulk writes that violate ``Related.requires``, in the admin and under ``RingwardPermission``.
 
-Applications may rely on bulk writes being unchecked, so they go through ``report``. Django has no signals for them, so
-importing this module wraps ``QuerySet.update`` and ``QuerySet.bulk_create``.
+A bulk write is only logged, unless ``RINGWARD_STRICT`` is set, since applications may rely on its being unchecked.
+Django has no signals for bulk writes, so importing this module wraps ``QuerySet.update`` and ``QuerySet.bulk_create``.
 """
 
 from __future__ import annotations

@@ -55,7 +55,8 @@ class DjangoDatabase:
     def watches(self) -> Sequence[Watch]:
         """The watches of the declarations.
 
-        Their versions include ``all_rows``, which distinguishes these triggers from those of 0.3.0.
+        Their versions include each source's ``all_rows``, unlike those of ``plain_watches``.
+        So hidden_rows.py can tell these triggers from those of 0.3.0.
         """
         watches = []
         for watch in plain_watches(is_sqlite=connections[self._using].vendor == "sqlite"):
@@ -139,6 +140,7 @@ class DjangoTransaction:
         )
         if subjects:
             values = keys_of(subjects, partial(key_of, source.value))
+            # Filter only if every id converts to a key. Otherwise read all subjects, which ``Transaction`` allows.
             if len(values) == len(subjects):
                 rows = rows.filter(**{f"{value}__in": values})
         if ids is not None:
@@ -161,6 +163,7 @@ class DjangoTransaction:
             stored = self.execute(f"SELECT {', '.join(casts)}", stored)[0]
         for convert in (*connection.ops.get_db_converters(expression), *expression.get_db_converters(connection)):
             stored = [convert(each, expression, connection) for each in stored]
+        # Under a caseless collation, return each value as the primary key of its row spells it.
         if key := caseless_key(column):
             self._see_all()
             keys = all_rows(key.model, connection.alias).values_list("pk", flat=True)
@@ -173,6 +176,7 @@ class DjangoTransaction:
         return bool(all_rows(model, self._connection.alias).exists())
 
     def _see_all(self) -> None:
+        """Turn row-level security off, so that a query raises instead of leaving out rows."""
         if not self._sees_all:
             self.execute("SET LOCAL row_security = off")
             self._sees_all = True
@@ -199,6 +203,7 @@ class _DjangoCatalog:
         schema, table = split_identifier(column.model._meta.db_table)
         is_id = isinstance(target_of(column), self._ids) and not hasattr(target_of(column), "from_db_value")
         is_caseless = caseless_key(column) is not None
+        # A caseless foreign key may be spelled differently from the id of its row.
         is_id = is_id and not (is_caseless and column.is_relation)
         return Column(schema, table, column.column.strip('"'), is_id, column, is_caseless)
 

@@ -44,11 +44,13 @@ _KINDS = (
 
 
 class ManagerFilter(NamedTuple):
-    """How a source treats the filter of its manager.
+    """Says whether a source includes the rows that its Django manager hides, such as soft-deleted ones.
 
     Attributes:
-        key: Identifies the declaration in the database.
+        type: The entity type of the declaration.
+        key: Identifies the source in the database.
         label: Identifies it in messages.
+        all_rows: As in ``Related``.
         conditions: The manager's conditions, if hidden_rows.py decides whether they apply.
         refusal: Why the manager's filter cannot be applied; empty if it can.
     """
@@ -96,7 +98,11 @@ def declarations() -> Mapping[str, Declaration]:
 
 
 def has_own_permissions(model: Any, *, parent: Any = None) -> bool:
-    """Return whether a model is declared, and is not a link table that holds relationships of the parent model."""
+    """Return whether a model is declared.
+
+    Args:
+        parent: If the model is a link table that holds relationships of this model, the result is False.
+    """
     if getattr(model, "__ringward__", None) is None:
         return False
     owners = (each for each in declarations().values() if parent and issubclass(parent, each.table))
@@ -257,6 +263,7 @@ def _own_rows(model: Any, field: Any, key: Any) -> Restriction:
         return Restriction([condition], [(_column(field.related_model, name), None)])
     if key is model._meta.pk or key.related_model._meta.concrete_model is model:
         return Restriction()
+    # The key refers to a parent in multi-table inheritance, whose rows need not be rows of this child.
     children = models.QuerySet(model).filter(pk=models.OuterRef(key.attname))
     return Restriction([models.Exists(children)], [(model._meta.pk, key)])
 

@@ -26,6 +26,7 @@ from .views import (
 V = TypeVar("V")
 
 _METHODS = {"list": "get", "retrieve": "get"} | {action: method for method, action in GENERIC_ACTIONS.items()}
+# The default permission of an HTTP method. Any other method needs ``change``.
 _VERBS = {"get": "view", "head": "view", "options": "view", "delete": "delete"}
 
 
@@ -36,16 +37,18 @@ class Target(Enum):
     LIST = auto()
     NEW_ROW = auto()
     METADATA = auto()  # OPTIONS, a router's root page, or a method that gets 405
-    MARKED = auto()
-    UNKNOWN = auto()
+    MARKED = auto()  # with @public or @checks_itself
+    UNKNOWN = auto()  # the guard cannot tell, and responds with 403
 
 
 class Endpoint:
     """One HTTP method of a view.
 
+    A name is *mapped* if it is a key of the view's ``ringward_permissions``.
+
     Attributes:
         action: The action as a viewset names it, or else the handler's name.
-        mark: ``public``, ``checks_itself`` or empty.
+        mark: ``public`` or ``checks_itself`` if the handler or the view has that decorator; else empty.
         permission: The schema's permission that the request needs on a row.
         target: What the guard checks or filters.
     """
@@ -71,7 +74,10 @@ class Endpoint:
         self.target = self._target()
 
     def named(self, *names: str) -> str:
-        """Return the permission of the first name that is mapped, or else the last name."""
+        """Return the permission of the first name that is mapped, or else the last name.
+
+        ``named("update", "change")`` is ``edit`` if the view maps ``change`` to that, and ``change`` without a mapping.
+        """
         return next(filter(None, map(self._mapping.get, names)), names[-1])
 
     def refusal(self) -> str:
@@ -128,9 +134,11 @@ class Endpoint:
         return self._target_if_mapped() if self._mapped else Target.UNKNOWN
 
     def _target_if_mapped(self) -> Target:
+        """Return the target that a custom action has once its permission is mapped."""
         view = self.view
         detail = getattr(view, "detail", None)  # routers set it
         of_parent = getattr(getattr(view, "ringward_parent", None), "lookups", {}).values()
+        # Without a router, any argument of the URL may name a row, except the framework's and those of the parent.
         names_row = bool({*view.kwargs} - {"format", "version", *of_parent}) if detail is None else detail
         is_list = self.method in ("get", "head") and not names_row and has_queryset(view)
         # A get_object(pk=None) serves the view's other URL, which has that argument.

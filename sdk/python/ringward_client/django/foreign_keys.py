@@ -58,7 +58,7 @@ class KeyRules:
         return key in self.permissions
 
     def report_open_keys(self, model: Any, is_set: Callable[[Any], bool]) -> None:
-        """Report the declared keys of a model that the view sets and that require no permission.
+        """Report the *open* keys that a view sets: declared foreign keys of the model that require no permission.
 
         This class reports nothing; subclasses do.
         """
@@ -90,7 +90,7 @@ class KeyRules:
         return any(key_owner(key.related_model) is key_owner(model) for key in self.permissions)
 
     def check_same_row(self, row: Any, using: str) -> None:
-        """Raise PermissionDenied if a row of ``pin_key`` now has the primary key of another row."""
+        """Raise PermissionDenied if saving would overwrite another row than the one that ``pin_key`` recorded."""
         pinned = getattr(row._state, "ringward_keys", {})
         for name in (name for name in pinned if getattr(row, name) != pinned[name]):
             key = row._meta.get_field(name)

@@ -52,6 +52,7 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
     5. What a handler's own code does, and which fields are writable, is up to the application.
     """
 
+    # Other modules recognize the guards by these attributes. ``RingwardPermission`` has only the first.
     is_ringward_permission = is_ringward_guard = True
 
     def has_permission(self, request: Any, view: Any) -> bool:
@@ -81,7 +82,14 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
 
 
 class GuardedView:
-    """Wraps the methods of a view for one request."""
+    """Wraps the methods of a view for one request.
+
+    ``install`` wraps the handler. When the framework calls it, ``_decide`` wraps the methods that return rows,
+    and then checks the request's row or builds the filter of its list. Only then does the handler run.
+
+    Attributes:
+        endpoint: Returns the endpoint of an HTTP method. OPTIONS and the browsable API ask about several.
+    """
 
     def __init__(self, request: Any, view: Any) -> None:
         self.user = request.user
@@ -89,7 +97,7 @@ class GuardedView:
         self._view = view
         self._own = self.endpoint(request.method)
         self._parent: Parent | None = getattr(view, "ringward_parent", None)
-        self._allowed: set[tuple[str, Any, Any]] = set()
+        self._allowed: set[tuple[str, Any, Any]] = set()  # the permission, model and key of each allowed check
         self._condition = cache(self._new_condition)
         own = self._own
         key = self._parent.key if self._parent and own.mark != "public" else None
@@ -257,7 +265,11 @@ class GuardedView:
             attributes["queryset"] = restricted
 
     def _restricted(self, rows: Any, *, checks: bool = True) -> Any:
-        """Return the rows under the URL's parent on which the user has the request's permission."""
+        """Return the rows under the URL's parent on which the user has the request's permission.
+
+        Args:
+            checks: With False, the rows need only be under the parent.
+        """
         checks = checks and self._own.mark != "public"
         if isinstance(rows, QuerySet | Manager):
             model = rows.model
@@ -292,13 +304,14 @@ class GuardedView:
             return rows
 
     def _full_condition(self, model: Any, *, checks: bool) -> Any:
-        """Return the condition that a row is under the URL's parent, and with checks that it is permitted."""
+        """Return the condition that a row is under the URL's parent, and with ``only_permitted`` that it is permitted."""
         condition = self._condition(model) if checks else Q()
         if self._parent and self._parent.lookups and issubclass(model, self._parent.key.model):
             condition &= Q((f"{self._parent.key.name}__in", [self._rules.url_id]))
         return condition
 
     def _new_condition(self, model: Any) -> Any:
+        """Return the condition that the user has the request's permission on a row, or on its parent."""
         parent = self._parent
         permission = self._own.permission
         if _is_superuser(self.user):
@@ -382,10 +395,12 @@ class GuardedView:
 
 
 def _guarded(request: Any, view: Any) -> GuardedView:
+    """Return the view's guard, and install it on the first call."""
     if "_ringward_view" not in vars(view):
         view._ringward_view = GuardedView(request, view)
         view._ringward_view.install()
     guarded: GuardedView = view._ringward_view
+    # A guard's cached verdicts and conditions hold only for its own user.
     return guarded if guarded.user is request.user else GuardedView(request, view)
 
 

@@ -1,13 +1,15 @@
 """Decides whether the rows that a manager hides count, for collections that are declared without ``all_rows``.
 
-They counted in 0.2.0 and did not in 0.3.0, and each database keeps the meaning that it has:
+A row *counts* if it produces a relationship. Such a collection is an *ambiguous* source, and the decision
+is its *meaning*. Hidden rows counted in 0.2.0 and did not in 0.3.0, and each database keeps its meaning:
 
 - With the triggers that 0.3.0 made for the declaration, they don't count.
 - With an outbox but no triggers, either release may have run. They count if Ringward has their relationships.
 - Otherwise the schema decides: they count in a ban, and don't in a grant.
 
-Triggers and deliveries destroy this evidence, so the result is stored first, as expired leases. That table exists
-before any migration runs, every deliverer may write it, and earlier releases ignore such rows.
+Triggers and deliveries destroy this evidence, so the meaning is stored first, as an expired lease whose
+``holder`` is the meaning. The table of leases exists before any migration runs, every deliverer may write
+it, and earlier releases ignore such rows.
 """
 
 from __future__ import annotations
@@ -31,11 +33,13 @@ from .declared import declarations
 
 log = logging.getLogger("ringward_client")
 
-_ALL = "all"
-_SHOWN = "shown"
-_AS_DELIVERED = "as delivered"
-_UNKNOWN = "unknown"
-_PREFIX = "all_rows/"  # alone, it says that declarations without a stored meaning are new
+# The meanings.
+_ALL = "all"  # hidden rows count
+_SHOWN = "shown"  # they don't count
+_AS_DELIVERED = "as delivered"  # they count if Ringward has their relationships
+_UNKNOWN = "unknown"  # the schema decides
+# Begins the ``entity`` of a stored meaning. A lease with the prefix alone says that sources without one are new.
+_PREFIX = "all_rows/"
 _INSERT = "INSERT INTO ringward_leases (holder, entity, ends_at) VALUES (?, ?, 0) ON CONFLICT DO NOTHING"
 _UPDATE = "UPDATE ringward_leases SET holder = ? WHERE entity = ?"
 _SQLITE_TRIGGERS = "SELECT sql FROM sqlite_master WHERE type = 'trigger' AND name GLOB 'ringward_*'"
@@ -44,6 +48,7 @@ SELECT prosrc FROM pg_proc JOIN pg_class c ON relnamespace = pronamespace
 WHERE c.oid = to_regclass('ringward_outbox') AND proname ~ '^ringward_[0-9a-f]{12}$'
 """
 
+# By whether hidden rows count.
 _WARNINGS = {
     True: "counts the rows that its manager hides, so hiding a row does not revoke its grant; keep that with"
     " all_rows=True, and add where=… to leave out soft-deleted rows",
@@ -51,7 +56,7 @@ _WARNINGS = {
     " or set all_rows=True and run reconcile --repair",
 }
 
-_settled: set[object] = set()
+_settled: set[object] = set()  # the databases and sources for which ``settle`` has nothing left to do
 
 
 class DjangoDelivery(Delivery):
@@ -99,7 +104,7 @@ class DjangoDelivery(Delivery):
         return super().deliver_batch(entities, **options)
 
     def settle(self, kinds: Collection[str]) -> None:
-        """Store the meanings for some types, where only Ringward's relationships reveal them.
+        """Replace the meaning ``_AS_DELIVERED`` of some types by the one that Ringward's relationships reveal.
 
         If several processes do so, the first one wins.
         """
@@ -187,12 +192,15 @@ def _meaning(transaction: DjangoTransaction, source: Source) -> str:
         return _UNKNOWN
     keys = [_PREFIX + source.manager.key, _PREFIX]
     stored = dict(transaction.execute("SELECT entity, holder FROM ringward_leases WHERE entity IN (?, ?)", keys))
+    # The declaration is newer than the last time that meanings were stored.
     if [*stored] == [_PREFIX]:
         return _UNKNOWN
     triggers = transaction.execute(_SQLITE_TRIGGERS if transaction.is_sqlite else _POSTGRES_TRIGGERS)
     watches = [each for each in plain_watches(is_sqlite=transaction.is_sqlite) if source in each.sources]
+    # Only triggers of 0.3.0 contain the versions of ``plain_watches``.
     if all(any(each.version in body for (body,) in triggers) for each in watches):
         return _SHOWN
+    # Tables and an outbox without any trigger mean that an earlier release may have delivered these rows.
     is_older = not triggers and all(map(triggers_of(transaction).exists, watches))
     return str(stored.get(keys[0], _AS_DELIVERED if is_older else _UNKNOWN))
 

@@ -23,7 +23,7 @@ from .unguarded import Finding, warn
 from .views import ASYNC_NAMES, model_of_view, module_of
 
 _SETTINGS = ("ANONYMOUS", "DELIVERY_DATABASES", "STRICT", "TEST", "TYPES", "UNGUARDED")  # after RINGWARD_
-_VIEW_ATTRIBUTES = ("ringward_permissions", "ringward_parent", "ringward_exemption")
+_VIEW_ATTRIBUTES = ("ringward_permissions", "ringward_parent", "ringward_exemption")  # decorators set the last
 _VERBS = ("view", "change", "delete")
 
 
@@ -81,6 +81,7 @@ def _unread_attributes(urls: Iterable[Any]) -> Iterator[Finding]:
 
 
 def _may_read(function: Any, name: str) -> bool:
+    """Return whether a permission class or filter backend of a routed view may read the attribute with this name."""
     view = function.cls
     is_stock = module_of(getattr(view, "get_permissions", None)).startswith(("rest_framework.", "adrf."))
     if not (is_stock and isinstance(view.permission_classes, list | tuple)):  # only a request tells its classes
@@ -94,6 +95,7 @@ def _may_read(function: Any, name: str) -> bool:
 
 def _unused_mappings(urls: Iterable[Any]) -> Iterator[Finding]:
     """Find the keys of a mapping that name an action of none of the views that have or inherit it."""
+    # The view classes that have each key, by the class that defines the mapping and by the key.
     heirs = defaultdict(set)
     for view in guarded_views(urls):
         owners = (owner for owner, name in _attributes(type(view)) if name == "ringward_permissions")

@@ -122,7 +122,7 @@ def check_triggers(*, databases: Iterable[str] | None = None, **_: object) -> li
 
 
 def delivery_of(using: str) -> DjangoDelivery:
-    """Return the outbox of a database."""
+    """Return the delivery for the outbox of a database."""
     return DjangoDelivery(using, stored_rows(client(using)))
 
 

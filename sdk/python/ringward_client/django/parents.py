@@ -47,6 +47,7 @@ class Parent:
         """Return why the URL cannot identify a parent; empty if it can."""
         if missing := sorted({*self.lookups.values()} - {*view.kwargs}):
             return f"names the argument {missing[0]!r}, but the URL's arguments are {sorted(view.kwargs)}"
+        # A lookup by one field needs that field to be unique. With several fields, this list is empty.
         fields = [each for each in self.key.related_model._meta.fields if [each.name] == [*self.lookups]]
         if fields and not fields[0].unique:
             return f"selects by {fields[0]}, which is not unique; add the fields that make it so to url_kwarg"

@@ -25,7 +25,10 @@ class Permit(NamedTuple):
 
 
 def restricted(rows: Any, permit: Permit) -> Any:
-    """Return the permitted rows of a queryset, without the lazy filters that the permit replaces."""
+    """Return the permitted rows of a queryset.
+
+    The legacy guard may have added a ``LazyFilter`` to the queryset. If the permit covers it, it is removed.
+    """
     rows = rows.filter(permit.condition)
     where = rows.query.where
     where.children = [each for each in where.children if not (_is_lazy(each) and each.lhs.yields_to(permit))]

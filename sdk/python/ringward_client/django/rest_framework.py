@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 else:
 
     def __getattr__(name: str) -> object:
-        """Import the frozen classes only for applications that name them, since that patches Django."""
+        """Import the legacy classes only for applications that name them, since that patches Django."""
         if name not in ("RingwardFilter", "RingwardPermission"):
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         from . import legacy  # noqa: PLC0415

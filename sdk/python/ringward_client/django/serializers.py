@@ -35,7 +35,7 @@ class SerializerRules:
         self._rules = rules
         self._offered = offered
         self._to_change = to_change
-        self._for_reading: list[Any] = []
+        self._for_reading: list[Any] = []  # the serializers for ``restrict_for_page``
 
     def install(self, view: Any) -> None:
         """Restrict what the view's ``get_serializer()`` returns for a method that writes."""
@@ -145,6 +145,11 @@ def _protect_parent_rows(serializer: Any, user: Any, permission: str) -> None:
 
 
 def _restrict_key(field: Any, *, key: Any, present: list[Any], rules: KeyRules) -> None:
+    """Make a field accept only the rows to which the user may set a key.
+
+    Args:
+        present: The ids that the updated rows have in this key now. They stay acceptable.
+    """
     if isinstance(field, RelatedField):  # a foreign row gets the same error as an absent one
         get_queryset = field.get_queryset
         allowed = cache(lambda: Q(pk__in=rules.settable(key).values("pk")) | Q(pk__in=present))
@@ -188,6 +193,7 @@ def _restrict_choices(field: Any, *, rows: list[Any], offered: Offered) -> None:
 
 
 def _present_ids(field: Any, rows: list[Any]) -> list[Any]:
+    """Return the ids that some rows refer to in a field now."""
     try:
         values = [field.get_attribute(row) for row in rows]
     except (SkipField, AttributeError, KeyError):  # a field that is only written

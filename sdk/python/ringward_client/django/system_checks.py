@@ -142,6 +142,7 @@ def _overrules_guard(permission: Any) -> bool:
 
 
 def _skips_guard(classes: Iterable[Any]) -> bool:
+    """Return whether every class that contains a guard admits the request before it reaches the guard."""
     guards = [each for each in classes if has_guard(each)]
     return bool(guards) and all(map(_admits_all, guards))
 

@@ -72,10 +72,14 @@ class RefusingClient(Client):
 
 
 def client_setting(using: str | None = None) -> str | None:
-    """Return the name of the setting for a database's client, or the application's; None in a test without one."""
+    """Return the name of the setting with the client's arguments; None in a test that has no tenant.
+
+    Args:
+        using: The alias of the database that the client is for; None for the application's own calls.
+    """
     if _real_tenant is None or not (is_test_database(using) if using else _is_testing()):
         return "RINGWARD"
-    if _tenant_of(getattr(settings, "RINGWARD", {})) != _real_tenant:  # overridden
+    if _tenant_of(getattr(settings, "RINGWARD", {})) != _real_tenant:  # the test has overridden the setting
         return "RINGWARD"
     if arguments := getattr(settings, "RINGWARD_TEST", None):
         return "RINGWARD" if _tenant_of(arguments) == _real_tenant else "RINGWARD_TEST"
@@ -154,6 +158,7 @@ def _is_testing() -> bool:
 
 
 def _pytest_keeps_setting() -> bool | None:
+    """Return whether the running pytest test keeps the setting ``RINGWARD``; None if pytest runs no test."""
     return getattr(sys.modules.get("ringward_client.pytest_plugin"), "keeps_setting", None)
 
 

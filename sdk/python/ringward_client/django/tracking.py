@@ -91,6 +91,7 @@ class Tracker:
         result = execute(statement, values, many, context)
         receipts = observer.receipts(cursor)
         if _is_flush(text) and connection.in_atomic_block:
+            # An entry of ``run_on_commit`` is (savepoint ids, callback, robust). This one must run before any delivery.
             connection.run_on_commit.insert(0, ({*connection.savepoint_ids}, self._discard_marks, False))
         if receipts and is_sqlite and not connection.in_atomic_block and (cursor.description or _is_insert(text)):
             # RETURNING commits when its rows have been read, and a delivery would change last_insert_rowid().
@@ -115,6 +116,7 @@ class Tracker:
             self._connection.run_on_commit.append((set(), self._deliver, True))
 
     def _close(self, cursor: Any) -> None:
+        """Close a cursor with its class's own method, and then deliver the marks of its statement."""
         del cursor.close
         cursor.close()
         self.deliver_on_commit()

@@ -1,7 +1,7 @@
 """Marks the entities that Django's ORM changes, for the types that have no triggers yet.
 
-The four methods through which the ORM writes are wrapped. Each reads the declared columns of its rows before, with a
-lock, and after; what differs is marked.
+The four methods through which the ORM writes are wrapped. Each wrapper locks and reads the declared columns of its
+rows, runs the method, and reads them again. It marks the entities whose columns differ.
 """
 
 from __future__ import annotations
@@ -115,6 +115,7 @@ def _save_base(original: Callable[..., Any], instance: Any, *args: Any, **option
 
 def _save_table(original: Callable[..., Any], instance: Any, *args: Any, **options: Any) -> Any:
     """Record the change of one row; ``save`` calls this between its signals."""
+    # ``using`` and ``update_fields`` are the fifth and sixth arguments, and may be given by position or by name.
     given = dict(zip(("using", "update_fields"), args[4:], strict=False)) | options
     watches = _without_triggers(_watches(type(instance), given.get("update_fields")), given["using"])
     if not watches:
@@ -154,7 +155,8 @@ def _bulk_create(original: Callable[..., Any], queryset: Any, objs: Iterable[Any
     with _tracked(using) as change:
         change.before(watches, [key for key in map(_key_of, objs) if key is not None])
         new = [each for each in objs if _key_of(each) is None]
-        # Rows that may conflict get no generated keys back, so those above the highest are read.
+        # With ``ignore_conflicts``, Django gets no generated keys back. Then the new rows are found as those above the
+        # highest earlier key.
         rows = all_rows(queryset.model, using)
         own = [watch for watch in watches if watch.key.primary_key]
         is_blind = own and new and isinstance(queryset.model._meta.pk, AutoField)
@@ -171,6 +173,7 @@ def _bulk_create(original: Callable[..., Any], queryset: Any, objs: Iterable[Any
 
 
 def _delete(original: Callable[..., Any], collector: Any) -> Any:
+    """Record a deletion with its cascades: the rows that it deletes, and those whose foreign keys it updates."""
     updated = [(field.model, rows) for (field, _), lists in collector.field_updates.items() for rows in lists]
     parts = [*collector.data.items(), *updated, *((rows.model, rows) for rows in collector.fast_deletes)]
     if not any(_without_triggers(_watches(model, is_deletion=True), collector.using) for model, _ in parts):
@@ -241,6 +244,7 @@ def _watches(model: Any, names: Collection[str] | None = None, *, is_deletion: b
     """
     by_owner = _watches_by_key_owner()
     watches = by_owner.get(key_owner(model), ()) if by_owner else ()
+    # A watch without columns only notices deletions. A generated column may change with any field.
     return [
         watch
         for watch in watches

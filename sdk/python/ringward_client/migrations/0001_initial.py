@@ -6,7 +6,7 @@ from django.db import migrations, models
 
 
 class Migration(migrations.Migration):  # type: ignore[misc]  # Django has no types
-    """The first."""
+    """Creates the outbox and its leases."""
 
     initial = True
     operations = (

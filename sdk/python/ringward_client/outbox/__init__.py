@@ -4,6 +4,9 @@ The application's transaction inserts a *mark* for each entity that it changes, 
 outage stops no commit. A *delivery* then reads the entity's rows on both sides and writes the difference. It holds a
 lease, so an older state never follows a newer one.
 
+The *wanted* rows are the relationships and attributes that the application's tables produce. The *stored* rows are
+those that Ringward has. A *watch* is a group of columns that a trigger observes; it is unrelated to ``Client.watch``.
+
     storage      tables.py (marks, and the interface that an ORM implements), leases.py
     marking      watches.py (which columns), triggers/, wrappers.py (until there are triggers)
     delivering   delivery.py, selections.py (the rows for a mark), resolution.py (marks that name no entity yet)

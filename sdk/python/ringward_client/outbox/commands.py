@@ -70,6 +70,7 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
             out(json.dumps({**status._asdict(), "drift": status.drift, "compared_at": status.compared_at}))
             is_late = options.max_age is not None and status.oldest_age > options.max_age
             return int(is_late or bool(status.drift and options.fail_on_drift))
+        # The command is ``deliver``. Without ``--once``, it never returns from here.
         if not options.once:
             _work(delivery, shard=options.shard)
         delivery.verify()

@@ -18,7 +18,7 @@ log = logging.getLogger("ringward_client")
 
 _WAIT_FOR_LEASE_S = 2.0  # then the changes are left to the worker
 _PROBE_TIMEOUT_S = 0.25
-_PAUSE_PER_FAILURE = 10  # the pause, as a multiple of the failed attempt's duration
+_PAUSE_PER_FAILURE = 10  # the pause after a failed probe, as a multiple of that probe's duration
 _MAX_PAUSE_S = 30.0
 _FORGET_OUTAGE_S = 300.0  # then a full attempt is made, since a distant node may never answer a probe in time
 

@@ -31,7 +31,7 @@ class BatchResult(NamedTuple):
     Attributes:
         busy: The entities that another delivery has leased.
         marked: The entities that had marks.
-        dependents: Entities that referred to a deleted one, and have now been marked.
+        dependents: Entities with a declared relationship to a deleted entity. This delivery has marked them.
         refused: The reason for each entity that was refused.
     """
 
@@ -139,10 +139,11 @@ class Delivery:
         return low[0] + high[0], low[1] + high[1], low[2] | high[2]
 
     def _rows_of_deleted(self, deletions: Collection[Mark]) -> tuple[list[Row], set[str]]:
-        """Return the stored rows that go with deleted entities, and the dependents that need marks.
+        """Return the stored rows to remove with deleted entities, and the dependents that need marks.
 
-        Those rows are all of the entities' own, and the relationships of undeclared relations that have them as
-        subject.
+        If ``user:7`` is deleted, its own relationships and attributes go, and so does ``document:1#viewer@user:7``
+        if ``viewer`` is not declared. If it is declared, the application's rows decide, so ``document:1`` is a
+        dependent.
         """
         declarations = self.database.declarations
         deleted = by_type(mark.entity for mark in deletions)

@@ -1,8 +1,8 @@
 """Compares the declared rows with Ringward in the background, a page at a time, and reports what differs.
 
-A pass scans each watched table and each declared relation in Ringward, and looks up a page's rows on both sides. Only
-entities that differ are leased, and compared again; a difference is drift if no mark accounts for it. Nothing is
-repaired: a page cannot tell drift from a wrong database.
+A *pass* consists of *scans*: one of each watched table, and one of each declared relation in Ringward. A *step* reads
+one page of a scan, and looks up its rows on both sides. Only entities that differ are leased, and compared again; a
+difference is *drift* if no mark accounts for it. Nothing is repaired: one page cannot tell drift from a wrong database.
 
 The progress is a row of ``ringward_leases``, so all workers share one pass and one rate, and a restart resumes it.
 """
@@ -62,6 +62,7 @@ def compare_next_page(delivery: Delivery, *, shard: bool) -> None:
         if not tables.save_progress(transaction, progress, due_at=began + LEASE_S, if_due_at=due_at):
             return
     scans = _scans(delivery)
+    # Scans run in the order of their names. Continue the current one, or else begin the next.
     if name := min((each for each in scans if each >= progress.scan), default=""):
         progress = progress if name == progress.scan else progress._replace(scan=name, token="")
         progress = _compare_page(delivery, progress, *scans[name], shard=shard)
@@ -109,6 +110,7 @@ def _scans(delivery: Delivery) -> Mapping[str, tuple[Declaration, _Scan]]:
     scans: dict[str, tuple[Declaration, _Scan]] = {}
     for watch in delivery.database.watches:
         declaration = delivery.database.declarations[watch.type]
+        # Scan only the tables that hold the sources' rows, and not those that just decide whether a row counts.
         if sources := [each for each in watch.sources if watch.via is None and each.key is watch.key.mapped]:
             page = partial(_table_page, delivery, declaration._replace(sources=sources), watch)
             scans[f"{watch.type}/{watch.name}"] = declaration, page
@@ -166,13 +168,14 @@ def _unmarked_differences(
 
     Without a lease, a delivery between the two reads causes false differences.
     """
-    groups = defaultdict(list)
+    groups = defaultdict(list)  # the rows by relation or attribute, and by subject type
     for row in rows:
         groups[row[2:4]].append(row)
     wanted = list[Row]()
     selections = []
     ids = {row[1] for row in rows}
     with _transaction(delivery) as transaction:
+        # The entity and the subject of each row.
         named = {f"{kind}:{name}" for row in rows for kind, name in (row[:2], row[3:5])}
         marked = {mark.entity for mark in tables.marks_of(transaction, named).values()}
         is_unresolved = tables.has_unresolved_marks(transaction, declaration.type)

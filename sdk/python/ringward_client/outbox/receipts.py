@@ -1,7 +1,8 @@
 """Finds out, without a query, whether a statement's triggers left marks, so that they are delivered after the commit.
 
-On PostgreSQL the first trigger of a statement sends a notice. SQLite counts the rows that triggers change, and has the
-clock of this process. Marks that go unnoticed are left to the worker.
+A *receipt* identifies those marks. On PostgreSQL the first trigger of a statement sends it as a notice. On SQLite the
+connection's count of changed rows shows that a trigger has written, and the time before the statement identifies the
+marks, since SQLite runs in this process. Marks that go unnoticed are left to the worker.
 """
 
 from __future__ import annotations
@@ -25,7 +26,12 @@ _notices: WeakKeyDictionary[Any, deque[Any]] = WeakKeyDictionary()
 
 
 class Receipt(NamedTuple):
-    """Identifies marks: on PostgreSQL those with this time from an id on, on SQLite those from this time on."""
+    """Identifies the marks of a statement.
+
+    Attributes:
+        changed_at: On PostgreSQL, the time that the marks have. On SQLite, the earliest time they can have.
+        first_id: On PostgreSQL, their lowest id.
+    """
 
     changed_at: float
     first_id: int = 0

@@ -137,6 +137,7 @@ def reconcile(
 
 
 def _stored_here(database: Database, only: str, report: Reconciliation) -> list[Declaration]:
+    """Return the declarations to compare, and record in the report those whose rows are in another database."""
     declared = [each for each in database.declarations.values() if each.sources and only in ("", each.type)]
     report.skipped = [each.type for each in declared if not database.stores(each)]
     if len(report.skipped) == len(declared) > 0 and not only:
@@ -170,7 +171,10 @@ def _exceeded_limit(
 
 
 def _changed_meanwhile(delivery: Delivery, candidates: Comparison) -> set[str]:
-    """Return the entities whose deletions the application has made: they are marked, or have been delivered since."""
+    """Return the entities whose extra rows the application has deleted itself, so that no limit applies to them.
+
+    Each is compared again. It qualifies if it has a mark, or if its extra rows have gone meanwhile.
+    """
     changed: set[str] = set()
     for batch in batches(entity for entity, _ in groupby(each.entity for each in candidates if each.wanted is None)):
         changed.update(batch)

@@ -1,6 +1,6 @@
 """Replaces unresolved marks by marks of the entities that they stand for.
 
-watches.py lists the kinds of unresolved marks.
+An unresolved mark has a key from which Python must still find the entity. watches.py lists the kinds.
 """
 
 from __future__ import annotations
@@ -62,6 +62,7 @@ def _resolved(database: Database, transaction: Transaction, marks: Sequence[Mark
     # The trigger belongs to another version of the declaration, so any entity of the type may have changed.
     if watch is None:
         return [Mark(f"{kind}/{ALL}:", marks[0].changed_at)]
+    # The marks name rows of another table, such as users. Mark each entity that has a source row referring to one.
     by_id = dict(zip(ids_of(transaction, watch.key, keys), marks, strict=True))
     return [
         by_id[id_text(key)]._replace(entity=f"{kind}:{id_text(entity)}")

@@ -75,6 +75,7 @@ class Selection(NamedTuple):
 def selections_of(database: Database, transaction: Transaction, marks: Collection[Mark]) -> Iterator[Selection]:
     """Yield selections that together cover some marks, and that may overlap."""
     watches = {each.version: each for each in database.watches}
+    # The whole entity is delivered if it was deleted, or if the mark's scope names no current watch.
     whole = {mark.entity for mark in marks if mark.is_deleted or mark.scope.partition(":")[0] not in watches}
     yield from (Selection(database.declarations[kind], ids) for kind, ids in by_type(whole).items())
     scoped = defaultdict(set)

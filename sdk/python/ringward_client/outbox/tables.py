@@ -1,8 +1,10 @@
 """Reads and writes the marks of the outbox, on PostgreSQL and SQLite, and declares what it needs of an ORM.
 
 ``ringward_outbox`` has *marks*: entities whose rows have changed. Applications only insert them, so their transactions
-never wait for each other here. Times are Unix seconds. While ``due_at`` is 0, the column ``error`` holds the mark's
-scope; a worker of 0.2.0 ignores it, and delivers the whole entity.
+never wait for each other here. Times are Unix seconds.
+
+The column ``error`` has two uses. While ``due_at`` is 0, it holds the mark's scope, which says what part of the entity
+to deliver; a worker of 0.2.0 ignores that, and delivers the whole entity. Otherwise it holds the reason of a refusal.
 """
 
 from __future__ import annotations
@@ -109,7 +111,7 @@ class Mark(NamedTuple):
     """A record that an entity must be delivered.
 
     Attributes:
-        changed_at: None if nothing has changed, but a request may have been applied late.
+        changed_at: None for a repeat delivery: nothing has changed, but a request without a reply may be applied late.
         is_deleted: Whether the entity's row was deleted. Another row may have its id by now.
         due_at: The time from which the worker delivers it; 0 for at once.
         error: Why Ringward refused it.
@@ -174,7 +176,7 @@ class OutboxStatus(_Backlog):
 
 @contextmanager
 def naming_hidden_rows(database: Database) -> Iterator[None]:
-    """Raise InvalidDeclaration, with the remedy, if the role may not see all rows."""
+    """Turn the database's error about missing privileges or row-level security into InvalidDeclaration with a remedy."""
     try:
         yield
     except Exception as error:
@@ -220,6 +222,7 @@ def remove_marks(transaction: Transaction, ids: Iterable[int]) -> None:
 
 def due_entities(transaction: Transaction, *, except_types: Collection[str]) -> list[str]:
     """Return the entities of the oldest marks that are due and not being delivered."""
+    # The marks of a type begin with ``type:``, or with ``type/`` if they are unresolved.
     others = " AND substr(entity, 1, ?) NOT IN (?, ?)" * len(except_types)
     rows = transaction.execute(
         "SELECT entity FROM ringward_outbox AS mark WHERE due_at <= ? AND NOT EXISTS"  # noqa: S608 - constants

@@ -1,14 +1,17 @@
 """Derives from the declarations which columns of which tables the triggers watch, and what their marks say.
 
-A mark names an entity, as ``team:7``. Where SQL can't tell the entity, it is *unresolved*, as ``team/HOW:KEY``:
+A mark names an entity, as ``team:7``. Where a trigger can't tell the entity, the mark is *unresolved*:
 
-- ``key``: the key is stored otherwise than as its id, such as a UUID on SQLite;
-- ``replaced``: the row is deleted if it no longer exists;
-- the name of a watch: the entities that refer to this row of the watched table;
-- ``all``: any entity of the type may have changed.
+- ``team/key:KEY``: the key's text in SQL is not the id, as with a UUID on SQLite.
+- ``team/replaced:KEY``: SQLite's REPLACE may delete this row. It counts as deleted if it no longer exists.
+- ``team/WATCH:KEY``: a row of another table has changed, such as a user. It stands for the teams that refer to it.
+- ``team/all:``: any team may have changed.
 
-Its *scope* says what to deliver: ``*`` for all, the version of a watch for that watch's relations and attributes, or
-``VERSION:KEY`` for only one subject of them. An unknown version means all.
+A mark's *scope* says what to deliver:
+
+- ``*``, or an unknown version: the whole entity.
+- ``VERSION``: the relations and attributes of the watch that has this version.
+- ``VERSION:KEY``: the same, but only for the subject with this key.
 """
 
 from __future__ import annotations
@@ -97,13 +100,19 @@ def watches_of(declarations: Iterable[Declaration], catalog: Catalog) -> list[Wa
 
 
 def comparison_marks(kind: str, watches: Iterable[Watch]) -> tuple[str, str]:
-    """Return the marks for all entities of a type: for any worker, and for one that has the same declaration."""
+    """Return the two marks that make a worker compare all entities of a type.
+
+    Any worker accepts the first. The second ends in a digest, so only a worker with the same declaration accepts it.
+    """
     start = f"{kind}/{ALL}:"
     return start, start + digest(sorted(each.version for each in watches if each.type == kind))
 
 
 def parts_of(entity: str) -> tuple[str, str, str]:
-    """Return the type of a mark's entity, how it is resolved if it must be, and the key."""
+    """Split a mark's entity into the type, the kind of unresolved mark, and the key.
+
+    ``team/key:7`` gives ``("team", "key", "7")``, and ``team:7`` gives ``("team", "", "7")``.
+    """
     start, _, key = entity.partition(":")
     kind, _, how = start.partition("/")
     return kind, how, key
@@ -135,8 +144,12 @@ def _watches(declaration: Declaration, catalog: Catalog) -> Iterator[Watch]:
 
 
 def _place(source: Source, column: Any, via: Any, catalog: Catalog) -> tuple[Any, Any, Any]:
-    """Return the key, the subject and the ``via`` of the watch for a column of a source."""
-    table = catalog.column(source.key)[:2]
+    """Return the key, the subject and the ``via`` of the watch for a column of a source.
+
+    If a team's members are rows of ``memberships``, the column ``memberships.role`` gives
+    ``(team_id, user_id, None)``, and ``users.is_active`` gives ``(users.id, users.id, user_id)``.
+    """
+    table = catalog.column(source.key)[:2]  # the schema and the name
     row = catalog.primary_key(source.key)
     # A subject that may be spelled differently cannot be named in a mark.
     is_exact = not catalog.column(source.value).is_caseless
@@ -154,5 +167,6 @@ def _place(source: Source, column: Any, via: Any, catalog: Catalog) -> tuple[Any
 
 
 def _meaning(source: Source, catalog: Catalog) -> str:
+    """Return the parts of a source that go into the version of a watch, as a text."""
     where = [(catalog.column(column).name, sorted(map(id_text, values))) for column, values in source.where]
     return repr((source.name, source.subject_type, source.subject_relation, catalog.column(source.value).name, where))

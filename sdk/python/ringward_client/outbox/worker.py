@@ -52,6 +52,7 @@ def _deliver(delivery: Delivery, kind: str, entities: Collection[str]) -> int:
     count = 0
     is_known = kind in delivery.database.declarations
     resolve(delivery.database, entities)
+    # The unresolved marks of an unknown type are included, so that ``deliver_batch`` refuses them.
     if plain := [each for each in entities if not (is_known and parts_of(each)[1])]:
         result = delivery.deliver_batch(plain)
         count = len(result.marked) - len(result.refused)

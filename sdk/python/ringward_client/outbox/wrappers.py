@@ -1,6 +1,6 @@
 """The part that the wrappers of Django and SQLAlchemy share.
 
-The wrappers record changes until the database has triggers. Unlike triggers, they miss some.
+While a type has no triggers, wrappers around the ORM's writes mark its changes. They miss cascades and raw SQL.
 """
 
 from __future__ import annotations
@@ -78,6 +78,7 @@ def table_watches(declarations: Iterable[Declaration]) -> list[TableWatch]:
     """Return what must be watched for changes."""
     watches: list[TableWatch] = []
     for kind, table, key, sources in declarations:
+        # The watched columns by table and key. The entity's own table comes first, and is watched even without columns.
         columns: dict[tuple[Any, Any], dict[Any, None]] = defaultdict(dict, {(table, key): {}})
         for source in sources:
             read = [*(each for each, _ in source.where), *(each for each, via in source.reads if via is None)]

@@ -19,7 +19,7 @@ from ..keys import EXACT_COLLATIONS, id_text, keys_of
 
 _DIALECT = DefaultDialect()
 _FEW_VALUES = 64
-_numbers = count()
+_numbers = count()  # make the texts of statements unique; see ``holds``
 
 
 def holds(column: Any, ids: Iterable[str]) -> ColumnElement[bool]:
@@ -31,8 +31,8 @@ def holds(column: Any, ids: Iterable[str]) -> ColumnElement[bool]:
         is_narrow = not isinstance(kind, BigInteger) and all(abs(each) < 2**31 for each in values)
         kind = Integer() if is_narrow else BigInteger()
     whole = bindparam(None, values, type_=_ValuesParameter(kind))
-    # From its sixth run on, PostgreSQL may plan a prepared statement without the array, and then searches it for each
-    # row. So a statement with a large set gets a text of its own.
+    # From its sixth run on, PostgreSQL may use a generic plan for a prepared statement, which scans the array for each
+    # row. So a statement with a large set gets a unique number in its text, and is never run again as the same one.
     unique: list[Any] = [bindparam(None, next(_numbers), literal_execute=True)] if len(values) > _FEW_VALUES else []
     return _InSet(column, whole, bindparam(None, values, type_=kind, expanding=True), *unique).as_comparison(1, 2)
 

@@ -61,7 +61,11 @@ def foreign_column(link: Any, *, is_secondary: bool = False) -> Any:
 
 
 def restriction_to(mapper: Any, table: Any, key: Any = None) -> Restriction:
-    """Return the restriction of a table to rows of a class, or with a key to rows that refer to one of the class."""
+    """Return the restriction of a table to the rows that belong to a mapper's class, and not to a parent or sibling.
+
+    Args:
+        key: A foreign key of the table. With it, the row that it refers to must belong to the class.
+    """
     restriction = Restriction()
     known = [table] if key is None else [each.column.table for each in key.foreign_keys]
     joined = [each for each in lineage(mapper) if each.inherit_condition is not None and not each.single]
@@ -84,6 +88,11 @@ def discriminator_condition(mapper: Any) -> Any:
 
 
 def _restriction(condition: Any, table: Any, key: Any) -> Restriction:
+    """Return the restriction of a table by a condition, as an EXISTS if that is about another row.
+
+    Args:
+        key: The column that refers to that row; None if it has the same primary key.
+    """
     columns = sorted(_columns_in(condition), key=str)
     tables = {getattr(each, "table", None) for each in columns}
     if len(tables) != 1 or None in tables:

@@ -30,6 +30,7 @@ def run_migrations(context: Any, base: Any, **options: Any) -> None:
     running = context.get_context()
     if running.as_sql:
         log.warning("the script lacks the outbox triggers; run the command install after it")
+    # A command of Alembic that has no destination revision only inspects the database.
     is_command = getattr(running.opts.get("fn"), "__module__", "") == "alembic.command"
     if running.as_sql or (is_command and "destination_rev" not in running.opts):
         context.run_migrations(**options)

@@ -18,7 +18,8 @@ from .wrappers import Wrappers
 Deliver = Callable[[Collection[Receipt], Collection[str]], object]
 
 _trackers: list[EngineTracker] = []
-_receipts: WeakKeyDictionary[Any, set[Receipt]] = WeakKeyDictionary()  # shared, as only one tracker gets a notice
+# The receipts of each connection. All trackers share them, since only the first that looks finds a notice.
+_receipts: WeakKeyDictionary[Any, set[Receipt]] = WeakKeyDictionary()
 
 
 class EngineTracker:

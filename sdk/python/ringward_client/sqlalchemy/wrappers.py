@@ -52,14 +52,19 @@ class Wrappers:
 
     @cached_property
     def watches(self) -> Mapping[Any, Sequence[TableWatch]]:
-        """By table."""
+        """The watches of each table."""
         found = defaultdict(list)
         for watch in table_watches(self._database.declarations.values()):
             found[watch.table].append(watch)
         return found
 
     def before_execute(self, connection: Any, statement: Any, many: Any, single: Any) -> tuple[Any, ...]:
-        """Read the rows that a statement will change; return the statement, restricted to them."""
+        """Read the rows that a statement will change; return the statement, restricted to them.
+
+        Args:
+            many: The sets of parameters if the statement runs several times.
+            single: The parameters if it runs once.
+        """
         # Discard what a failed statement has left.
         self._before.pop(connection, None)
         parameters = many or [single]
@@ -163,7 +168,7 @@ def _with_stable_conditions(connection: Any, statement: Any, parameters: Sequenc
 
 
 def _restricted(statement: Any, before: _Before) -> Any:
-    """Return the statement without the rows of other entities that begin to match after the read."""
+    """Restrict a statement to the entities whose rows were read, so that it changes none that begins to match later."""
     for watch, rows in zip(before.watches, before.rows, strict=True):
         if len(rows) * len(before.watches) < _MAX_PARAMETERS:
             statement = statement.where(or_(watch.key.in_([*{row[0] for row in rows} - {None}]), watch.key.is_(None)))

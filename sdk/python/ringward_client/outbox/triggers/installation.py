@@ -24,6 +24,7 @@ _drops = re.compile(r"\bDROP\s", re.IGNORECASE).search
 
 def install(database: Database, transaction: Transaction) -> None:
     """Make the triggers match the declarations, as far as the tables exist and the role may."""
+    # After a first installation, loading the existing rows is left to the user. A renewal has the worker compare them.
     _renew(database, transaction, compares=bool(triggers_of(transaction).installed))
 
 
@@ -181,6 +182,7 @@ def _plan(database: Database, transaction: Transaction) -> tuple[list[str], Coll
             renewals += statements
             if statements and watch.sources:
                 kinds.add(watch.type)
+    # The table is empty for a function whose table was dropped.
     ours = {"", *database.table_names}
     stale = [name for name, table in triggers.installed.items() if name not in wanted and table in ours]
     return [*(each for name in stale for each in triggers.removal(name)), *renewals], kinds

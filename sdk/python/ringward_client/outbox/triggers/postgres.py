@@ -16,6 +16,13 @@ from ..receipts import NOTICE
 from ..tables import MARK_COLUMNS, Transaction, literal, quoted
 from ..watches import ALL, WHOLE, Watch, digest
 
+# The trigger function, for which ``_body`` fills in the names. Installed functions are compared with this text.
+#
+# - TRUNCATE marks each key in the table. If it cannot be sure to see them all, it marks the whole type.
+# - Any other statement compares the watched columns of the old and the new row, and marks both keys if they differ.
+#   ``missing`` lists the watched columns that cannot be read. With any, the mark covers the whole entity. If the key
+#   itself is missing, it covers the whole type.
+# - At the end, the first call of a statement that has inserted a mark sends the notice for receipts.py.
 _BODY = """
 DECLARE
   old_row text[];  -- key, subject, watched columns
@@ -156,7 +163,7 @@ class _Trigger(NamedTuple):
 
     Attributes:
         watch: The name of the watch.
-        storage: The function's comment; see ``PostgresTriggers.renewal``.
+        storage: The function's comment, a digest of how the table is stored; see ``PostgresTriggers.renewal``.
         name: The name of the trigger.
     """
 
@@ -288,6 +295,7 @@ class PostgresTriggers:
         # The statement for each trigger and table; empty if nothing needs to be done.
         wanted = {}
         for table, is_partition, *_ in tables:
+            # The argument 1 tells the function that its table was attached as a partition.
             call = f"EXECUTE FUNCTION {function}({'1' * is_partition})"
             wanted[truncate, table] = f"CREATE TRIGGER {truncate} BEFORE TRUNCATE ON {table} {call}"
             wanted[row, table] = f"CREATE TRIGGER {row} AFTER INSERT OR UPDATE OR DELETE ON {table} FOR EACH ROW {call}"

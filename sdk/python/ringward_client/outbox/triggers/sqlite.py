@@ -89,8 +89,10 @@ class SqliteTriggers:
         """Return the definition of each trigger by its name."""
         own = str(int(watch.is_own))
         table = quoted(watch.key.table)
+        # An SQL condition: an entity's own row has changed its key, so the entity with the old key is deleted.
         moved = f"{own} AND {_differ([watch.key.name])}"
         update = [_mark(watch, "OLD", is_whole=moved, is_deleted=moved), _mark(watch, "NEW", is_whole=moved)]
+        # For each event, the trigger's WHEN condition and the SELECTs of its marks.
         events = {
             "AFTER DELETE": ("1", [_mark(watch, "OLD", is_whole=own, is_deleted=own)]),
             "AFTER UPDATE": (_differ(watch.columns), update),

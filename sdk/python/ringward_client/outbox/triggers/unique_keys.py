@@ -44,6 +44,7 @@ def unique_keys(transaction: Transaction, table: str) -> Iterator[UniqueKey]:
         'SELECT name, origin, sql FROM pragma_index_list(?) LEFT JOIN sqlite_master USING (name) WHERE "unique"',
         [table],
     )
+    # For each key, its parts as (column, collation), and its CREATE INDEX statement if it has one.
     keys = [(execute("SELECT name, coll FROM pragma_index_xinfo(?) WHERE key", [row[0]]), row[2]) for row in indexes]
     # This pragma returns rows only for a table WITHOUT ROWID.
     if not execute("SELECT 1 FROM pragma_index_info(?)", [table]):
@@ -65,6 +66,7 @@ def unique_keys(transaction: Transaction, table: str) -> Iterator[UniqueKey]:
             term = quoted(name) if name else f"({terms[number]})"
             # A JSON function raises on a malformed value, which the predicate of a partial index may exclude.
             where = f" WHERE {predicate}" if predicate and _may_raise(term) else ""
+            # For an expression, evaluate it on a subquery that has the table's name and the values of NEW.
             value = new[name] if name else f"(SELECT {term} FROM (SELECT {row}) AS {quoted(table)}{where})"
             tests.append(f"{term} = {value} COLLATE {quoted(collation)}")
         conflict = " AND ".join([*tests, f"({predicate}\n)"] if predicate else tests)
