@@ -56,9 +56,10 @@ def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
     if name in (*PEERS, _STALE_SPICEDB):
         return (_peer(name, options),)
     kind = name.removesuffix("-baseline")
+    is_baseline = kind != name
     if kind not in RINGWARD:
         raise ValueError(f"there is no system {name!r}; there are {', '.join((*RINGWARD, *PEERS, _STALE_SPICEDB))}")
-    if kind != name and options.baseline is None:
+    if is_baseline and options.baseline is None:
         raise ValueError(f"{name} needs the program of another build: --baseline")
     # With --writes the runner puts a delay proxy before the shared server, so an -away system would be delayed twice.
     if options.writes and kind.endswith("-away"):
@@ -70,7 +71,7 @@ def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
             cluster_size=nodes,
             ring=_RINGS.get(kind, "all"),
             database_delay_ms=options.database_delay if kind.endswith("-away") else 0.0,
-            baseline=options.baseline.absolute() if options.baseline and kind != name else None,
+            baseline=options.baseline.absolute() if options.baseline and is_baseline else None,
             options=(*transport, *options.serve_options),
         )
         for nodes in ((0,) if kind in _SINGLE_NODES else options.nodes)

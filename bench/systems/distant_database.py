@@ -34,7 +34,9 @@ async def distant_database(folder: Path, delay_ms: float) -> AsyncIterator[tuple
     async with AsyncExitStack() as stack:
         primary = stack.enter_context(durable_server())
         for_clients, proxy = await stack.enter_async_context(delayed_server(primary, delay_ms, folder=folder))
-        for_standby, link = await stack.enter_async_context(delayed_server(primary, STANDBY_DELAY_MS, folder=folder))
+        for_standby, standby_proxy = await stack.enter_async_context(
+            delayed_server(primary, STANDBY_DELAY_MS, folder=folder)
+        )
         standby = PostgresServer(stack.enter_context(server_folder()), free_port())
         backup = ("--write-recovery-conf", "--create-slot", "--slot=standby", "--checkpoint=fast", "--no-sync")
         primary.run("pg_basebackup", "-D", standby.folder / "data", "-d", for_standby.uri(), *backup)
@@ -44,4 +46,4 @@ async def distant_database(folder: Path, delay_ms: float) -> AsyncIterator[tuple
         primary.configure(synchronous_standby_names="*")
         primary.execute("SELECT pg_reload_conf()")
         primary.execute(_AWAIT_STANDBY)
-        yield for_clients, {"proxy": proxy, "standby": standby.pid, "standby_proxy": link}
+        yield for_clients, {"proxy": proxy, "standby": standby.pid, "standby_proxy": standby_proxy}

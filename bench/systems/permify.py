@@ -101,12 +101,13 @@ async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: Benc
     endpoint = PermifyEndpoint(addresses, f"bench-{time.time_ns()}")
     versions: list[str] = []
     tokens: dict[tuple[int, EntityRef | None], str] = {}
-    ordered: list[Write] = []  # the writes of each tenant from its first creation on
+    ordered: list[Write] = []
 
-    def imports(writes: Iterator[Write]) -> Iterator[Write]:
+    def concurrent(writes: Iterator[Write]) -> Iterator[Write]:
         """Yield the writes that may be sent concurrently, and add the others to ``ordered``."""
         for write in writes:
-            if write.creates is None and not (ordered and ordered[-1].tenant == write.tenant):
+            follows_ordered = bool(ordered) and ordered[-1].tenant == write.tenant
+            if write.creates is None and not follows_ordered:
                 yield write
             else:
                 ordered.append(write)
@@ -117,8 +118,9 @@ async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: Benc
             reply = await connection.call(Request("/base.v1.Schema/Write", schema.SerializeToString()))
             versions.append(pb.SchemaWriteResponse.FromString(only_message(reply)).schema_version)
         if isinstance(dataset, TenantDataset):
-            # Attributes have their own table, which needs its early analysis when they begin.
-            for _, writes in groupby(imports(dataset.writes()), lambda write: bool(write.attributes)):
+            # ``send_writes`` analyses the database after its first writes. Attributes have a table of their own, so
+            # call it again when they begin.
+            for _, writes in groupby(concurrent(dataset.writes()), lambda write: bool(write.attributes)):
                 await send_writes(connection, map(endpoint.request, writes), database)
         else:
             await store(endpoint, connection, dataset, database)

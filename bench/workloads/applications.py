@@ -137,7 +137,8 @@ class Application(ABC):
     @property
     def imported(self) -> range:
         """The resources that are written in batches."""
-        return range(self.resources - max(1, min(_CREATED_SINGLY // self.tenants, self.resources // 10)))
+        created = max(1, min(_CREATED_SINGLY // self.tenants, self.resources // 10))
+        return range(self.resources - created)
 
     @property
     def created(self) -> range:

@@ -148,13 +148,12 @@ def _scale_out_workloads(size: int, callers: int) -> Iterator[Workload]:
     roles = RolesApplication(10_000)
     wide = OpenTeamsData(widths=(_WIDTH,))
     yield scaled("new", drive, NewRequests(drive, part=1))
-    yield scaled(
-        "skewed", drive, Repeats(NewRequests(drive, part=2), size // 5, "zipf", size // 50), requests=size // 10
-    )
+    skewed = Repeats(NewRequests(drive, part=2), count=size // 5, popularity="zipf", warmed=size // 50)
+    yield scaled("skewed", drive, skewed, requests=size // 10)
     yield scaled("writes", drive, NewRequests(drive, part=3, writes=0.01))
     yield replace(scaled("tenants", roles, NewRequests(roles, part=1)), parameters={"tenants": roles.tenants})
     questions = size // 4  # of which a node's cache holds 40 %
-    expensive = Repeats(ShapeChecks(wide, "fan-out", _WIDTH), questions, "uniform", questions)
+    expensive = Repeats(ShapeChecks(wide, "fan-out", _WIDTH), count=questions, popularity="uniform", warmed=questions)
     workload = scaled("expensive", wide, expensive, nodes=3, cached_answers=size // 10)
     yield replace(workload, parameters={"width": _WIDTH, "questions": questions})
 

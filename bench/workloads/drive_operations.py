@@ -88,7 +88,8 @@ class DriveChecks:
             (1, 1, 8),
         )[0]
         user = f"granted{rng.getrandbits(60)}"
-        return Write((RelationTuple(kind, f"{kind[0]}{rng.randrange(entities)}", relation, "user", user),), True)
+        row = RelationTuple(kind, f"{kind[0]}{rng.randrange(entities)}", relation, "user", user)
+        return Write((row,), in_background=True)
 
 
 @dataclass(frozen=True, slots=True)
