@@ -1,8 +1,9 @@
 """Selects the systems that a run measures.
 
-``ringward-postgres`` is one node over PostgreSQL. The database of systems named ``-away`` is some milliseconds away;
-those named ``-baseline`` run another build of the program. ``ringward-no-ring`` is several nodes that don't know each
-other. ``spicedb-stale`` is a second SpiceDB with its default consistency, measured only if it is named.
+``ringward`` is one node over the embedded store, and ``ringward-postgres`` one over PostgreSQL. The suffix ``-away``
+adds network latency before the database, and ``-baseline`` runs another build of the program. In a ``-costly`` cluster,
+nodes forward only costly checks. ``ringward-no-ring`` is several nodes over one database that form no cluster.
+``spicedb-stale`` is a second SpiceDB with its default consistency, measured only if it is named.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
 """A TCP proxy that delays what clients send: ``python -m ringward.bench.systems.delay_proxy PORT TARGET MILLISECONDS``.
 
-With it, a server on this machine responds like one with a longer round trip. Replies are not delayed, which is the same
-to both sides. As on a network, requests that follow each other are under way at the same time.
+With it, a server on this machine responds like one with a longer round trip. Only requests are delayed, by the whole
+round trip; neither side can tell that from a delay in both directions. As on a network, consecutive requests are in
+flight at the same time, so their delays don't add up.
 
-Its CPU time is lost to the measured system, most of all to one with many round trips. It therefore uses protocols
-instead of streams, and one timer for all connections.
+The proxy takes CPU time away from the measured system, most of all from one with many round trips. To keep that small,
+it uses asyncio's protocols instead of streams, and one timer for all connections.
 """
 
 from __future__ import annotations

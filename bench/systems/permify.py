@@ -97,7 +97,11 @@ async def connect_permify(address: str, database: BenchDatabase | None) -> Async
 
 
 async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: BenchDatabase | None) -> PermifyEndpoint:
-    """Store a dataset in new tenants through the first address, or raise RequestFailed."""
+    """Store a dataset in new tenants through the first address, or raise RequestFailed.
+
+    Most writes are sent concurrently. A tenant's first write with ``creates``, and all its later writes, are sent
+    in order afterwards, and the endpoint keeps their snap tokens.
+    """
     endpoint = PermifyEndpoint(addresses, f"bench-{time.time_ns()}")
     versions: list[str] = []
     tokens: dict[tuple[int, EntityRef | None], str] = {}

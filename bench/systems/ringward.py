@@ -106,6 +106,7 @@ class RingwardSystem:
         # Loading ten million tuples outlasts the default age of a connection, and the loader does not reconnect.
         no_max_age = [f"{_MAX_AGE}=0s"] if _MAX_AGE in (folder / "help.log").read_text(encoding="utf-8") else []
         count = self.cluster_size or 1
+        # Each node gets four consecutive ports of the list: for gRPC, REST, metrics, and calls from other nodes.
         ports = free_ports(4 * count)
         grpc, rest, metrics, peers = ([f"127.0.0.1:{port}" for port in ports[kind::4]] for kind in range(4))
 
@@ -138,7 +139,7 @@ class RingwardSystem:
         async with AsyncExitStack() as nodes:
             measures = {}
             began_s = time.monotonic()
-            await restart(None)
+            await restart(None)  # the first start: there is nothing to stop yet
             if not self.cluster_size:
                 measures["start to ready, s"] = time.monotonic() - began_s
                 measures["memory when idle, MB"] = resident_bytes(process_tree(processes["server"])) / 1e6

@@ -42,8 +42,10 @@ from authzed.api import v1  # noqa: E402
 
 KEY = "the-key-of-a-benchmark"
 
-_QUANTIZATION_S = 30  # each new revision empties its cache, by default every 5 s
-_MAX_STALENESS_S = _QUANTIZATION_S * 1.1  # it spreads the change to a new revision over a tenth of the interval
+# SpiceDB's cache starts empty with each quantized revision, by default every 5 s.
+_QUANTIZATION_S = 30
+# SpiceDB spreads the change to a new revision over a tenth of that interval.
+_MAX_STALENESS_S = _QUANTIZATION_S * 1.1
 _PERMISSIONS = "/authzed.api.v1.PermissionsService/"
 _HAS = v1.CheckPermissionResponse.PERMISSIONSHIP_HAS_PERMISSION
 _HAS_NOT = v1.CheckPermissionResponse.PERMISSIONSHIP_NO_PERMISSION
@@ -82,12 +84,13 @@ def spicedb(where: Path | str, key: str = "", *, is_exact: bool = True) -> PeerP
 
 @asynccontextmanager
 async def _connect(key: str, is_exact: bool, address: str, database: BenchDatabase | None) -> AsyncIterator[Load]:
-    """Load each dataset in place of the one before: there is one schema, which can't change under stored data.
+    """Yield a function that loads a dataset, after deleting the previous one.
 
-    Only what was loaded here is deleted. A server that was not started here is empty again at the end.
+    SpiceDB has only one schema, and refuses to change it under stored data. Only what was loaded here is deleted.
+    A server that the benchmark did not start is empty again at the end.
     """
     endpoint = SpiceDbEndpoint((address,), key, is_exact)
-    stored: list[str] = []
+    stored: list[str] = []  # the entity types whose relationships are still to be deleted
 
     async def delete() -> None:
         async with endpoint.connect(1) as connection:

@@ -56,7 +56,7 @@ T = TypeVar("T")
 
 
 class NotStarted(Exception):
-    """A program failed to start; the message includes the end of its output."""
+    """A program failed to start, or ended with an error; the message includes the end of its output."""
 
 
 class Restart(Protocol):
@@ -201,9 +201,9 @@ async def store(
 async def send_writes(connection: BenchConnection, requests: Iterator[Request], database: BenchDatabase | None) -> None:
     """Send the writes that load a dataset, several at a time, or raise RequestFailed.
 
-    The database is analysed after the first few writes as well as at the end. Peers prepare statements while the tables
-    are empty, and without statistics PostgreSQL keeps planning them for empty tables: each batch would take longer
-    than the one before.
+    The database is analysed after the first few writes, and again at the end. Peers prepare their statements while the
+    tables are empty. Without the early statistics, PostgreSQL would keep the plans for empty tables, and each batch
+    would take longer than the one before.
     """
     for some in (islice(requests, _BATCHES_BEFORE_ANALYSIS), requests):
         await send_all(connection, some)
@@ -280,7 +280,8 @@ async def run_program(
 async def _start(command: Command, log: Path, environment: Mapping[str, str] | None) -> asyncio.subprocess.Process:
     if not (program := shutil.which(os.fspath(command[0]))):
         raise NotStarted(f"{command[0]} is not an executable program")
-    # These name other nodes than the benchmark's, and a baseline of 0.4.0 refuses to start with them.
+    # Drop the variables that point the command line at a node: they name none of the benchmark's nodes, and a baseline
+    # of 0.4.0 refuses to start with them.
     inherited = {name: text for name, text in os.environ.items() if name not in TARGET_VARIABLES.values()}
     with log.open("wb") as output:
         return await asyncio.create_subprocess_exec(

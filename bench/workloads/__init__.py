@@ -1,7 +1,8 @@
 """Generates the datasets of the benchmark, and the operations that are sent to them.
 
-All randomness is seeded, so every system gets the same data and the same sequence of operations. Workloads that share
-a dataset usually draw their new questions from different *parts* of it, so that none finds another's answers cached.
+All randomness is seeded, so every system gets the same data and the same sequence of operations. The possible questions
+about a dataset are divided into disjoint *parts*. Workloads that share a dataset usually draw from different parts, so
+that none finds another's answers cached.
 Start at workload.py, which defines a workload, then catalogue.py, which lists and selects them.
 
     the drive       drive.py generates a document store; drive_operations.py and sessions.py send requests to it

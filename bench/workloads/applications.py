@@ -86,7 +86,7 @@ entity record {
 
 Fact: TypeAlias = RelationTuple | Attribute
 
-_CREATED_SINGLY = 2_000  # the maximum of resources with a write of their own, shared among the tenants
+_CREATED_SINGLY = 2_000  # at most this many resources, in all tenants together, get a write of their own
 
 
 @dataclass(frozen=True)
@@ -243,6 +243,7 @@ class ProjectsApplication(Application):
         for project in range(projects):
             for relation in ("lead", "banned"):
                 yield RelationTuple("project", f"p{project}", relation, "user", f"u{rng.randrange(users)}")
+            # One project in five also bans a team.
             for relation in ("contributor", "guest", "banned")[: 3 if rng.random() < 0.2 else 2]:
                 yield RelationTuple("project", f"p{project}", relation, "team", f"g{rng.randrange(teams)}", "member")
         for number in range(self.resources):

@@ -47,6 +47,7 @@ _BATCH = 500
 _WIDTH = 300  # groups that an expensive check visits
 # Callers for each node. They must keep it busy for a period of its CPU limit, even while other nodes are throttled.
 _SATURATING_CALLERS = 64
+# Loads of --overload, as multiples of the capacity.
 _OFFERED = (0.5, 0.9, 1.3, 2, 3)
 _FLOOD = 2
 _QUIET = 0.05
@@ -115,7 +116,7 @@ def cluster_workloads(size: int, names: Sequence[str]) -> Sequence[Workload]:
     They share one tenant, and their correct answers are known.
     """
     data = DriveData(size)
-    # Use only half of the available new checks: the last ones are slow to find.
+    # ``questions`` yields half of a part's pairs of document and user. Use only half of those: the last are slow to find.
     supply = data.documents // PARTS * data.users // 4
     workloads = (
         Workload("cached", {"tuples": size}, data, DriveChecks(data, cached=1, is_verified=True)),
@@ -183,6 +184,7 @@ def _company_workloads() -> Iterator[Workload]:
         return Workload(name, shared, source.data, source, callers=16, supply=source.supply, alternates=True, **others)
 
     def pair(name: str, data: CompanyData, *, part: int = 0, writes: float = 0.0, **others: Any) -> Iterator[Workload]:
+        """Yield checks of folders that are shared with one team, and of folders that are shared with everybody."""
         yield checks(name, CompanyChecks(data, "team", part, writes), **others)
         yield checks(name, CompanyChecks(data, "all", part + 1, writes), **others)
 
@@ -210,6 +212,8 @@ def _paging_workloads() -> Iterator[Workload]:
 
 
 def _request_shapes(data: Application) -> Iterator[Workload]:
+    """Yield a workload for each shape of request (checks, lookups, REST …) on one application's data."""
+
     def shape(name: str, source: OperationSource, callers: int = 16, **others: Any) -> Workload:
         return Workload(name, {"schema": data.name, "tuples": data.size}, data, source, callers=callers, **others)
 
@@ -247,7 +251,11 @@ def _request_shapes(data: Application) -> Iterator[Workload]:
 
 
 def _with_peaks(options: BenchOptions) -> Iterator[tuple[Workload, Workload]]:
-    """Yield each workload and each peak, paired with the workload whose requests it sends."""
+    """Yield pairs of a workload and its origin.
+
+    A ``cached`` workload is the origin of an additional *peak* workload, in which h2load repeats one of its
+    requests as fast as possible. Any other workload is its own origin.
+    """
     for workload in all_workloads(options):
         yield workload, workload
         if workload.name == "cached" and options.peaks:

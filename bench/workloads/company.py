@@ -1,8 +1,8 @@
 """Generates a company of nested groups, and new checks of folders that are shared with few or many of them.
 
 Ten people form a team, 20 teams a department, ten departments a division, and all divisions the group ``all``.
-Outsiders have a company of their own. Each workload checks the people of its own 500 teams in either company, and each
-of them only once. So no system can answer a check or a sub-check from its cache.
+Outsiders have a company of their own. Each workload selects 500 teams in both companies, and checks each of their
+people only once. So no system can answer a check or a sub-check from its cache.
 """
 
 from __future__ import annotations
@@ -76,10 +76,11 @@ class TenfoldCompanyData(CompanyData):
 
 
 class ChangedCompanyData(CompanyData):
-    """The company with snap tokens for the folders of ``team`` in part 0 and of ``all`` in part 1.
+    """The company with changes after its snap tokens, which shows the cost of checks at old tokens.
 
+    The folders with the audience ``team`` in part 0, and those with ``all`` in part 1, each get a write and a token.
     After the last token, 100 of the people checked in these parts leave their teams, and outsiders take their places.
-    Their checks have the expected results only at the tokens.
+    The checks of these people have the expected results only at the tokens.
     """
 
     tenants = 1
@@ -122,6 +123,7 @@ class CompanyChecks:
         changes = self._changes(process)
         for number, check in enumerate(self._checks(_SAMPLE // 2 + process, processes), 1):
             yield check
+            # The share counts the writes too: for 0.01, one write follows every 99 checks.
             if self.writes and number % (round(1 / self.writes) - 1) == 0:
                 yield next(changes)
 

@@ -140,7 +140,7 @@ class DriveData:
     def _group(self, rng: random.Random, group: int) -> Iterator[RelationTuple]:
         """Yield a group's members: about 25 users.
 
-        Every third group is a member of an earlier one, so that groups nest up to six deep.
+        About a third of the groups are members of an earlier one, so that groups nest up to six deep.
         """
         for _ in range(rng.randrange(10, 40)):
             yield RelationTuple("group", f"g{group}", "member", "user", self._user(rng))

@@ -21,7 +21,8 @@ PARTS = 5
 
 _SAMPLE = 100
 _LOOKUP_SAMPLE = 20
-_WRITTEN_PART = 5_000  # tuples of each generated drive; small, so that a few batches have groups, folders and documents
+# Written tuples are taken from drives of this size. It is small, so that a few batches cover all entity types.
+_WRITTEN_PART = 5_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +52,7 @@ class DriveChecks:
         rng = random.Random(process)
         repeated = self._repeated()
         picked = pick(len(repeated), self.popularity, rng)
+        # Each process draws from its own subdivision of the part.
         new = map(self._check, self.data.questions(self.part + PARTS * process, PARTS * processes))
         while True:
             if rng.random() < self.writes:

@@ -1,4 +1,4 @@
-"""Generates the document store's data with as many grants again, which may expire evenly over an hour."""
+"""Generates the document store's data, doubled by additional grants that may expire in the course of an hour."""
 
 from __future__ import annotations
 

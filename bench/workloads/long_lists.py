@@ -1,4 +1,8 @@
-"""Generates two long lists: the guests of a hall, each in a crew of their own, and a tree of rooms with one guest."""
+"""Generates data for lookups with thousands of results.
+
+For a lookup of subjects, one room has many guests, each through a crew of their own. For a lookup of entities,
+one guest may enter a whole tree of rooms.
+"""
 
 from __future__ import annotations
 

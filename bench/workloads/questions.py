@@ -25,8 +25,8 @@ class QuestionsExhausted(Exception):
 class NewQuestions:
     """The questions of one of several parts.
 
-    Half of them come from a user to whom the resource's relationships lead. There are millions of such pairs in 100 000
-    tuples, so a fast system, which gets more questions, gets the same mixture as a slow one.
+    In half of them, the user is reachable from the resource through relationships. 100 000 tuples have millions of such
+    pairs, so they don't run out: a fast system, which gets more questions, gets the same mixture as a slow one.
     """
 
     def __init__(

@@ -65,6 +65,7 @@ class NewRequests:
                 assert isinstance(check, Check)
                 questions.exclude(check.tenant, check.question)
         else:
+            # Each process draws from its own subdivision of the part.
             questions = self._questions(self.part + PARTS * process, PARTS * processes)
         rng = random.Random(f"{self} {process}")
         return _with_writes(self._requests(questions, rng), self.data, self.writes, rng)
@@ -223,6 +224,7 @@ def _with_writes(
     """Yield the operations with evenly spaced writes in between, so that even a short sample has its share."""
     for number, operation in enumerate(operations, 1):
         yield operation
+        # The share counts the writes too: for 0.01, one write follows every 99 operations.
         if share and number % (round(1 / share) - 1) == 0:
             yield _grant(data, rng, in_background=True)
 

@@ -53,13 +53,19 @@ _CHAINS = 200
 _VIEWERS_OF_CHAINS = 500
 _FOLDERS_OF_GROUP = 2_000
 _MEMBERS_OF_SMALL_TEAM = 10
-_SHARES = 2_000  # tuples for each width: the wider, the fewer folders
+_SHARES = 2_000  # viewer tuples for each width, so a greater width has fewer folders
 _SAMPLE = 100
 
 
 @dataclass(frozen=True, slots=True)
 class ShapesData:
-    """Folders of all depths, teams of all numbers of members, and folders shared with all numbers of teams (widths)."""
+    """The data of all three shapes, each in several sizes.
+
+    Attributes:
+        depths: The depths of nested folders.
+        members: The sizes of large teams.
+        widths: The numbers of teams that a folder is shared with.
+    """
 
     depths: tuple[int, ...] = ()
     members: tuple[int, ...] = ()
@@ -93,7 +99,10 @@ class ShapesData:
 
 
 class OpenTeamsData(ShapesData):
-    """Teams that an attribute could open to everyone, so a check can't skip those that its subject is not in."""
+    """A variant in which the attribute ``is_open`` would admit everyone to a team.
+
+    A check must therefore evaluate every team of a folder, not only those that its subject is in.
+    """
 
     schema = OPEN_TEAMS_SCHEMA
 

@@ -13,7 +13,7 @@ from ringward.bench.results import Parameter
 
 Popularity = Literal["uniform", "zipf"]
 
-_BATCH = 1_000
+_BATCH = 1_000  # random numbers that ``pick`` draws at once
 
 
 class OperationSource(Protocol):
@@ -32,7 +32,7 @@ class OperationSource(Protocol):
         """
 
     def sample(self) -> Iterator[Operation]:
-        """Yield some operations without side effects, to which all systems must give the same answers."""
+        """Yield some operations without side effects, to compare the systems' answers before any is measured."""
 
 
 @dataclass(frozen=True, slots=True)
