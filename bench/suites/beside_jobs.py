@@ -192,11 +192,10 @@ class _Callers:
         await self._settle()
         job = asyncio.create_task(run())
         try:
+            rates = (rate_per_s, rate_per_s * _UNTOUCHED_SHARE)
             own, untouched = await all_results(
                 _send(endpoint, takewhile(lambda _: not job.done(), checks), Schedule(MAX_S, rate_per_s=rate))
-                for (endpoint, checks), rate in zip(
-                    self._streams, (rate_per_s, rate_per_s * _UNTOUCHED_SHARE), strict=True
-                )
+                for (endpoint, checks), rate in zip(self._streams, rates, strict=True)
             )
             took_s = await job
         finally:
