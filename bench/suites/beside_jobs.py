@@ -1,8 +1,10 @@
 """Measures the latency of checks beside each job of ``jobs.py``, and the rates of import and export, for ``--jobs``.
 
-New checks go at a fixed rate to a large tenant, and at a fifth of it to a small one that no job touches. The nodes and
-the callers get the processor before PostgreSQL, and a job's client or further node gets it last, as if it had a machine
-of its own. PostgreSQL keeps its usual priority, because the same backends serve both the checks and the job.
+New checks go at a fixed rate to a large tenant, and at a fifth of that rate to a small one that no job touches.
+
+The measured nodes and this process, which sends the checks, get a raised CPU priority. A job's own command or
+additional node gets the lowest, as if it ran on another machine. PostgreSQL keeps its usual priority, because the same
+backends serve both the checks and the job.
 """
 
 from __future__ import annotations
@@ -47,9 +49,10 @@ _UNTOUCHED = DriveData(20_000)
 _UNTOUCHED_SHARE = 0.2
 _AFTER_S = 2.0  # for the nodes to catch up with a job
 _WARM_UP_CHECKS = 300
+# The nodes count as idle once they use at most ``_IDLE_SHARE`` of a core during ``_IDLE_S``.
 _IDLE_S = 0.3
 _IDLE_SHARE = 0.1
-_SETTLE_S = 20.0
+_SETTLE_S = 20.0  # the longest wait for that
 
 
 class JobsRunner:
@@ -162,7 +165,11 @@ class JobsRunner:
 
 
 class _Callers:
-    """Sends new checks to the large tenant and to the untouched one."""
+    """Sends new checks to the large tenant and to the untouched one.
+
+    Args:
+        streams: The endpoint and the checks of each of these two tenants, in this order.
+    """
 
     def __init__(self, running: RunningSystem, streams: Sequence[tuple[BenchEndpoint, Iterator[Check]]]) -> None:
         self._running = running
