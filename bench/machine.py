@@ -43,7 +43,7 @@ def idle_s() -> float:
 
 
 class CpuMeter:
-    """Measures the CPU time that named processes and their children use after the meter is created, and their memory."""
+    """Measures the CPU time and memory of named processes and their children; the time starts with the meter."""
 
     def __init__(self, processes: Mapping[str, int]) -> None:
         self._processes = processes

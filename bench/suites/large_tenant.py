@@ -45,7 +45,8 @@ _ON_ONE_NODE = ("load", "check", "lookup", "delete")
 # The parts in the order in which they run. Those whose changes to the database take longest to undo come last.
 _PARTS = (*_ON_ONE_NODE, "partial", *_BASELINE_PARTS, "memory-limit", "merge", "import")
 _KINDS = ("check", "bulk check", "lookup")
-# Up to this size, ``delete`` and ``import`` run, and ``load`` also measures the baseline. Above it, ``memory-limit`` runs.
+# Up to this size, ``delete`` and ``import`` run, and ``load`` also measures the baseline.
+# Above it, ``memory-limit`` runs.
 _MEDIUM_SIZE = 5_000_000
 _IMPORTED = 1_000_000
 _RATE_PER_S = 500.0

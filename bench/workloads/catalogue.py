@@ -116,7 +116,8 @@ def cluster_workloads(size: int, names: Sequence[str]) -> Sequence[Workload]:
     They share one tenant, and their correct answers are known.
     """
     data = DriveData(size)
-    # ``questions`` yields half of a part's pairs of document and user. Use only half of those: the last are slow to find.
+    # A part offers half of its pairs of document and user as new checks.
+    # Use only half of those: the last ones are slow to find.
     supply = data.documents // PARTS * data.users // 4
     workloads = (
         Workload("cached", {"tuples": size}, data, DriveChecks(data, cached=1, is_verified=True)),
