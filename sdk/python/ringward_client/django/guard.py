@@ -268,7 +268,7 @@ class GuardedView:
         """Return the rows under the URL's parent on which the user has the request's permission.
 
         Args:
-            checks: With False, the rows need only be under the parent.
+            only_permitted: With False, the rows need only be under the parent.
         """
         checks = checks and self._own.mark != "public"
         if isinstance(rows, QuerySet | Manager):
@@ -304,7 +304,7 @@ class GuardedView:
             return rows
 
     def _full_condition(self, model: Any, *, checks: bool) -> Any:
-        """Return the condition that a row is under the URL's parent, and with ``only_permitted`` that it is permitted."""
+        """Return the condition for the rows under the URL's parent, or for only the permitted ones among them."""
         condition = self._condition(model) if checks else Q()
         if self._parent and self._parent.lookups and issubclass(model, self._parent.key.model):
             condition &= Q((f"{self._parent.key.name}__in", [self._rules.url_id]))

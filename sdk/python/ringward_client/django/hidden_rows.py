@@ -163,12 +163,9 @@ def counts_hidden(stored: Callable[[], StoredRows], transaction: DjangoTransacti
     meaning = _meaning(transaction, source)
     if meaning == _AS_DELIVERED:
         meaning = _delivered_meaning(transaction, source, stored())
-    if meaning in (_ALL, _SHOWN):
-        counts = {meaning == _ALL}
-    else:
-        # Choose the meaning that grants less: hidden rows count in a ban, and not in a grant. The set has both values
-        # if the schema uses the relation as both.
-        counts = negations(stored().schema(), manager.type, source.name)
+    # Without a known meaning, choose the one that grants less: hidden rows count in a ban, and not in a grant.
+    # The set has both values if the schema uses the relation as both.
+    counts = {meaning == _ALL} if meaning in (_ALL, _SHOWN) else negations(stored().schema(), manager.type, source.name)
     if manager.refusal and counts != {True}:
         raise InvalidDeclaration(f"{manager.label}: {manager.refusal}")
     if len(counts) != 1:

@@ -176,7 +176,7 @@ class OutboxStatus(_Backlog):
 
 @contextmanager
 def naming_hidden_rows(database: Database) -> Iterator[None]:
-    """Turn the database's error about missing privileges or row-level security into InvalidDeclaration with a remedy."""
+    """Turn an error about privileges or row-level security into InvalidDeclaration, with the remedy."""
     try:
         yield
     except Exception as error:

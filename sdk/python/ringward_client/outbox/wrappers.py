@@ -1,6 +1,7 @@
 """The part that the wrappers of Django and SQLAlchemy share.
 
-While a type has no triggers, wrappers around the ORM's writes mark its changes. They miss cascades and raw SQL.
+While a type has no triggers, wrappers around the ORM's writes mark its changes.
+They miss raw SQL and the database's own cascades.
 """
 
 from __future__ import annotations

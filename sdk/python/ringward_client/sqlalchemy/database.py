@@ -170,7 +170,7 @@ def _canonical_key(value: Any, column: Any) -> Any:
 
 
 def _holds(column: Any, ids: Collection[str]) -> Any:
-    """Return the condition that a column refers to one of the ids, in any case if the key ignores case."""
+    """Return the condition that a column refers to one of the ids, ignoring case if the key does."""
     if (key := caseless_key(column)) is None:
         return holds(column, ids)
     # A column of another type than the key may not ignore case, so compare the key of the row that it refers to.
