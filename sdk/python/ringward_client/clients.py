@@ -32,7 +32,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 Pem = bytes | str | PathLike[str] | None
 
-_SAME: Any = object()  # the default of ``using(tenant=…)``, which must differ from None
+_KEEP_TENANT: Any = object()  # the default of ``using(tenant=…)``, which must differ from None
 _CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
     ("grpc.lb_policy_name", "round_robin"),
     ("grpc.use_local_subchannel_pool", 1),  # a forked process must not find its parent's sockets
@@ -99,7 +99,7 @@ class _ClientBase:
         self._blocking = Connection(channels, access, token_function)
         self._async = AsyncConnection(channels, access, token_function)
 
-    def using(self, *, tenant: str = _SAME, timeout: float | None = None) -> Self:
+    def using(self, *, tenant: str = _KEEP_TENANT, timeout: float | None = None) -> Self:
         """Return a client for another tenant or with another timeout, on the same connections."""
         other = copy.copy(self)
         # None is often a missing claim or header. Earlier releases accept it, so it only warns.
@@ -107,7 +107,7 @@ class _ClientBase:
             warn(
                 f"using(tenant=None) keeps the tenant {self._scope.tenant!r}; pass an id or leave it out", stacklevel=2
             )
-        elif tenant is not _SAME:
+        elif tenant is not _KEEP_TENANT:
             other._scope = other._scope._replace(tenant=tenant)
         if timeout is not None:
             other._scope = other._scope._replace(timeout_s=timeout)

@@ -223,7 +223,7 @@ def entities_page(
     """
     scope, fields = _shared_fields(scope, **options)
     fields |= _lookup_fields(subject, permission, entity_type)
-    call = new_call(scope, *_LOOKUP_ENTITY, **_position(size, cursor), **fields)
+    call = new_call(scope, *_LOOKUP_ENTITY, **_page_fields(size, cursor), **fields)
     page = yield from retried(call, read_policy, scope.read_budget)
     _report_verdict(scope, fields)
     return EntityPage(tuple(page.entity_ids), page.continuous_token)
@@ -330,7 +330,7 @@ def subjects_page(
         cursor: The cursor of the previous page of the same lookup.
     """
     call = _subjects_call(scope, (subject_type, relation), permission, entity, options)
-    call.request.MergeFrom(type(call.request)(**_position(size, cursor)))
+    call.request.MergeFrom(type(call.request)(**_page_fields(size, cursor)))
     page = yield from retried(call, read_policy, scope.read_budget)
     return SubjectPage(tuple(page.subject_ids), page.everyone, tuple(page.excluded_ids), page.continuous_token)
 
@@ -371,7 +371,7 @@ def _lookup_fields(subject: Subject, permission: str, entity_type: str) -> Field
     return {"subject": encoding.subject_fields(subject), "permission": permission, "entity_type": entity_type}
 
 
-def _position(size: int, cursor: str) -> Fields:
+def _page_fields(size: int, cursor: str) -> Fields:
     if size < 1:
         raise ValueError(f"the size of a page must be at least 1, got {size!r}")
     return {"page_size": size, "continuous_token": cursor}

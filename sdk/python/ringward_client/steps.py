@@ -120,7 +120,7 @@ def retried(call: Call, policy: RetryPolicy, budget: RetryBudget | None = None) 
             return (yield call)
         except CallFailed as error:
             # The budget limits only retries after a busy node's refusal, not those after an outage.
-            limit = None if error.retry_after_s is None else budget
+            refusal_budget = None if error.retry_after_s is None else budget
             # A retry beyond the budget is skipped, but not its pause: callers in a loop would send more if they failed
             # sooner.
             while True:
@@ -131,10 +131,10 @@ def retried(call: Call, policy: RetryPolicy, budget: RetryBudget | None = None) 
                 else:
                     gives_up = yield Pause(pause_s)
                 if gives_up:
-                    if limit:
-                        limit.record_failure()
+                    if refusal_budget:
+                        refusal_budget.record_failure()
                     raise
-                if not limit or limit.take_retry():
+                if not refusal_budget or refusal_budget.take_retry():
                     break
         if deadline is not None:
             call = call._replace(timeout_s=deadline - monotonic())

@@ -55,7 +55,7 @@ def watch(
         with_schemas=schemas,
     )
     if not snap_token:
-        snap_token = yield from _present_token(scope)
+        snap_token = yield from _current_token(scope)
     request.snap_token = snap_token
     yield from _ResumableWatch(scope, request, heartbeats=heartbeats).run()
 
@@ -160,7 +160,7 @@ def _commit_of(snap_token: str, changes: list[Any]) -> Steps[Commit]:
     return Commit(snap_token, *map(tuple, facts.values()))
 
 
-def _present_token(scope: Scope) -> Steps[str]:
+def _current_token(scope: Scope) -> Steps[str]:
     """Return the token of the current state, from an empty write; empty if the key may not write."""
     call = new_call(scope, "/base.v1.Data/Write", "base.v1.DataWrite", tenant_id=scope.tenant, metadata={})
     try:

@@ -95,11 +95,11 @@ class GuardedView:
         self.user = request.user
         self.endpoint: Callable[[str], Endpoint] = cache(lambda method: Endpoint(view, method))
         self._view = view
-        self._own = self.endpoint(request.method)
+        self._endpoint = self.endpoint(request.method)
         self._parent: Parent | None = getattr(view, "ringward_parent", None)
         self._allowed: set[tuple[str, Any, Any]] = set()  # the permission, model and key of each allowed check
         self._condition = cache(self._new_condition)
-        own = self._own
+        own = self._endpoint
         key = self._parent.key if self._parent and own.mark != "public" else None
         to_create = own.named("create", "acreate", "post", "change")
         self._rules = ParentRules(self.user, key, to_create, place=type(view).__name__)
@@ -112,7 +112,7 @@ class GuardedView:
     def install(self) -> None:
         """Wrap the handler, and restrict the view's serializers and its HTML page."""
         view = self._view
-        own = self._own
+        own = self._endpoint
         wrap(view, own.method, self._handle_async if _is_async(view, own.method) else self._handle)
         self._serializers.install(view)
         wrap(view, "finalize_response", lambda finalize, *args, **kwargs: self._guard_page(finalize(*args, **kwargs)))
@@ -155,7 +155,7 @@ class GuardedView:
     def _decide(self) -> None:
         """Raise unless the handler may run."""
         view = self._view
-        own = self._own
+        own = self._endpoint
         if self._unwrapped is None:
             self._unwrapped = {name: getattr(view, name) for name in _ROW_SOURCES if hasattr(view, name)}
         else:  # a renderer runs the GET handler too, which has a permission of its own
@@ -189,7 +189,7 @@ class GuardedView:
 
     def _check_url(self, parent: Parent) -> None:
         """Check the parent that a nested URL names."""
-        own = self._own
+        own = self._endpoint
         model = parent.key.related_model
         self._rules.url_id = parent.id_in_url(self._view)
         if self._rules.url_id is None:
@@ -243,12 +243,14 @@ class GuardedView:
                 if is_swapped:
                     attributes["queryset"] = restricted
             if _loading.get() is self:
-                return self._restricted(rows, checks=False)
+                return self._restricted(rows, only_permitted=False)
             self._last_rows = self._restricted(rows)
             return self._last_rows
 
         def restrict(rows: Any) -> Any:
-            return rows if rows is self._last_rows else self._restricted(rows, checks=_loading.get() is not self)
+            return (
+                rows if rows is self._last_rows else self._restricted(rows, only_permitted=_loading.get() is not self)
+            )
 
         def filter_queryset(apply: Any, /, queryset: Any) -> Any:
             source = restrict(queryset)
@@ -264,38 +266,38 @@ class GuardedView:
         if isinstance(original, QuerySet | Manager):
             attributes["queryset"] = restricted
 
-    def _restricted(self, rows: Any, *, checks: bool = True) -> Any:
+    def _restricted(self, rows: Any, *, only_permitted: bool = True) -> Any:
         """Return the rows under the URL's parent on which the user has the request's permission.
 
         Args:
             only_permitted: With False, the rows need only be under the parent.
         """
-        checks = checks and self._own.mark != "public"
+        only_permitted = only_permitted and self._endpoint.mark != "public"
         if isinstance(rows, QuerySet | Manager):
             model = rows.model
             rows = rows.all()
-            condition = self._full_condition(model, checks=checks)
+            condition = self._full_condition(model, only_permitted=only_permitted)
             try:
                 return rows.filter(condition) if condition else rows
             except (TypeError, NotSupportedError):  # a slice or a union
                 pass
-        elif not checks:
+        elif not only_permitted:
             return rows
         return _refuse(
-            f"{self._own.name} responds with 403, because RingwardGuard cannot filter a slice, a union or a list."
+            f"{self._endpoint.name} responds with 403, because RingwardGuard cannot filter a slice, a union or a list."
             " Return a queryset from get_queryset(), or select the rows with permitted() and mark the view @public"
         )
 
     def _restricted_result(self, rows: Any, source: Any) -> Any:
         """Restrict the filter backends' result again, since they may have taken rows from elsewhere than the source."""
-        checks = _loading.get() is not self and self._own.mark != "public" and not _is_superuser(self.user)
-        if rows is source or not (checks or (self._parent and self._parent.lookups)):
+        only_permitted = _loading.get() is not self and self._endpoint.mark != "public" and not _is_superuser(self.user)
+        if rows is source or not (only_permitted or (self._parent and self._parent.lookups)):
             return rows
         # Don't exhaust an iterator: if it turns out not to hold rows, it is returned whole.
         if isinstance(rows, Iterator):
             rows = list(rows)
         try:
-            return restricted_result(rows, partial(self._full_condition, checks=checks), source=source)
+            return restricted_result(rows, partial(self._full_condition, only_permitted=only_permitted), source=source)
         except NotRows as error:
             # A correct backend may convert the rows that it got, so only the strict mode refuses this.
             remedy = "return a queryset or a list of model instances from each filter backend"
@@ -303,9 +305,9 @@ class GuardedView:
             report(name, f"returns {error}, from which RingwardGuard cannot remove foreign rows; {remedy}")
             return rows
 
-    def _full_condition(self, model: Any, *, checks: bool) -> Any:
+    def _full_condition(self, model: Any, *, only_permitted: bool) -> Any:
         """Return the condition for the rows under the URL's parent, or for only the permitted ones among them."""
-        condition = self._condition(model) if checks else Q()
+        condition = self._condition(model) if only_permitted else Q()
         if self._parent and self._parent.lookups and issubclass(model, self._parent.key.model):
             condition &= Q((f"{self._parent.key.name}__in", [self._rules.url_id]))
         return condition
@@ -313,7 +315,7 @@ class GuardedView:
     def _new_condition(self, model: Any) -> Any:
         """Return the condition that the user has the request's permission on a row, or on its parent."""
         parent = self._parent
-        permission = self._own.permission
+        permission = self._endpoint.permission
         if _is_superuser(self.user):
             return Q()
         if parent and issubclass(model, parent.key.model):
@@ -325,10 +327,10 @@ class GuardedView:
 
     def _permitted(self, model: Any) -> Any:
         try:
-            return Q(permit_of(self.user, self._own.permission, model).condition)
+            return Q(permit_of(self.user, self._endpoint.permission, model).condition)
         except CallFailed as error:
             if is_outside_schema(error):
-                _refuse(self._outside_schema(self._own.permission, model))
+                _refuse(self._outside_schema(self._endpoint.permission, model))
             raise
 
     def _allows(self, permission: str, model: Any, key: Any) -> bool:
@@ -374,7 +376,7 @@ class GuardedView:
             return None
         backends = [*getattr(self._view, "filter_backends", ())]
         restricted = [*map(self._choices.restricted_backend, backends)]
-        if self._own.mark != "public" and restricted != backends:
+        if self._endpoint.mark != "public" and restricted != backends:
             try:
                 self._view.filter_backends = restricted
             except AttributeError:  # a property computes them
@@ -386,7 +388,7 @@ class GuardedView:
 
         A refusal becomes the page's content.
         """
-        self._own = self.endpoint("GET")
+        self._endpoint = self.endpoint("GET")
         try:
             self._view.check_permissions(self._view.request)  # older releases of the framework don't
             return self._handle(handler, *args, **kwargs)

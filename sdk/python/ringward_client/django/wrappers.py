@@ -159,11 +159,11 @@ def _bulk_create(original: Callable[..., Any], queryset: Any, objs: Iterable[Any
         # highest earlier key.
         rows = all_rows(queryset.model, using)
         own = [watch for watch in watches if watch.key.primary_key]
-        is_blind = own and new and isinstance(queryset.model._meta.pk, AutoField)
-        highest = _last_key(queryset.model, using) if is_blind else 0
+        may_lack_keys = own and new and isinstance(queryset.model._meta.pk, AutoField)
+        highest = _last_key(queryset.model, using) if may_lack_keys else 0
         result = original(queryset, objs, *args, **options)
         keys = [each.pk for each in new]
-        change.created(own, _keys_in(rows.filter(pk__gt=highest), using) if is_blind and None in keys else keys)
+        change.created(own, _keys_in(rows.filter(pk__gt=highest), using) if may_lack_keys and None in keys else keys)
         # In the other watches the entity's key is a column of the objects, so their rows need not be read.
         for watch in watches:
             if watch not in own:

@@ -131,7 +131,7 @@ def _watches(declaration: Declaration, catalog: Catalog) -> Iterator[Watch]:
     for source in declaration.sources:
         columns = (source.key, source.value, *(each[0] for each in source.where))
         for column, via in (*((each, None) for each in columns), *source.reads):
-            found[_place(source, column, via, catalog)].append((source, column))
+            found[_watch_group(source, column, via, catalog)].append((source, column))
     for number, ((key, subject, via), uses) in enumerate(found.items()):
         is_own = number == 0
         stored = [None if each is None else catalog.column(each) for each in (key, subject, via)]
@@ -139,11 +139,11 @@ def _watches(declaration: Declaration, catalog: Catalog) -> Iterator[Watch]:
         name = digest(declaration.type, is_own, [each and (each.table, each.name, each.is_id) for each in stored])
         names = sorted({catalog.column(each).name for each in (key, *(column for _, column in uses))})
         sources = [*{id(source): source for source, _ in uses}.values()]
-        version = digest(name, names, sorted(_meaning(each, catalog) for each in sources))
+        version = digest(name, names, sorted(_fingerprint(each, catalog) for each in sources))
         yield Watch(name, version, declaration.type, catalog.column(key), stored[1], names, is_own, via, sources)
 
 
-def _place(source: Source, column: Any, via: Any, catalog: Catalog) -> tuple[Any, Any, Any]:
+def _watch_group(source: Source, column: Any, via: Any, catalog: Catalog) -> tuple[Any, Any, Any]:
     """Return the key, the subject and the ``via`` of the watch for a column of a source.
 
     If a team's members are rows of ``memberships``, the column ``memberships.role`` gives
@@ -166,7 +166,7 @@ def _place(source: Source, column: Any, via: Any, catalog: Catalog) -> tuple[Any
     return key, subject, via
 
 
-def _meaning(source: Source, catalog: Catalog) -> str:
+def _fingerprint(source: Source, catalog: Catalog) -> str:
     """Return the parts of a source that go into the version of a watch, as a text."""
     where = [(catalog.column(column).name, sorted(map(id_text, values))) for column, values in source.where]
     return repr((source.name, source.subject_type, source.subject_relation, catalog.column(source.value).name, where))
