@@ -33,8 +33,8 @@ from ringward.storage.sqlite.store import SqliteStorage
 TENANT = "bench"
 BATCH = 1_000
 DEPTH = 100
-SHAPES = 200
-EXPLAINED = 500
+QUESTIONS_PER_SHAPE = 200
+EXPLAINED_CHECKS = 500
 
 
 async def loaded_stack(storage: Storage) -> CheckStack:
@@ -64,7 +64,7 @@ async def measure(size: int, checks: int, folder: Path) -> None:
         invoker = (await loaded_stack(storage)).invoker()
         questions = workload.questions()
         await _check_all(invoker, list(islice(questions, 2 * checks)))
-        await _explain_some(storage, invoker, list(islice(questions, EXPLAINED)))
+        await _explain_some(storage, invoker, list(islice(questions, EXPLAINED_CHECKS)))
         await _check_shapes(storage)
     finally:
         await storage.close()
@@ -119,7 +119,7 @@ async def _check_shapes(storage: Storage) -> None:
 
     Each question is about other folders or another user, so that no part of its answer is cached.
     """
-    chains = {depth: [f"deep{depth}-{number}-" for number in range(SHAPES)] for depth in (1, 5, 10, 20)}
+    chains = {depth: [f"deep{depth}-{number}-" for number in range(QUESTIONS_PER_SHAPE)] for depth in (1, 5, 10, 20)}
     for depth, names in chains.items():
         await load(storage, (row for name in names for row in folder_chain(depth, name)))
     await load(storage, wide_group(100_000))
@@ -129,7 +129,7 @@ async def _check_shapes(storage: Storage) -> None:
         questions = [Question(folder, "view", SubjectRef("user", "top")) for folder in folders]
         _print(f"view of a folder {depth} deep", await _median_us(invoker, questions), "µs")
     for what, name in (("member of a group with 100 000 direct members", "m77"), ("no member of it", "stranger")):
-        users = [SubjectRef("user", f"{name}{number}") for number in range(SHAPES)]
+        users = [SubjectRef("user", f"{name}{number}") for number in range(QUESTIONS_PER_SHAPE)]
         questions = [Question(EntityRef("document", "wide"), "view", user) for user in users]
         _print(what, await _median_us(invoker, questions), "µs")
 

@@ -18,10 +18,10 @@ from ringward.bench.workloads.workload import Workload
 from ringward.cluster.invoker.routing.placement import PLACEMENT_KEYS
 from ringward.local.processes import resident_bytes
 
-_LOAD_S = 900.0
+_LOAD_TIMEOUT_S = 900.0
 _POLL_S = 0.2
 # Probes are the checks that are sent while a tenant loads.
-_PROBES = Schedule(_LOAD_S, rate_per_s=200.0, arrivals="constant")
+_PROBES = Schedule(_LOAD_TIMEOUT_S, rate_per_s=200.0, arrivals="constant")
 _DIFFERENT_PROBES = 6_000
 
 
@@ -51,10 +51,10 @@ async def wait_until_loaded(running: RunningSystem) -> None:
         IndexNotLoaded: Loading took too long.
         MetricsUnavailable: A node did not return its metrics.
     """
-    deadline_s = time.monotonic() + _LOAD_S
+    deadline_s = time.monotonic() + _LOAD_TIMEOUT_S
     while "index" in running.features and await running.metric_total("ringward_index_tenants", state="loading"):
         if time.monotonic() > deadline_s:
-            raise IndexNotLoaded(f"tenants are still loading after {_LOAD_S:g} s")
+            raise IndexNotLoaded(f"tenants are still loading after {_LOAD_TIMEOUT_S:g} s")
         await asyncio.sleep(_POLL_S)
 
 

@@ -54,7 +54,7 @@ def add_carried(rows: Sequence[ResultRow], turn: int) -> None:
 
     It says how many single nodes a cluster is worth: its throughput, divided by that of one node of the same build.
     """
-    rows = [row for row in rows if _is_scaled(row) and len(row.samples) > turn and row.samples[turn].cpu_limit]
+    rows = [row for row in rows if _is_scale_out(row) and len(row.samples) > turn and row.samples[turn].cpu_limit]
     singles = {row.system: sample_figures(row.samples[turn]).get("per_s") for row in rows}
     for row in rows:
         if "nodes" not in row.parameters:
@@ -67,7 +67,7 @@ def add_carried(rows: Sequence[ResultRow], turn: int) -> None:
 
 def scale_out_tables(rows: Sequence[ResultRow]) -> Iterator[ReportTable]:
     """Yield a summary of the ``scale-…`` workloads on several nodes, and a table of the samples with a CPU limit."""
-    rows = list(filter(_is_scaled, rows))
+    rows = list(filter(_is_scale_out, rows))
     if lines := list(_summary(rows)):
         columns = ("load", "system", "carried", "lowest", "CPU, µs", "efficiency", "relative to no ring")
         yield ReportTable("Scale-out", columns, lines, _TEXT)
@@ -103,7 +103,7 @@ def _summary(rows: Sequence[ResultRow]) -> Iterator[Sequence[str]]:
             )
 
 
-def _is_scaled(row: ResultRow) -> bool:
+def _is_scale_out(row: ResultRow) -> bool:
     return row.workload.startswith("scale-")
 
 

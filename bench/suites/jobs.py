@@ -31,16 +31,18 @@ Work = Callable[[], Awaitable[None]]
 
 # The numbers of rows and writes below apply to a tenant of this size, and scale with the actual size.
 _USUAL_SIZE = 1_100_000
-_IMPORTED = 200_000
-_DELETED = 60_000
+_IMPORTED_ROWS = 200_000
+_DELETED_ROWS = 60_000
 _INSERTED_AT_ONCE = 10_000
-_LOADED = 500_000
+_LOADED_ROWS = 500_000
 _SCHEMA_WRITES = 60
 _SCHEMA_TYPES = 100
 _QUIET_S = 8.0
 _POLL_S = 0.2
 _BUSY_LOOP = ("sh", "-c", "while :; do :; done")
-_COLLECTING = tuple(f"--database-garbage-collection-{each}" for each in ("enabled", "window=1s", "interval=2s"))
+_GARBAGE_COLLECTION_OPTIONS = tuple(
+    f"--database-garbage-collection-{each}" for each in ("enabled", "window=1s", "interval=2s")
+)
 
 
 class Jobs:
@@ -106,14 +108,14 @@ class Jobs:
     async def deleting(self) -> AsyncIterator[Work]:
         """Delete all viewer relationships of one user, in one transaction."""
         user = f"leaver{next(self._numbers)}"
-        await self._database.add_viewer(user, rows=round(_DELETED * self._scale))
+        await self._database.add_viewer(user, rows=round(_DELETED_ROWS * self._scale))
         yield partial(self._command, "data", "delete", "--yes", f"document#viewer@user:{user}")
 
     @asynccontextmanager
     async def deleting_all_types(self) -> AsyncIterator[Work]:
         """Delete one user's relationships to entities of every type, in one transaction."""
         user = f"leaver{next(self._numbers)}"
-        await self._database.add_to_all_types(user, rows=round(_DELETED * self._scale))
+        await self._database.add_to_all_types(user, rows=round(_DELETED_ROWS * self._scale))
         patterns = [f"{entity_type}#{relation}@user:{user}" for entity_type, relation in USER_RELATIONS.items()]
         yield partial(self._command, "data", "delete", "--yes", *patterns)
 
@@ -125,7 +127,7 @@ class Jobs:
         async def work() -> None:
             await delete()
             async with asyncio.timeout(MAX_S):
-                while log.read_bytes().count(b"leaver") < round(_DELETED * self._scale):  # noqa: ASYNC110 - a file
+                while log.read_bytes().count(b"leaver") < round(_DELETED_ROWS * self._scale):  # noqa: ASYNC110 - a file
                     await asyncio.sleep(_POLL_S)
 
         async with self.deleting() as delete, kept_running(partial(self._command, "data", "watch", log=log)):
@@ -180,14 +182,14 @@ class Jobs:
 
         async with self.deleting() as delete:
             await delete()
-        async with self._extra_node(*_COLLECTING) as other:
+        async with self._extra_node(*_GARBAGE_COLLECTION_OPTIONS) as other:
             yield work
 
     @asynccontextmanager
     async def loading_other_tenant(self) -> AsyncIterator[Work]:
         """Send the first check to another tenant, and wait until it is completely in the index."""
         endpoint = PermifyEndpoint(self._running.addresses[:1], f"other{next(self._numbers)}")
-        await self._database.add_tenant(endpoint.tenant, rows=round(_LOADED * self._scale))
+        await self._database.add_tenant(endpoint.tenant, rows=round(_LOADED_ROWS * self._scale))
         first_check = endpoint.request(next(self._database.data.checks()))
         loads = partial(self._running.metric_total, "ringward_index_loads_total")
 
@@ -204,7 +206,7 @@ class Jobs:
     @property
     def imported_rows(self) -> int:
         """The size of each import."""
-        return round(_IMPORTED * self._scale)
+        return round(_IMPORTED_ROWS * self._scale)
 
     async def new_tenant(self) -> str:
         """Create a tenant with the schema and few rows."""

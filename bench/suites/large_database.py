@@ -29,7 +29,7 @@ _COLUMNS = "entity_type, entity_id, relation, subject_type, subject_id, subject_
 _VALUES = f"""entity_type, {UUID_SQL.format("entity_id")}, relation,
     subject_type, {UUID_SQL.format("subject_id")}, subject_relation"""
 # Settings for the fill. With wal_level minimal, neither index builds nor inserts after a TRUNCATE write WAL.
-_FILLING = {"wal_level": "minimal", "max_wal_senders": "0", "maintenance_work_mem": "256MB", "jit": "off"}
+_FILL_SETTINGS = {"wal_level": "minimal", "max_wal_senders": "0", "maintenance_work_mem": "256MB", "jit": "off"}
 
 # Creates a transaction for each batch of rows, drops the indexes, inserts all copies, and builds the indexes again. The
 # table ``filled`` records the last transaction, for ``_RESTORE``.
@@ -191,7 +191,7 @@ async def _fill(server: PostgresServer, data: LargeData) -> None:
     with (server.folder / "drive.csv").open("w", encoding="utf-8", newline="") as file:
         csv.writer(file).writerows(rows)
     sizes = {"rows": len(rows), "copies": data.copies, "batch": _ROWS_PER_TRANSACTION}
-    with server.running(**_FILLING):
+    with server.running(**_FILL_SETTINGS):
         migrate(server.uri())
         await _run(
             server, _FILL.format(tenant=TENANT, schema=data.drive.schema, columns=_COLUMNS, values=_VALUES, **sizes)

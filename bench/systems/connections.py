@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 C = TypeVar("C")
 
-_BOUNDS = TransportLimits(
+_LIMITS = TransportLimits(
     message_bytes=2**30, metadata_bytes=2**20, connections=0, calls_per_connection=0, ping_s=60.0, pong_s=20.0
 )
 
@@ -49,7 +49,7 @@ async def connect_grpc(
         transport = NativeTransport()
         transport.use()
         try:
-            yield _NativeConnection(transport, [transport.channel(target, _BOUNDS) for target in targets], headers)
+            yield _NativeConnection(transport, [transport.channel(target, _LIMITS) for target in targets], headers)
         finally:
             await transport.leave()
         return

@@ -43,8 +43,8 @@ from ringward.local.postgres_server import PostgresServer, postgres_server
 
 _CALLERS = 4
 _BATCHES_BEFORE_ANALYSIS = 4
-_START_S = 60.0
-_STOP_S = 15.0
+_START_TIMEOUT_S = 60.0
+_STOP_TIMEOUT_S = 15.0
 _LAST_LINES = 5
 
 Command: TypeAlias = Sequence[str | Path]
@@ -251,7 +251,7 @@ async def run_server(
     try:
         # Watch for its exit too, so that a program that crashes is reported at once instead of after the timeout.
         ended = asyncio.create_task(process.wait())
-        listening = asyncio.create_task(wait_for_port(port, within_s=_START_S))
+        listening = asyncio.create_task(wait_for_port(port, within_s=_START_TIMEOUT_S))
         await asyncio.wait((ended, listening), return_when=asyncio.FIRST_COMPLETED)
         if ended.done() or listening.exception():
             listening.cancel()
@@ -262,7 +262,7 @@ async def run_server(
 
 
 async def run_program(
-    command: Command, *, log: Path, environment: Mapping[str, str] | None = None, within_s: float = _START_S
+    command: Command, *, log: Path, environment: Mapping[str, str] | None = None, within_s: float = _START_TIMEOUT_S
 ) -> None:
     """Run a program to its end; raise NotStarted if it fails or times out."""
     process = await _start(command, log, environment)
@@ -300,7 +300,7 @@ async def _stop(process: asyncio.subprocess.Process) -> None:
         process.send_signal(signal.SIGINT)
     try:
         with suppress(TimeoutError):
-            async with asyncio.timeout(_STOP_S):
+            async with asyncio.timeout(_STOP_TIMEOUT_S):
                 await process.wait()
     finally:
         with suppress(ProcessLookupError):

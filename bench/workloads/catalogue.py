@@ -49,8 +49,8 @@ _WIDTH = 300  # groups that an expensive check visits
 _SATURATING_CALLERS = 64
 # Loads of --overload, as multiples of the capacity.
 _OFFERED = (0.5, 0.9, 1.3, 2, 3)
-_FLOOD = 2
-_QUIET = 0.05
+_FLOODING_TENANT_LOAD = 2
+_QUIET_TENANT_LOAD = 0.05
 
 
 def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
@@ -138,8 +138,14 @@ def _overload_workloads(size: int) -> Iterator[Workload]:
     callers = _SATURATING_CALLERS
     for part, offered in enumerate(_OFFERED, 2):
         yield Workload("overload", {"offered": offered}, data, UnevenChecks(data, part=part), callers_per_node=callers)
-    both = UnevenChecks(data, part=1, quiet_share=_QUIET / (_FLOOD + _QUIET))
-    yield Workload("overload-tenants", {"offered": _FLOOD, "quiet": _QUIET}, data, both, callers_per_node=callers)
+    both = UnevenChecks(data, part=1, quiet_share=_QUIET_TENANT_LOAD / (_FLOODING_TENANT_LOAD + _QUIET_TENANT_LOAD))
+    yield Workload(
+        "overload-tenants",
+        {"offered": _FLOODING_TENANT_LOAD, "quiet": _QUIET_TENANT_LOAD},
+        data,
+        both,
+        callers_per_node=callers,
+    )
 
 
 def _scale_out_workloads(size: int, callers: int) -> Iterator[Workload]:

@@ -22,7 +22,7 @@ PARTS = 5
 _SAMPLE = 100
 _LOOKUP_SAMPLE = 20
 # Written tuples are taken from drives of this size. It is small, so that a few batches cover all entity types.
-_WRITTEN_PART = 5_000
+_WRITTEN_DRIVE_SIZE = 5_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +147,7 @@ class DriveWrites:
     def _rows(self, process: int, processes: int) -> Iterator[RelationTuple]:
         seed = 1_000 + process
         while True:
-            for row in replace(self.data, size=_WRITTEN_PART, seed=seed).tuples():
+            for row in replace(self.data, size=_WRITTEN_DRIVE_SIZE, seed=seed).tuples():
                 new = f"{self.prefix}{self.batch}-{seed}-"
                 yield row._replace(entity_id=new + row.entity_id, subject_id=new + row.subject_id)
             seed += processes
