@@ -248,9 +248,9 @@ class GuardedView:
             return self._last_rows
 
         def restrict(rows: Any) -> Any:
-            return (
-                rows if rows is self._last_rows else self._restricted(rows, only_permitted=_loading.get() is not self)
-            )
+            if rows is self._last_rows:
+                return rows
+            return self._restricted(rows, only_permitted=_loading.get() is not self)
 
         def filter_queryset(apply: Any, /, queryset: Any) -> Any:
             source = restrict(queryset)
