@@ -99,12 +99,12 @@ class GuardedView:
         self._parent: Parent | None = getattr(view, "ringward_parent", None)
         self._allowed: set[tuple[str, Any, Any]] = set()  # the permission, model and key of each allowed check
         self._condition = cache(self._new_condition)
-        own = self._endpoint
-        key = self._parent.key if self._parent and own.mark != "public" else None
-        to_create = own.named("create", "acreate", "post", "change")
+        current = self._endpoint
+        key = self._parent.key if self._parent and current.mark != "public" else None
+        to_create = current.named("create", "acreate", "post", "change")
         self._rules = ParentRules(self.user, key, to_create, place=type(view).__name__)
-        self._choices = FormChoices(view, self.user, to_view=own.named("view"))
-        to_change = own.named("update", "change")
+        self._choices = FormChoices(view, self.user, to_view=current.named("view"))
+        to_change = current.named("update", "change")
         self._serializers = SerializerRules(self._rules, offered=self._choices.offered, to_change=to_change)
         self._last_rows: Any = None  # the result of get_queryset(), which need not be restricted again
         self._unwrapped: dict[str, Any] | None = None  # the view's _ROW_SOURCES, once a decision has wrapped them
@@ -112,8 +112,8 @@ class GuardedView:
     def install(self) -> None:
         """Wrap the handler, and restrict the view's serializers and its HTML page."""
         view = self._view
-        own = self._endpoint
-        wrap(view, own.method, self._handle_async if _is_async(view, own.method) else self._handle)
+        current = self._endpoint
+        wrap(view, current.method, self._handle_async if _is_async(view, current.method) else self._handle)
         self._serializers.install(view)
         wrap(view, "finalize_response", lambda finalize, *args, **kwargs: self._guard_page(finalize(*args, **kwargs)))
         # If an earlier permission class has ended the request, the response exists, and its renderer is asking now.
@@ -155,7 +155,7 @@ class GuardedView:
     def _decide(self) -> None:
         """Raise unless the handler may run."""
         view = self._view
-        own = self._endpoint
+        current = self._endpoint
         if self._unwrapped is None:
             self._unwrapped = {name: getattr(view, name) for name in _ROW_SOURCES if hasattr(view, name)}
         else:  # a renderer runs the GET handler too, which has a permission of its own
@@ -165,14 +165,14 @@ class GuardedView:
         self._wrap_queryset()
         for name in ("get_object", "aget_object"):
             # The result of a marked handler's own ``get_object()`` is not checked, so its queryset must stay filtered.
-            if not own.mark or is_stock(getattr(view, name, None)):
+            if not current.mark or is_stock(getattr(view, name, None)):
                 wrap(view, name, self._get_object_async if _is_async(view, name) else self._get_object)
         if self._parent and self._parent.lookups:
             self._check_url(self._parent)
-        if own.target is Target.LIST:
+        if current.target is Target.LIST:
             view.get_queryset()  # asks Ringward now, and outside the event loop
-        elif own.target is Target.ROW:
-            self._check_row(getattr(view, object_getter(view, own.method)))
+        elif current.target is Target.ROW:
+            self._check_row(getattr(view, object_getter(view, current.method)))
 
     def _check_row(self, get: Any) -> None:
         """Load the request's row, which checks it.
@@ -189,14 +189,14 @@ class GuardedView:
 
     def _check_url(self, parent: Parent) -> None:
         """Check the parent that a nested URL names."""
-        own = self._endpoint
+        current = self._endpoint
         model = parent.key.related_model
         self._rules.url_id = parent.id_in_url(self._view)
         if self._rules.url_id is None:
             raise HiddenRow(model)
-        if own.mark or self._allows_or_hides(own, model, self._rules.url_id, hidden=model):
+        if current.mark or self._allows_or_hides(current, model, self._rules.url_id, hidden=model):
             return
-        if own.target is not Target.ROW:  # on a row, another permission class may still allow
+        if current.target is not Target.ROW:  # on a row, another permission class may still allow
             raise PermissionDenied
 
     def _get_object(self, get: Any, /, *args: Any, **kwargs: Any) -> Any:
