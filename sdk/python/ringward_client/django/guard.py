@@ -248,9 +248,8 @@ class GuardedView:
             return self._last_rows
 
         def restrict(rows: Any) -> Any:
-            if rows is self._last_rows:
-                return rows
-            return self._restricted(rows, only_permitted=_loading.get() is not self)
+            is_loading = _loading.get() is self
+            return rows if rows is self._last_rows else self._restricted(rows, only_permitted=not is_loading)
 
         def filter_queryset(apply: Any, /, queryset: Any) -> Any:
             source = restrict(queryset)
