@@ -137,7 +137,7 @@ class _Worker:
             is_short = result.ended_s - result.began_s < schedule.duration_s / 2
         else:
             is_short = result.sent < schedule.requests / self._task.processes / 2
-        # A load can also be short because the system is slow. It fails only if the operations have run out.
+        # A short load is an error only if the operations have run out.
         if is_short and next(self._calls, None) is None:
             return GeneratorFailed("the workload has no operations left that were not sent before")
         return result

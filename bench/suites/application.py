@@ -248,9 +248,8 @@ async def _listing(
     ]
     yield ApplicationFigure("node's CPU for the largest filter, ms", 1000 * median(ours for ours, _ in pairs))
     yield ApplicationFigure(
-        # The lower bound keeps the divisor above 0.
         "  relative to a lookup",
-        median(ours / max(theirs, 0.01) for ours, theirs in pairs),
+        median(ours / max(theirs, 0.01) for ours, theirs in pairs),  # the divisor must not be 0
         at_most=1 / 50,
     )
 

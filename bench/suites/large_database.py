@@ -1,7 +1,7 @@
 """Fills a PostgreSQL server with one large tenant by SQL, and keeps it for later runs.
 
-The table ``drive`` holds one copy of the drive's tuples, numbered by ``place``. All statements generate their
-rows from it, by combining each id with the number of a copy (see ``workloads/large.py``).
+The table ``drive`` holds one copy of the drive's tuples, numbered by ``place``. The tenant's rows are
+generated from it, by combining each id with the number of a copy (see ``workloads/large.py``).
 """
 # ruff: noqa: S608 - statements contain only constants and numbers
 
