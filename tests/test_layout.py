@@ -92,6 +92,7 @@ def test_a_clone_without_symbolic_links_builds_a_whole_wheel(unlinked, tmp_path,
     assert "ringward/__main__.py" in names
 
 
+@pytest.mark.slow
 def test_incomplete_sources_are_refused(unlinked):
     shutil.rmtree(unlinked / "engine")
     done = build("wheel", unlinked)

@@ -129,6 +129,7 @@ async def test_a_call_in_progress_on_an_old_connection_is_finished(transport: Gr
         assert set(await wire.until_closed()) == {0}
 
 
+@pytest.mark.slow
 async def test_a_call_that_goes_on_beyond_the_grace_is_cut_off(transport: GrpcTransport) -> None:
     is_cancelled = asyncio.Event()
 

@@ -30,6 +30,7 @@ async def test_malformed_message_is_rejected_and_the_server_keeps_serving(client
     assert not await client.can("doc:a#view@user:ann")
 
 
+@pytest.mark.slow
 async def test_a_message_over_the_limit_is_refused_and_the_server_goes_on(client: Client) -> None:
     rows = [f"doc:{'x' * 100}{n}#viewer@user:{'y' * 100}{n}" for n in range(20_000)]
     with pytest.raises(grpc.aio.AioRpcError) as refusal:

@@ -140,6 +140,7 @@ async def test_transport_refusals_are_counted() -> None:
         assert counted == {"not_grpc": 1, "unimplemented": 1, "too_large": 1, "malformed": 1}
 
 
+@pytest.mark.slow
 async def test_unknown_compression_is_refused(transport: GrpcTransport) -> None:
     async with serving(transport) as host:
         answer = await answered(host, http2.call(1, LIST, b"", (b"grpc-encoding", b"br")))
@@ -275,6 +276,7 @@ async def test_a_burst_that_arrives_while_the_node_is_busy_loses_no_call(transpo
         assert {(await wire.answer(number)).code for wire in (one, other) for number in numbers} == {0}
 
 
+@pytest.mark.slow
 async def test_concurrent_calls_of_a_connection_are_limited(transport: GrpcTransport) -> None:
     begun = 0
     may_answer = asyncio.Event()

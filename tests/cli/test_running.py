@@ -31,6 +31,7 @@ print("done", flush=True)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_first_signal_stops_gracefully(tmp_path: Path, number: signal.Signals) -> None:
     with started(home=tmp_path, code=STUBBORN.replace("SECONDS", "0")) as process:

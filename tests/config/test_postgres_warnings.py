@@ -84,6 +84,7 @@ def test_the_overridden_settings_are_those_that_sessions_send():
     assert {*POOLED.required, *POOLED.preferred, *keepalive_settings(10)} == OVERRIDDEN
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", [("migrate", "status"), ("repair", "datastore", "--dry-run")])
 def test_commands_that_change_the_database_warn_too(database, tmp_path, command):
     result = finished(*command, f"--database-uri={database}?search_path=blue", home=tmp_path)

@@ -100,6 +100,7 @@ async def test_large_transaction_is_reported_whole_and_in_order(store: Storage) 
 # --- where it begins and how it goes on ---
 
 
+@pytest.mark.slow
 async def test_feed_resumes_from_every_snapshot_with_any_page_size(store: Storage) -> None:
     snapshots = [await head_of(store)]
     for i in range(7):

@@ -115,6 +115,7 @@ async def test_a_paged_read_overtaken_by_the_horizon_is_refused_not_cut_short(st
     assert await read() is None
 
 
+@pytest.mark.slow
 async def test_collecting_beside_reads_and_writes_disturbs_neither(store: Storage) -> None:
     async def at_head(name: str) -> list[str]:
         while True:

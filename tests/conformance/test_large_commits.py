@@ -39,6 +39,7 @@ def random_changeset(chance, now):
     )
 
 
+@pytest.mark.slow
 async def test_the_parts_of_a_transaction_are_its_changes_in_order(store, monkeypatch):
     chance, now, start = seeded(1), int(time.time()), await head_of(store)
     for _ in range(25):

@@ -145,6 +145,7 @@ async def test_long_lists_join_up_whether_few_subjects_hold_much_or_many_hold_li
         assert await whole(store, snapshot, listing, about=about) == [f"{n:04}" for n in range(2000)]
 
 
+@pytest.mark.slow
 async def test_a_range_has_about_as_many_ids_as_asked_for(store: Storage) -> None:
     rows = [RelationTuple("doc", f"{n:05}", "viewer", "user", f"{n // 100:03}", "") for n in range(10_000)]
     snapshot = await write_to(store, "t1", [Changeset(rows)])

@@ -47,6 +47,7 @@ async def test_a_snapshot_has_the_time_of_its_newest_commit(store: Storage) -> N
         await store.times.time_of(first)
 
 
+@pytest.mark.slow
 async def test_a_time_whose_state_was_collected_is_refused(store: Storage) -> None:
     before = now()
     await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])

@@ -133,6 +133,7 @@ async def test_scan_is_sorted_and_hides_later_transactions(store: Storage) -> No
     )
 
 
+@pytest.mark.slow
 async def test_scan_yields_each_version_once_while_rows_expire(store: Storage) -> None:
     first, *items = viewers(2100)  # one version, then pairs: pages end between the versions of a tuple
     sizes = [SMALL._replace(entity_id=item.subject_id) for item in items]
@@ -220,6 +221,7 @@ async def test_transactions_without_effect_have_no_changes(store: Storage) -> No
     assert (await update_since(store, start)).changes == Versions()
 
 
+@pytest.mark.slow
 async def test_head_read_during_a_collection_has_all_changes_or_none(store: Storage) -> None:
     start = await write_to(store, "t1", [])
     await write_to(store, "t1", [Changeset(viewers(6000))])

@@ -135,6 +135,7 @@ def test_image_names_do_not_use_the_mixed_case_repository_name(file: Path) -> No
     assert not re.search(r"/\$(\{\{ *github\.repository|\{?GITHUB_REPOSITORY(?!,,))", file.read_text(encoding="utf-8"))
 
 
+@pytest.mark.slow
 def test_dockerfile_passes_hadolint() -> None:
     subprocess.run([Path(sys.executable).with_name("hadolint"), DOCKERFILE], check=True)
 

@@ -34,6 +34,7 @@ def on_postgres(in_memory, database):
     return replace(in_memory, database=postgres)
 
 
+@pytest.mark.slow
 async def test_a_tenant_that_is_created_again_answers_by_its_new_schema(on_postgres):
     async with client_of(on_postgres) as client:
         for user in ("ann", "bob", "cem"):
@@ -45,6 +46,7 @@ async def test_a_tenant_that_is_created_again_answers_by_its_new_schema(on_postg
             await client.call("Tenancy.Delete", pb.TenantDeleteRequest(id="again"))
 
 
+@pytest.mark.slow
 async def test_a_result_at_the_end_of_the_depth_does_not_depend_on_the_cache(on_postgres):
     async def result(folder, depth):
         try:

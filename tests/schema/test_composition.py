@@ -90,6 +90,7 @@ def test_any_split_of_a_schema_compiles_to_the_same(text, chance):
     assert composed(**files).compile() == compile_schema(text)
 
 
+@pytest.mark.slow
 def test_damaged_files_lose_no_member_or_give_an_error_in_a_file(rounds):
     chance = seeded(1)
     for _ in rounds(4000):

@@ -46,6 +46,7 @@ async def test_a_change_that_a_busy_node_refused_is_retried(new_relay, connect):
     assert await authz.check(*QUESTION)
 
 
+@pytest.mark.slow
 async def test_refused_reads_share_a_budget_that_spares_changes_and_the_outbox(new_relay, connect, monkeypatch):
     monkeypatch.setattr(steps, "monotonic", lambda: 0)
     relay = new_relay()

@@ -93,6 +93,7 @@ async def test_watch_leaves_a_silent_connection(relay, connect, ringward_client)
     assert (await next_of(commits)).snap_token == token
 
 
+@pytest.mark.slow
 async def test_commands_that_follow_changes_leave_a_silent_connection(
     relay, ringward_client, ringward_tenant, monkeypatch
 ):

@@ -63,6 +63,7 @@ async def test_streams_metadata_and_errors_pass_as_they_are() -> None:
     assert (recorder.passed_on, recorder.calls) == (1, [])
 
 
+@pytest.mark.slow
 async def test_check_calls_are_observed() -> None:
     recorder = Recorder()
     async with relayed(recorder) as address, grpc.aio.insecure_channel(address) as channel:

@@ -148,6 +148,7 @@ def test_revokes_reach_permify_for_any_id(
         read_until(process, "refuses log:1#banned@user:ann", from_stderr=True)
 
 
+@pytest.mark.slow
 def test_copying_probes_its_target_and_gives_up(
     tenants: Tenants, address: str, other_address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

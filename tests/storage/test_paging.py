@@ -129,12 +129,14 @@ async def test_attributes_of_a_type_or_name_cost_no_scan_of_the_tenant(measured)
         await measured.assert_pages(measured.store.read_attributes, where, expected, rows_per_page=rows)
 
 
+@pytest.mark.slow
 async def test_every_page_of_a_common_type_costs_the_same(measured):
     written = _tuples("doc", 2000)
     await measured.write(Changeset(written))
     await measured.assert_pages(measured.store.read_tuples, TupleFilter("doc"), written, rows_per_page=500)
 
 
+@pytest.mark.slow
 async def test_versions_of_one_key_may_outnumber_a_step(measured):
     store, (churned, *others) = measured.store, _tuples("rare", 5)
     await measured.write(Changeset([*_tuples("doc", 2000), *others]))

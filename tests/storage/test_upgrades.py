@@ -70,6 +70,7 @@ async def verify_history(store, version):
     assert await changes(store, "gone") == ["-gone", "+gone"]
 
 
+@pytest.mark.slow
 async def test_a_sqlite_file_is_upgraded_and_can_be_rolled_back(release, tmp_path):
     path = tmp_path / "store.db"
     async with node_running(release, tmp_path, "sqlite", path) as old:

@@ -79,6 +79,7 @@ def with_states(form: str, *states: str | None) -> str:
     return yaml.dump({"tuples": rows}) if form == "yaml" else "\n".join(map(json.dumps, rows))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "json", "yaml"])
 @pytest.mark.parametrize("place", ["rows", "-"])
 def test_a_status_passes_only_if_it_grants_in_every_row(tenant: Run, form: str, place: str) -> None:
@@ -122,6 +123,7 @@ def test_all_columns_of_a_file_are_named_at_once(tenant: Run) -> None:
     assert re.findall(r"column '(\w+)'", report) == ["Status", "Offboarding"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("column", ["Worker's exit", "", "a=b"])
 def test_the_advised_options_work(tenant: Run, column: str) -> None:
     rows = file(table(f"{column},note", "", "2099-01-01T09:00Z"))

@@ -76,6 +76,7 @@ async def asked(wire: Wire, stream: int, body: bytes) -> bytes:
 # --- the connection ---
 
 
+@pytest.mark.slow
 async def test_unanswered_ping_closes_the_connection() -> None:
     async with (
         listening(replace(BOUNDS, ping_s=SOON_S, pong_s=SOON_S)) as (_, address),

@@ -111,6 +111,7 @@ async def test_call_cancelled_during_authentication_holds_no_place() -> None:
 # --- on a node ---
 
 
+@pytest.mark.slow
 async def test_rate_limited_call_gets_a_retry_delay(node_settings: NodeSettings) -> None:
     settings = replace(node_settings, limits=LIMITS)
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:

@@ -169,6 +169,7 @@ def test_callers_that_always_miss_their_deadlines_are_limited(simulated):
     assert set(simulated.codes(from_s=3)) == {"ok", "refused"}
 
 
+@pytest.mark.slow
 def test_callers_that_send_again_after_a_refusal_do_not_keep_the_limit(simulated):
     simulated.callers(200, until_s=35, timeout_s=1)
     simulated.offer(2, 3)

@@ -56,6 +56,7 @@ async def is_whole(stream, letter):
     return result["result"]["changes"]["snap_token"] == letter * LENGTH and error["error"]["message"] == "the end"
 
 
+@pytest.mark.slow
 async def test_stalled_clients_share_a_line_and_each_gets_it_whole(watchers, monkeypatch):
     printed, line_of = [], long_lines.line_of
     monkeypatch.setattr(long_lines, "line_of", lambda message: printed.append(1) or line_of(message))

@@ -95,6 +95,7 @@ async def test_a_filtered_commit_ends_with_its_token(wanted):
     assert (ids_of(found), [each.snap_token for each in found]) == (wanted, [TOKEN] if wanted else [])
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_messages")
 async def test_memory_does_not_grow_with_the_commit():
     async def peak_bytes(parts):

@@ -57,6 +57,7 @@ async def test_what_the_time_limit_cuts_off_is_unknown(channel):
     assert await summaries(compare(channel, time_limit_ms=1)) == [expected]
 
 
+@pytest.mark.slow
 async def test_a_caller_who_leaves_frees_the_tenant(channel, gate, monkeypatch):
     call = compare(channel, time_limit_ms=3_600_000)
     assert [(await call.read()).progress for _ in range(2)] == [0, 0]

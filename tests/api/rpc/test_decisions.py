@@ -63,6 +63,7 @@ async def channel(
             databases.remove(name)
 
 
+@pytest.mark.slow
 async def test_checks_of_every_kind_are_recorded_with_their_evidence(channel: grpc.aio.Channel) -> None:
     client = Client(channel)
     token = await client.write("doc:1#owner@user:ann", "doc:1#owner@user:bob", "doc:1#blocked@user:bob")
@@ -97,6 +98,7 @@ async def test_checks_of_every_kind_are_recorded_with_their_evidence(channel: gr
     assert (dict(found[5].context.data), found[5].masked) == ({"limit": 5.0}, True)
 
 
+@pytest.mark.slow
 async def test_repeated_checks_are_each_recorded(channel: grpc.aio.Channel) -> None:
     client = Client(channel)
     await client.write("doc:1#owner@user:ann")
@@ -121,6 +123,7 @@ async def test_a_search_for_an_undefined_verdict_is_refused(channel: grpc.aio.Ch
     assert refusal.value.code() is StatusCode.INVALID_ARGUMENT
 
 
+@pytest.mark.slow
 async def test_records_can_be_searched(channel: grpc.aio.Channel) -> None:
     client = Client(channel)
     await client.write("doc:1#owner@user:ann")
@@ -211,6 +214,7 @@ async def test_records_go_to_a_collector() -> None:
         assert fields["cost.duration_us"] > 0
 
 
+@pytest.mark.slow
 async def test_a_durable_table_has_the_record_before_the_answer(databases: Databases) -> None:
     name = databases.new()
     uri = databases.server.uri(name)
@@ -239,6 +243,7 @@ async def test_a_durable_table_has_the_record_before_the_answer(databases: Datab
         databases.remove(name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_registered", [True, False])
 async def test_the_next_owner_of_a_tenant_id_reads_no_records_of_the_former(channel, is_registered):
     client = Client(channel)

@@ -119,6 +119,7 @@ async def test_no_row_of_postgres_has_the_id(database):
     assert (hers, of_others) == (dict.fromkeys(hers, 0), 11)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("index_bytes", [0, NodeSettings().index_bytes])
 async def test_old_token_is_never_evaluated_without_the_erased_rows(any_store, index_bytes):
     """At the token's snapshot without her block she would have access, which she never had."""
@@ -161,6 +162,7 @@ async def test_a_watcher_gets_the_deletion_and_goes_on(any_store, monkeypatch):
         call.cancel()
 
 
+@pytest.mark.slow
 async def test_the_decisions_of_a_deleted_tenant_can_be_erased(tmp_path):
     async with node_with(DatabaseSettings(), decisions=DecisionLogSettings(path=tmp_path / "log")) as (client, _):
         await client.write_schema(SCHEMA)
@@ -169,6 +171,7 @@ async def test_the_decisions_of_a_deleted_tenant_can_be_erased(tmp_path):
         assert (await erase(client)).decisions == 1
 
 
+@pytest.mark.slow
 async def test_files_that_cannot_be_reached_are_reported(database, tmp_path):
     ports = free_ports(2)
     cluster = ClusterSettings("static://" + ",".join(f"127.0.0.1:{port}" for port in ports), port=ports[0], grace_s=0.1)
@@ -207,6 +210,7 @@ async def test_a_node_of_the_last_release_follows_an_erasure(database, tmp_path)
         assert [entry.item for entry in history.entries][:2] == [TENANT, "doc:1#viewer@user:ann"]
 
 
+@pytest.mark.slow
 async def test_another_node_does_not_serve_the_id_from_its_cached_pages(database):
     async with node_with(on_postgres(database)) as (eraser, _), node_with(on_postgres(database)) as (reader, _):
         await eraser.write_schema(SCHEMA)
@@ -290,6 +294,7 @@ async def test_behind_a_pooler_other_nodes_are_unknown(database, tmp_path):
         assert "unknown" in (await erase(client)).remaining[0]
 
 
+@pytest.mark.slow
 async def test_a_dry_run_predicts_the_erasure_and_changes_nothing(any_store, tmp_path):
     sink = DecisionSink.POSTGRES if any_store.postgres else DecisionSink.FILE
     log = DecisionLogSettings(sink, path=tmp_path / "log", sample_allowed=1, is_durable=True)
@@ -398,6 +403,7 @@ async def test_a_member_that_is_only_excluded_is_a_ban_without_links(client):
     assert ([ban.fact for ban in kept.bans], kept.deleted) == ([f"{row}@user:(erased)" for row in bans], 1)
 
 
+@pytest.mark.slow
 async def test_the_erasing_node_keeps_its_index(database, monkeypatch):
     added, add = [], IndexBudget.add
     monkeypatch.setattr(IndexBudget, "add", lambda self, loaded: (added.append((self, loaded)), add(self, loaded)))

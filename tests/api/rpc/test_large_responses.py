@@ -93,6 +93,7 @@ async def test_pages_of_long_ids_end_early(client):
     assert await items_of(client, "Permission.LookupEntity", request, "entity_ids") == IDS
 
 
+@pytest.mark.slow
 async def test_pages_of_long_values_end_early(client):
     for number in range(5):
         await client.write(attributes=[f"doc:{number}$note|string:{'x' * 900_000}"])

@@ -66,6 +66,7 @@ async def test_partial_writes_change_members_and_leave_the_rest(client: Client) 
     assert not await client.can("doc:a#view@user:ann")
 
 
+@pytest.mark.slow
 async def test_concurrent_partial_writes_are_all_kept(client: Client) -> None:
     async with asyncio.TaskGroup() as group:
         for name in "abcdefgh":

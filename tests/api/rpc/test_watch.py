@@ -152,6 +152,7 @@ async def test_a_tenant_never_written_to_is_watched_like_any_other(channel: grpc
 # --- where it begins ---
 
 
+@pytest.mark.slow
 async def test_stream_without_a_token_starts_when_it_is_opened(channel: grpc.aio.Channel, client: Client) -> None:
     await client.write("doc:before#viewer@user:1")
     for i in range(20):
@@ -239,6 +240,7 @@ async def test_disabled_watch_names_its_setting(node_settings: NodeSettings) -> 
 # --- while nothing happens ---
 
 
+@pytest.mark.slow
 async def test_idle_stream_sends_fresh_tokens(node_settings: NodeSettings) -> None:
     settings = replace(node_settings, watch=WatchSettings(enabled=True, heartbeat_interval_s=OFTEN_S))
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
@@ -347,6 +349,7 @@ async def test_shutdown_ends_streams_with_a_token_to_resume_from(node_settings: 
             assert explained in explanation(ended)
 
 
+@pytest.mark.slow
 async def test_stream_ends_with_a_token_before_the_connection_age(
     node_settings: NodeSettings,
 ) -> None:

@@ -85,6 +85,7 @@ def test_unreachable_node_exits_2_with_one_line(tmp_path: Path) -> None:
     assert result.stderr.count("\n") == 1
 
 
+@pytest.mark.slow
 def test_unresponsive_node_times_out(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as mute:
         port = mute.getsockname()[1]
@@ -111,11 +112,13 @@ def test_the_node_of_this_machine_is_found_by_its_configuration_file(address: st
     assert asked(tmp_path, "--config", str(named)).stdout == f"{address} serving\n"
 
 
+@pytest.mark.slow
 def test_unrelated_settings_are_not_validated(address: str, tmp_path: Path) -> None:
     port = address.rpartition(":")[2]
     assert asked(tmp_path, RINGWARD_GRPC_PORT=port, RINGWARD_LOG_LEVEL="loud", RINGWARD_NEW="1").returncode == 0
 
 
+@pytest.mark.slow
 def test_settings_it_cannot_read_are_exit_code_2(tmp_path: Path) -> None:
     wrong = asked(tmp_path, RINGWARD_GRPC_PORT="high")
     assert wrong.returncode == 2

@@ -198,6 +198,7 @@ def restored(server: PostgresServer, uri: str, *, ahead: int) -> str:
     return f"--database-uri={uri}"
 
 
+@pytest.mark.slow
 def test_repair_reports_when_it_is_not_needed(uri: str) -> None:
     run("migrate", "up", f"--database-uri={uri}")
     result = run("repair", "datastore", f"--database-uri={uri}")

@@ -17,6 +17,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT, finished, read_until, started
 
 
+@pytest.mark.slow
 def test_once_option_answers_the_sample_and_exits(tmp_path: Path) -> None:
     result = finished("quickstart", "--once", home=tmp_path)
 

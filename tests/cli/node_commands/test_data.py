@@ -112,6 +112,7 @@ def test_delete_that_also_matches_a_userset_is_rejected(ringward: Run) -> None:
     assert ringward("data", "read").output.splitlines() == both[:1]
 
 
+@pytest.mark.slow
 def test_changes_are_watched(run: Run, address: str, tmp_path: Path) -> None:
     at = ("--address", address, "--tenant", "watched")
     run("schema", "write", "-", *at, stdin="entity user {}\nentity team { relation member @user }")

@@ -54,6 +54,7 @@ def test_records_are_printed_one_a_line(logged: Run) -> None:
     assert not logged("decisions", "--until", "1h").stdout
 
 
+@pytest.mark.slow
 def test_a_record_is_explained_at_its_moment(logged: Run) -> None:
     record = json.loads(logged("decisions", "--allowed", "--output", "jsonl").stdout)
     logged("data", "delete", "document:plan#owner@user:ann")

@@ -69,6 +69,7 @@ def test_a_mistyped_tenant_does_not_pass_a_pipeline(run, address):
     assert (result.exit_code, "has no schema" in result.stderr) == (2, True)
 
 
+@pytest.mark.slow
 def test_without_the_role_insight_access_is_unknown(run, tmp_path):
     with node(tmp_path, "--authn-enabled", "--authn-method=preshared", "--authn-preshared-keys=deploy") as (_, address):
         at = ("-", "--address", address, "--token=deploy")

@@ -109,6 +109,7 @@ def test_summary_comes_first_and_current_tenants_get_no_version(cli):
     assert len(cli("schema list --tenant a").stdout.splitlines()) == 2
 
 
+@pytest.mark.slow
 def test_different_tenant_is_overwritten_only_on_request(cli):
     cli("schema write - --tenant b", CUSTOM)
     assert "different: tenant 'b'" in cli("schema diff - --all-tenants", V2, 4).stdout
@@ -129,6 +130,7 @@ def test_newer_tenant_that_went_back_is_told_from_one_that_is_behind_by_the_time
     assert "1 to be changed, 0 without a schema, 1 different\ndifferent: tenant 'c': rolled back" in shown
 
 
+@pytest.mark.slow
 def test_skipping_the_schema_of_most_tenants_is_no_success(cli, tmp_path):
     cli("schema write - --tenant signup", V2)
     assert "--previous" in cli("schema diff - --tenants ? --skip-different --fail-on-gain", V2, 4).stderr

@@ -214,6 +214,7 @@ def test_an_option_before_the_command_is_never_dropped(attempt, words, code, tex
     assert (result.exit_code, text in result.output) == (code, True), result.output
 
 
+@pytest.mark.slow
 def test_variables_choose_where_data_is_deleted_and_the_prompt_says_so(run, address, monkeypatch):
     monkeypatch.setenv("RINGWARD_ADDRESS", address)
     for tenant in ("kept", "emptied"):

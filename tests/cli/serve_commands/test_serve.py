@@ -116,6 +116,7 @@ def test_a_node_on_every_interface_is_reachable_at_localhost() -> None:
     assert reachable("10.0.0.1:1") == "10.0.0.1:1"
 
 
+@pytest.mark.slow
 def test_prints_metrics_and_profiler_addresses(tmp_path: Path) -> None:
     arguments = ["--grpc-port=0", "--http-port=0", "--server-host=127.0.0.1", "--database-engine=memory"]
     arguments += ["--metrics-enabled", "--metrics-port=0", "--profiler-enabled", "--profiler-port=0"]

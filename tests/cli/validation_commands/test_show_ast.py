@@ -109,6 +109,7 @@ def test_invalid_validation_file_is_reported_with_its_path(tmp_path: Path, name:
     assert f"error: {tmp_path}/{problem}" in result.stderr
 
 
+@pytest.mark.slow
 def test_a_schema_beyond_a_limit_is_one_line_and_exit_code_2(tmp_path: Path) -> None:
     names = ("".join(letters) for letters in product("abcdefghijk", repeat=3))
     path = tmp_path / "s.perm"

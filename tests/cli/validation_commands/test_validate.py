@@ -167,6 +167,7 @@ def test_a_file_larger_than_a_write_is_loaded_whole(tmp_path: Path) -> None:
     assert result.exit_code == 0, result.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["::error::x", "a\n::error::x", "##[error]x", "\x1b]0;x\x07", "a\r::error::x"])
 def test_file_names_and_contents_cannot_inject_commands(name: str, tmp_path: Path) -> None:
     """They may come with a pull request, and the output goes to a terminal or to the log of a workflow."""

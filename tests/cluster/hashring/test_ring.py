@@ -153,6 +153,7 @@ def test_shares_match_the_distribution_of_sampled_keys() -> None:
         assert owners.count(address) / len(SAMPLE) == pytest.approx(share, abs=0.015)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("weights", [(1,), (1, 5)])
 def test_a_newcomer_takes_its_part_and_moves_nothing_between_others(weights: tuple[int, ...]) -> None:
     for size in (3, 20):

@@ -242,6 +242,7 @@ async def test_a_failing_check_fails_only_its_page(storage, node, uncached):
             await one.page("lookup_entity", failing)
 
 
+@pytest.mark.slow
 async def test_too_little_depth_does_not_depend_on_the_window(storage, node, uncached):
     """A small window leaves ``parent.view`` to checks, since it has many lists; a large one lists it."""
     chain = [f"folder:deep{level + 1}#parent@folder:deep{level}" for level in range(30)]

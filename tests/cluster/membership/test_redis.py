@@ -144,6 +144,7 @@ async def test_leaving_keeps_the_lease_of_a_successor(redis: OwnRedis) -> None:
         await wait_for_members(newcomer, ANN)
 
 
+@pytest.mark.slow
 async def test_departed_and_dead_members_leave_no_keys(redis: OwnRedis) -> None:
     one = node_of(redis, lease_s=0.3)
     async with announced(one, ANN):
@@ -160,6 +161,7 @@ async def test_polling_removes_names_without_a_lease(redis: OwnRedis) -> None:
     assert redis.command("EXISTS", key("members")) == "0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("said", ["", "[", "[]", '"text"', "{}", '{"zone": "a", "weight": 3, "release": ""}', "\xff"])
 async def test_an_unreadable_entry_is_logged_once(redis: OwnRedis, said: str) -> None:
     redis.command("SET", key("member:odd:5000"), said)

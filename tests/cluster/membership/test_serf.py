@@ -75,6 +75,7 @@ async def test_leaving_keeps_the_tags_of_a_successor(agents: OwnAgents) -> None:
     assert agent.tags()["ringward_address"] == BEN.address
 
 
+@pytest.mark.slow
 async def test_each_side_of_split_gossip_sees_itself_until_they_are_joined(agents: OwnAgents) -> None:
     left, right = agents.new(), agents.new(is_alone=True)
     one, other = SerfMembership.of(left.url()), SerfMembership.of(right.url())

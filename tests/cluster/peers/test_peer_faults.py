@@ -206,6 +206,7 @@ async def test_paused_peer_costs_little_memory() -> None:
                 assert conversation._waiting_bytes == 0
 
 
+@pytest.mark.slow
 async def test_caller_that_does_not_read_gets_backpressure() -> None:
     """It asks for answers of 10 kB, some of which gRPC takes before its window is full."""
     settings = replace(QUICK, max_asks=64)

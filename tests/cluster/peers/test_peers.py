@@ -219,6 +219,7 @@ async def test_simultaneous_timeouts_count_once() -> None:
         assert peers._peers[there.address][0]._breaker.pause_s == QUICK.breaker.first_pause_s
 
 
+@pytest.mark.slow
 async def test_a_peer_that_leaves_during_a_probe_is_called_again_after_returning() -> None:
     own = FakeOwn()
     async with asking(settings=tolerating(silence_s=0.0)) as peers:
@@ -325,6 +326,7 @@ async def test_fetch_node_info_returns_member_and_state(state: NodeState) -> Non
         assert info == NodeInfo(KEY.digest, PROTOCOLS, Member(there.address, "north", 3, "1.2"), state)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("key", "protocols", "reason"),
     [

@@ -94,6 +94,7 @@ def invalidates(case, item, question, decision):
     return not log.is_unchanged(0, decision.entities, subject, plan_of(case.schema).arrow_relations)
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(case=cases(), unloaded=st.sets(st.sampled_from(IDS)))
 def test_a_reason_proves_the_verdict_and_the_levels_suffice(runner, is_wide, case, unloaded):
@@ -108,6 +109,7 @@ def test_a_reason_proves_the_verdict_and_the_levels_suffice(runner, is_wide, cas
         assert is_wide or alone.outcome == decision.outcome
 
 
+@pytest.mark.slow
 @settings(max_examples=120)
 @given(case=cases())
 def test_a_write_or_delete_that_does_not_invalidate_a_decision_does_not_change_it(runner, case):

@@ -67,6 +67,7 @@ def test_a_bound_on_depth_turns_answers_into_errors_but_never_into_other_answers
         assert within in (FAILED, outcome)
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(case=cases())
 def test_questions_asked_together_are_answered_as_if_asked_alone(runner: asyncio.Runner, case: Case) -> None:
@@ -94,6 +95,7 @@ def test_long_schema_planning_agrees_with_the_naive_evaluator(runner: asyncio.Ru
         assert runner.run(_outcomes(case, DEEP)) == _naive(case, depth=None)
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(case=cases())
 def test_the_reported_failure_does_not_depend_on_read_batching(runner: asyncio.Runner, case: Case) -> None:
@@ -104,6 +106,7 @@ def test_the_reported_failure_does_not_depend_on_read_batching(runner: asyncio.R
     assert [str(answer.outcome) for answer in one_by_one] == [str(answer.outcome) for answer in in_big_batches]
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(case=cases(), missing=st.just(()) | st.sets(st.sampled_from(TYPES)))
 def test_search_and_walk_agree_at_every_depth_whatever_is_in_memory(

@@ -43,6 +43,7 @@ def runner() -> Iterator[asyncio.Runner]:
         yield runner
 
 
+@pytest.mark.slow
 @settings(max_examples=250, deadline=None)
 @given(case=cases(), name=PREDICATES, longest_stretch=st.sampled_from([ROOMY, NARROW]))
 def test_looking_up_entities_is_checking_every_entity(
@@ -78,6 +79,7 @@ def test_a_scope_leaves_out_entities_and_adds_none(
             assert runner.run(_entities(case, kind, name, subject, ROOMY, scope=everything)) == allowed
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(case=cases(), name=PREDICATES, ids=st.frozensets(st.sampled_from([*IDS, "unheard-of"])))
 def test_a_long_scope_gives_what_a_short_one_does(
@@ -116,6 +118,7 @@ def _joined(runner: asyncio.Runner, size: int, page: Callable[[str], Coroutine[A
 SORTS = st.sampled_from([("user", ""), ("user", ""), ("doc", ""), ("group", "member"), ("doc", "view")])
 
 
+@pytest.mark.slow
 @settings(max_examples=250, deadline=None)
 @given(case=cases(), name=PREDICATES, sort=SORTS, longest_stretch=st.sampled_from([ROOMY, NARROW]))
 def test_looking_up_subjects_is_checking_every_subject(
@@ -134,6 +137,7 @@ def test_looking_up_subjects_is_checking_every_subject(
                 assert set(found) <= set(_subjects_one_by_one(case, entity, name, sort, set(IDS))) | {FAILURE}
 
 
+@pytest.mark.slow
 @settings(max_examples=250, deadline=None)
 @given(case=cases(), name=PREDICATES, sort=SORTS, longest_stretch=st.sampled_from([ROOMY, NARROW]))
 def test_a_subject_list_determines_the_verdict_of_every_subject(runner, case, name, sort, longest_stretch):
@@ -167,6 +171,7 @@ class KeptWindows(list):
         self.append((kind, window))
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(case=cases(), name=PREDICATES, longest_stretch=st.sampled_from([ROOMY, 2, NARROW]))
 def test_pages_from_cached_windows_agree_with_checks(runner, case, name, longest_stretch):

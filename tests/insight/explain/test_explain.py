@@ -135,6 +135,7 @@ def test_a_denial_tree_is_pruned_unless_all_paths_are_requested():
     assert len(list(explained("user:zoe view document:plan", paths=Paths.ALL).tree.walk())) > 10
 
 
+@pytest.mark.slow
 def test_a_long_path_is_shortened_in_the_sentence():
     folders = "\n".join(f"folder:{number}#parent@folder:{number + 1}" for number in range(300))
     explanation = explained("user:ann view folder:0", f"{folders}\nfolder:300#viewer@user:ann", depth=1000)

@@ -96,6 +96,7 @@ def test_a_file_may_end_within_the_record_that_is_being_written(tmp_path: Path) 
     assert (reader.cut, reader.damaged_count) == ([str(file)], 0)
 
 
+@pytest.mark.slow
 def test_a_truncated_compressed_file_yields_its_readable_records(tmp_path: Path) -> None:
     file = tmp_path / "decisions.jsonl.gz"
     lines = "".join(f"{json.dumps({**RECORD, 'id': token_hex(500)})}\n" for _ in range(2000))

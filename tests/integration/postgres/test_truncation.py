@@ -143,6 +143,7 @@ async def test_a_moment_before_a_truncation_is_gone_and_a_later_one_is_not(site)
     assert await tuples_at(site.store, await site.store.times.snapshot_at(datetime.now(UTC))) == [BEN]
 
 
+@pytest.mark.slow
 async def test_a_waiting_watcher_wakes(site):
     async def watch():
         since = await head_of(site.store)
@@ -191,6 +192,7 @@ async def test_garbage_collection_does_not_take_the_horizon_back(site):
         await tuples_at(site.store, decode_snap_token(site.token))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_repaired", [False, True])
 async def test_a_truncation_of_one_partition_is_noticed_with_or_without_its_trigger(site, is_repaired):
     await site.sql.execute(PARTITION)

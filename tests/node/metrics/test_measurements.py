@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import time
 
+import pytest
+
 from ringward.node.metrics.measurements import LAG_BOUNDS_S, measure_lags
 from ringward.telemetry.histogram import Histogram
 from tests.support.eventually import eventually
 
 
+@pytest.mark.slow
 async def test_blocked_event_loop_is_measured_as_lag() -> None:
     lags_s = Histogram(LAG_BOUNDS_S)
 

@@ -145,6 +145,7 @@ def test_a_hidden_ban_still_bans_in_a_new_tenant(app, declare, reconciled, ringw
     assert "keep that with all_rows=True" in check_declarations()[0].msg
 
 
+@pytest.mark.slow
 def test_a_relation_that_grants_and_bans_needs_the_option(app, declare, reconciled, ringward_client):
     from ringward_client.django import check_declarations, outbox_status
 

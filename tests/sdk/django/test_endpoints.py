@@ -177,6 +177,7 @@ def test_a_marked_handler_gets_only_permitted_rows_from_its_queryset(api):
     assert [send("post /documents/rename_mine/", each).data for each in ("stranger", "viewer", "editor")] == [0, 0, 1]
 
 
+@pytest.mark.slow
 def test_a_hidden_row_looks_like_an_absent_one(api):
     for url in ("/documents/{}/", "/comments/{}/", "/documents/{}/comments/", "/documents/{}/comments/1/"):
         assert send(f"get {url.format(1)}", "stranger").data == send(f"get {url.format(9)}", "stranger").data
@@ -190,6 +191,7 @@ def test_a_nested_url_admits_only_its_own_parent(api):
     assert outcome(api, "patch /comments/2/ document=1", "editor") == 200
 
 
+@pytest.mark.slow
 def test_a_superuser_passes_all_checks_but_runs_no_undecided_handler(app, api):
     app.User.objects.filter(username="stranger").update(is_superuser=True)
     requests = ("get /comments/", "get /documents/1/comments/", "post /folders/top/", "post /join/1/")
@@ -209,6 +211,7 @@ def test_an_anonymous_or_inactive_user_is_refused(app, api):
         assert [outcome(api, each, "anonymous") for each in requests] == [OWN, 200, 404, 403, 403]
 
 
+@pytest.mark.slow
 def test_an_outage_is_a_503_and_changes_nothing(api, outage):
     requests = (
         *("get /documents/", "get /async/", "get /comments/", "get /documents/1/comments/", "get /pages/1/"),
@@ -279,6 +282,7 @@ def test_the_log_names_a_permission_that_the_schema_lacks(api, caplog):
     assert "no permission 'mistyped' on the type 'document'" in caplog.text
 
 
+@pytest.mark.slow
 def test_an_invalid_parent_is_named(api, monkeypatch):
     from django.core.exceptions import ImproperlyConfigured
 

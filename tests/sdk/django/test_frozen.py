@@ -142,6 +142,7 @@ def test_a_user_may_step_down_and_the_application_may_validate(seat):
     assert seat({"team": 2}, validate=lambda _, values: values) == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_strict", [False, True])
 @pytest.mark.parametrize("way", ["save", "update"])
 def test_an_action_that_changes_the_users_own_link_is_logged(app, seat, caplog, way, is_strict):
@@ -158,6 +159,7 @@ def test_an_action_that_changes_the_users_own_link_is_logged(app, seat, caplog, 
     assert "View.act is not protected: it lets users change 'role' of their own drive.Membership" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_strict", [False, True])
 def test_each_view_that_is_not_decided_beforehand_is_logged_once(cases, caplog, is_strict):
     from django.test import override_settings

@@ -79,6 +79,7 @@ def test_the_admin_shows_and_changes_only_permitted_rows(app, plan):
     assert not app.Document.objects.exists()
 
 
+@pytest.mark.slow
 def test_the_rest_framework_shows_and_changes_only_permitted_rows(app, plan):
     from django.core.exceptions import ImproperlyConfigured
     from django.test import Client
@@ -98,6 +99,7 @@ def test_the_rest_framework_shows_and_changes_only_permitted_rows(app, plan):
         everyone[0].get("/unfiltered/")
 
 
+@pytest.mark.slow
 def test_an_outage_is_a_503_everywhere(app, plan, outage):
     from django.test import modify_settings
 
@@ -179,6 +181,7 @@ def test_a_nested_route_is_a_list(app, plan, site, configure, route):
         browser(app.users[2]).get(page)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("route", ["documents", "unfiltered", "composed", "barelookup"])
 def test_an_action_on_a_row_is_decided_before_it_runs(app, plan, route):
     ann, ben, cy = map(browser, app.users)
@@ -188,6 +191,7 @@ def test_an_action_on_a_row_is_decided_before_it_runs(app, plan, route):
     assert ann.post(f"/{route}/1/publish/").json() == 1
 
 
+@pytest.mark.slow
 def test_an_action_on_many_rows_is_filtered_or_denied(app, ben, caplog):
     assert ben.post("/documents/publish_all/").status_code == 403
     assert "Documents.publish_all" in caplog.text
@@ -204,6 +208,7 @@ def test_each_way_to_get_the_object_is_checked(app, plan, route, viewer):
     assert [browser(each).patch(f"/{route}/1/", {}, JSON).status_code for each in app.users] == [200, viewer, 404]
 
 
+@pytest.mark.slow
 def test_a_request_for_a_row_costs_one_check(app, ben, monkeypatch, either_guard):
     from unittest.mock import Mock
 
@@ -216,12 +221,14 @@ def test_a_request_for_a_row_costs_one_check(app, ben, monkeypatch, either_guard
     assert len(client.mock_calls) == 1
 
 
+@pytest.mark.slow
 def test_a_plain_view_is_checked_or_denied(app, plan):
     assert [browser(each).get("/byhand/1/").status_code for each in app.users] == [200, 200, 404]
     assert browser(app.users[2]).delete("/byhand/1/").status_code == 403
     assert browser(app.users[0]).put("/byhand/1/").status_code == 405
 
 
+@pytest.mark.slow
 def test_a_mapped_create_is_denied_unless_the_view_checks_an_object(ben, site, configure):
     configure(site.Guarded, ringward_permissions={"create": "edit"})
     assert [ben.post(page).status_code for page in ("/documents/", "/folders/own/generic/")] == [403, 403]
@@ -234,6 +241,7 @@ def test_options_offers_what_the_mapped_action_permits(ben, site, configure, rou
     assert ["actions" in ben.options(f"/{route}/{each}/").json() for each in (1, 2, 3)] == [False, True, False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("requires", ["", "edit"])
 def test_the_browsable_api_offers_no_foreign_rows(ben, declare, requires, either_guard):
     from django.test import modify_settings
@@ -274,6 +282,7 @@ def test_a_serializer_sets_a_key_only_with_its_permission(app, ben, required, fi
     assert ben.post("/keys/", [{field: "own"}], JSON).status_code == 201
 
 
+@pytest.mark.slow
 def test_a_handler_sets_a_key_only_with_its_permission(app, ben, required):
     for folder, status in (("own", 201), ("shown", 403)):
         assert ben.post(f"/folders/{folder}/generic/").status_code == status
@@ -315,6 +324,7 @@ def test_a_widget_names_no_foreign_row(ben, site, configure, option):
             assert (f"({folder})" in response.text) == is_named
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["DeclaredFieldForm", "LateChoicesForm"])
 def test_each_request_has_its_own_choices(app, ben, site, configure, form):
     configure(site.DocumentAdmin, form=getattr(site, form))
@@ -322,6 +332,7 @@ def test_each_request_has_its_own_choices(app, ben, site, configure, form):
     assert ["(secret)" in each.get(f"{DOCUMENTS}add/").text for each in (ben, ann, ben)] == [False, True, False]
 
 
+@pytest.mark.slow
 def test_a_list_filter_names_no_foreign_row(ben, site, configure):
     from django.contrib.admin import AllValuesFieldListFilter, RelatedFieldListFilter
 
@@ -343,6 +354,7 @@ def test_the_admin_sets_a_key_only_with_its_permission(app, ben, site, configure
     assert save("add/", "own") == 403
 
 
+@pytest.mark.slow
 def test_an_inline_offers_and_takes_no_foreign_rows(ben):
     page = "/people/auth/user/add/"
     assert "secret" not in ben.get(page).text
@@ -419,6 +431,7 @@ def checked_document(view, pk):
     return found
 
 
+@pytest.mark.slow
 def test_a_function_may_check_but_a_branch_may_not_skip_it(app, plan, site, configure):
     def get(self, request, pk):
         return site.Response(plan.title if request.query_params else checked_document(self, pk).title)
@@ -459,6 +472,7 @@ def test_a_list_is_filtered_if_its_handler_has_another_name_for_the_view(app, pl
     assert [browser(each).get("/documents/count/").json() for each in app.users] == [1, 1, 0]
 
 
+@pytest.mark.slow
 def test_a_handler_may_look_beyond_the_queryset_or_choose_its_permission(app, plan, site, configure):
     def restore(self, _request, pk):
         self.queryset = app.Document.objects.all()

@@ -67,12 +67,14 @@ def options(response):
     return {*re.findall(r'<option value="([^"]*)"', response.text)} - {"", *MEDIA_TYPES}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_async", [False, True])
 def test_a_backend_cannot_add_foreign_rows(api, is_async):
     found = {name: listing(api, result, is_async=is_async).data for name, result in RESULTS.items()}
     assert found == {name: [{"title": "own"}] for name in RESULTS}
 
 
+@pytest.mark.slow
 def test_a_page_counts_only_permitted_rows(api):
     from rest_framework.pagination import LimitOffsetPagination
 
@@ -81,6 +83,7 @@ def test_a_page_counts_only_permitted_rows(api):
         assert (name, page["count"], page["results"]) == (name, 1, [{"title": "own"}])
 
 
+@pytest.mark.slow
 def test_a_filter_method_cannot_add_foreign_rows(api):
     from django_filters import rest_framework as filters
 
@@ -183,6 +186,7 @@ def test_a_view_without_get_serializer_offers_only_viewable_rows(api):
     assert options(call(viewset, "get format=api", actions={"post": "create"}, **form_view(api))) == {"2"}
 
 
+@pytest.mark.slow
 def test_the_form_of_a_serializer_that_the_handler_built_offers_only_viewable_rows(api):
     @api.checks_itself
     def post(view, _request):
@@ -198,6 +202,7 @@ def test_a_form_that_is_the_whole_response_offers_only_viewable_rows(api):
     assert options(call(api.Documents, **view)) == {"other"}
 
 
+@pytest.mark.slow
 def test_a_form_follows_the_mapping_of_view(api, app, caplog):
     def offered(user, permission, **attributes):
         view = form_view(api, ringward_permissions={"view": permission}, **attributes)
@@ -211,6 +216,7 @@ def test_a_form_follows_the_mapping_of_view(api, app, caplog):
     assert "View offers no drive.Folder in its forms, because the schema has no permission 'mistyped'" in caplog.text
 
 
+@pytest.mark.slow
 def test_a_form_offers_no_rows_of_a_declared_model_without_view(api, ringward_schema, app):
     api.client().write_schema(ringward_schema.replace("permission view = member", "permission enter = member"))
     assert options(call(api.Plain, "get format=api", user="editor", **form_view(api, api.Team))) == set()
@@ -219,6 +225,7 @@ def test_a_form_offers_no_rows_of_a_declared_model_without_view(api, ringward_sc
     assert options(call(api.Plain, "get format=api", **form_view(api, app.User))) == {"1", "2", "3", "4"}
 
 
+@pytest.mark.slow
 def test_a_field_whose_rows_are_no_plain_queryset_offers_only_viewable_rows(api):
     def offered(result):
         every = api.Document.objects.order_by("pk")
@@ -279,6 +286,7 @@ def test_get_queryset_may_have_optional_arguments(api):
     assert [each["title"] for each in call(api.Documents, **view).data] == ["own"]
 
 
+@pytest.mark.slow
 def test_a_parent_without_requires_is_logged_once(api, app, monkeypatch, caplog):
     from django.test import override_settings
 

@@ -162,6 +162,7 @@ def test_the_commands_deliver_after_an_outage_and_repair_a_lost_change(app, ring
     assert manage("makemigrations", "ringward_client", "--check", "--dry-run")[0] == 0
 
 
+@pytest.mark.slow
 def test_a_schema_that_lacks_a_declared_relation_fails_the_check(app, ringward_client):
     from django.core.management.base import SystemCheckError
 

@@ -52,6 +52,7 @@ def drift_after_pass(outbox, **options):
     return {*outbox.status().drift}
 
 
+@pytest.mark.slow
 def test_a_pass_finds_what_reconcile_finds_and_a_repair_clears_it(engine, start, ringward_client, caplog):
     outbox = start()
     run(engine, TWO_FOLDERS, "INSERT INTO documents (title, level) VALUES ('', 1)", "INSERT INTO users VALUES ('ann')")

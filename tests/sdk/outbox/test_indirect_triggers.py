@@ -50,6 +50,7 @@ def engine_18(stack):
     return engine
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("storage", ["VIRTUAL", "STORED"])
 @pytest.mark.parametrize("which", ["engine", pytest.param("engine_18", marks=pytest.mark.extended)])
 @on_sqlite

@@ -97,6 +97,7 @@ class BinaryUuid(sa.TypeDecorator):
         return UUID(bytes=bytes(value))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "key"),
     [

@@ -247,6 +247,7 @@ def test_reconciliation_undoes_no_change_that_is_made_during_it(session, outbox,
     assert stored(ringward_client) == {"document:2#owner@user:ben"}
 
 
+@pytest.mark.slow
 async def test_an_async_session_delivers_with_one_connection(application_uri, ringward_async_client, ringward_client):
     uri = application_uri.replace("+psycopg", "+asyncpg").replace("sqlite:", "sqlite+aiosqlite:")
     engine = create_async_engine(uri, pool_size=1, max_overflow=0)
@@ -340,6 +341,7 @@ def test_permitted_tests_the_declared_columns_of_a_class_and_its_alias(session, 
         permitted(ringward_client, "user:ann", "view", "document", Document.id, limit=1)
 
 
+@pytest.mark.slow
 async def test_a_set_of_any_size_is_one_parameter(application_uri):
     engine = create_async_engine(
         application_uri.replace("+psycopg", "+asyncpg").replace("sqlite:", "sqlite+aiosqlite:")

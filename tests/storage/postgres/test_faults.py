@@ -151,6 +151,7 @@ async def test_missing_tables_error_suggests_migrate_up(own_server: PostgresServ
         await PostgresStorage.open(PostgresSettings(own_server.uri("bare")))
 
 
+@pytest.mark.slow
 async def test_dropped_tables_fail_every_operation(own_server: PostgresServer) -> None:
     async with opened(PostgresSettings(own_server.uri())) as store:
         await store.head("t1")

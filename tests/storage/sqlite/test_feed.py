@@ -107,6 +107,7 @@ async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store
     assert not any((step.startswith("SCAN") and "subquery" not in step) or "TEMP" in step for step in plan)
 
 
+@pytest.mark.slow
 async def test_commits_of_other_tenants_add_no_read_cost(store: SqliteStorage) -> None:
     start = await head_of(store)
 

@@ -54,6 +54,7 @@ async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store
     assert all(step.startswith("SEARCH") for step in plan)
 
 
+@pytest.mark.slow
 async def test_huge_commit_yields_to_the_event_loop(store: SqliteStorage) -> None:
     start = await head_of(store)
     await write_to(store, "t1", [Changeset(_MANY)])

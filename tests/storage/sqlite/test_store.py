@@ -141,6 +141,7 @@ async def test_an_error_of_the_disk_at_commit_is_reported_and_nothing_published(
     await writer.stop(connection.close)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path_given", [True, False])
 async def test_long_reads_yield_to_the_event_loop(path: Path, path_given: bool) -> None:
     store = await SqliteStorage.open(path if path_given else None)

@@ -168,6 +168,7 @@ def test_a_folder_restores_its_newest_export_only(source: NodeClient, target: No
         assert "has 1 of the 2 files" in command(target, name, tmp_path, code=2).stderr
 
 
+@pytest.mark.slow
 def test_a_used_example_tenant_is_kept(source: NodeClient, target: NodeClient, tmp_path: Path) -> None:
     create(source, "a")
     create(target, "t1", "example tenant")

@@ -152,6 +152,7 @@ def _translated(random: Random, flags: list[bool | None]) -> Iterator[_Translate
             yield _Translated(case, random.choice(flags))
 
 
+@pytest.mark.slow
 def test_exactly_the_recursive_and_the_conditional_uses_are_refused() -> None:
     random, seen = seeded(1), set()
     for case in (random_case(random) for _ in range(20 * CASES)):

@@ -184,6 +184,7 @@ def test_a_resumed_import_knows_the_earlier_rows(tmp_path: Path) -> None:
     assert [type(item) for row in source.rows(1) for item in row.items] == [Rejected]
 
 
+@pytest.mark.slow
 def test_a_refused_batch_is_split_only_between_grants(run: Run, tmp_path: Path) -> None:
     rows = "".join(f"van:{number}#barred@person:kim[below]\n" for number in range(7)) + LIMITED
     with node(tmp_path, "--database-max-data-per-write", "4") as (_, address):
@@ -209,6 +210,7 @@ def test_unrelated_and_ignored_columns_may_accompany_a_condition(vans: Run) -> N
     assert len(stored(vans)) == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("live", [KIM, LIMITED])
 @pytest.mark.parametrize("ended", [KIM, LIMITED])
 def test_an_ended_row_does_not_affect_a_live_one(vans: Run, run: Run, live: str, ended: str) -> None:
@@ -222,6 +224,7 @@ def test_an_ended_row_does_not_affect_a_live_one(vans: Run, run: Run, live: str,
     assert "SUCCESS: 1 of 1" in run("validate", "-", stdin=text).output
 
 
+@pytest.mark.slow
 def test_a_grant_replaces_a_plain_row_that_only_an_earlier_model_admits(vans: Run) -> None:
     vans("import", file(KIM))
     vans("import", file(SCHEMA.replace("driver: person |", "driver:")), "--schema", "force")
@@ -237,6 +240,7 @@ def test_the_rule_may_precede_the_holder(empty: Run) -> None:
     assert len(stored(empty)) == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", [SCHEMA, f"schema: |{indent(SCHEMA, '  ')}{SPICEDB}", OPENFGA])
 def test_schema_diff_translates_a_model(empty: Run, model: str) -> None:
     assert "+ entity van" in empty("schema", "diff", file(model)).stdout

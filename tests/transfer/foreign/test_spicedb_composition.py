@@ -173,6 +173,7 @@ def test_import_and_partial_remain_ordinary_names():
     assert "relation import @import\n  permission partial = import" in translate_spicedb(text, "").text
 
 
+@pytest.mark.slow
 def test_imports_are_bounded():
     save({f"deep{n}": f'import "deep{n + 1}"' for n in range(101)} | {f"wide{n}": "" for n in range(1001)})
     save(dict.fromkeys("ab", " " * (5 << 20)))

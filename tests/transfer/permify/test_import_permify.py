@@ -25,6 +25,7 @@ def stored(run: Run, address: str, tenant: str) -> list[str]:
     return sorted(run("data", "read", "--address", address, "--tenant", tenant).output.splitlines())
 
 
+@pytest.mark.slow
 def test_all_tenants_come_with_schemas_data_and_bundles(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
@@ -60,6 +61,7 @@ def test_one_tenant_can_be_chosen(run: Run, address: str, permify: PermifyStore,
     assert (result.exit_code, f"there are: {tenant}, {tenant}-b" in result.stderr) == (2, True)
 
 
+@pytest.mark.slow
 def test_the_legacy_live_row_marker_is_recognized(run: Run, address: str, permify_uri: str) -> None:
     store = PermifyStore(permify_uri, live=LIVE_BEFORE_2025)
     store.create_tables()
@@ -129,6 +131,7 @@ def test_rows_that_the_schema_does_not_admit_are_named(
     assert stored(run, address, tenant) == [OWNERS[0], "ghost:1#owner@user:ann"]
 
 
+@pytest.mark.slow
 def test_a_second_run_imports_the_changes(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
@@ -157,6 +160,7 @@ def test_a_second_run_imports_the_changes(
     )
 
 
+@pytest.mark.slow
 def test_a_tenant_is_recopied_after_permify_garbage_collection(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
@@ -171,6 +175,7 @@ def test_a_tenant_is_recopied_after_permify_garbage_collection(
     assert stored(run, address, tenant) == sorted([*OWNERS, "document:5#owner@user:ann"])
 
 
+@pytest.mark.slow
 def test_from_start_also_applies_deletions_since_the_last_run(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
@@ -202,6 +207,7 @@ def test_another_database_of_the_same_name_is_copied_from_its_start(
     assert stored(run, address, tenant) == sorted(OWNERS[:2])
 
 
+@pytest.mark.slow
 def test_a_node_that_has_lost_its_data_gets_it_again(
     run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:

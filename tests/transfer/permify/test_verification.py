@@ -59,6 +59,7 @@ def test_revoked_grants_are_listed_or_reconciled(
     assert "{{- .u -}}" not in ringward("export", "-").output
 
 
+@pytest.mark.slow
 def test_reconcile_undoes_changes_at_the_node(
     ringward: Run, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
@@ -70,6 +71,7 @@ def test_reconcile_undoes_changes_at_the_node(
     assert ringward("data", "read").output.split() == [ANN, "document:1$size|integer:1"]
 
 
+@pytest.mark.slow
 def test_pinned_versions_keep_their_ids_and_rows(
     ringward: Run, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:
@@ -85,6 +87,7 @@ def test_pinned_versions_keep_their_ids_and_rows(
     assert (len(listed), listed[0]) == (4, f"{latest}  2025-06-04 08:12:48 +0000 UTC  latest")
 
 
+@pytest.mark.slow
 def test_schema_write_makes_permifys_the_latest_again(ringward: Run, permify_uri: str) -> None:
     ringward("import", permify_uri)
     imported = ringward("schema", "read").output
@@ -132,6 +135,7 @@ def test_omitted_versions_and_bundles_are_reported(
         assert "bundle 'clever' is left out" in errors
 
 
+@pytest.mark.slow
 def test_a_node_that_cannot_keep_ids_is_reported(ringward: Run, run: Run, address: str, permify_uri: str) -> None:
     with base_api_only(address, {}) as old:
         for _ in range(2):

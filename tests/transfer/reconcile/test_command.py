@@ -284,6 +284,7 @@ def test_an_empty_template_does_not_block_deletions_from_other_entities(app: App
     assert "1 extra" in app.reconcile("--query", "SELECT 'ann' AS a, NULL AS b", *rows, "--repair").stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("app", ["postgres"], indirect=True)
 def test_rows_hidden_by_row_level_security_fail_the_run(app: App) -> None:
     app.reconcile(*OWNERS, "--repair")

@@ -171,6 +171,7 @@ def test_a_change_at_any_step_is_neither_reported_nor_written(
     assert world.stored() == world.rows()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "row", "stored", "new"),
     [("owner", "", None, None), ("owner", None, "", ""), ("size", "1", "2", "3"), ("size", "1", "2", None)],
@@ -223,6 +224,7 @@ def test_rows_that_vanish_during_the_run_count_against_the_cap(world: World) -> 
     assert world.stored() == {("1", "size"): "2"}
 
 
+@pytest.mark.slow
 def test_a_row_that_the_node_refuses_blocks_no_other(world: World) -> None:
     world.set_row(("1", "size"), "1")
     world.set_row(("1", "owner"), "")

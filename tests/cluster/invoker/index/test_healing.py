@@ -79,6 +79,7 @@ async def test_the_pause_after_no_room_ends_with_the_tenant_that_it_was_for(stor
     assert held(pipeline) == {"folder"}
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("form")
 @pytest.mark.parametrize(("slow_attempts", "is_back"), [(1, True), (2, False)])
 async def test_only_attempts_that_are_slow_again_lengthen_the_pause(storage, monkeypatch, slow_attempts, is_back):
@@ -183,6 +184,7 @@ class History:
         self.node.skipped_s += self.chance.choice((2, 100, 10_000))
 
 
+@pytest.mark.slow
 async def test_a_node_whose_checks_go_on_comes_to_hold_what_a_fresh_one_holds(storage, rounds, monkeypatch):
     monkeypatch.setattr(gaps, "_RETRY_S", 0)
     monkeypatch.setattr(gaps, "_ATTEMPTS", 2)

@@ -85,6 +85,7 @@ async def test_a_missing_type_is_loaded_once_it_fits(storage, without_docs):
     assert (without_docs.indexes.needed_bytes, await without_docs.can("ann", member="doc:d9#view")) == (0, [True])
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("form")
 async def test_a_growing_tenant_loses_its_largest_type_once(storage):
     await write(storage, *members(20))
@@ -169,6 +170,7 @@ async def test_a_request_older_than_an_erasure_does_not_read_a_type_loaded_after
     assert reader.holders()("group", "member@user", "user:ann", 9) is None
 
 
+@pytest.mark.slow
 async def test_a_small_type_gets_as_much_room_for_decoded_records_as_a_large_one(storage, pipeline, monkeypatch):
     force_packing(monkeypatch, rows=50)
     await write(storage, *docs(5000), *members(100))

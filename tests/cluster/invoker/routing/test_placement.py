@@ -77,6 +77,7 @@ def test_a_subject_just_above_the_bound_is_spread_over_two_nodes_and_others_stay
     assert len(set(node.places("ann", DOCUMENTS[:100]))) == 1
 
 
+@pytest.mark.slow
 def test_equal_questions_have_one_owner_however_busy_the_subject_is() -> None:
     one, other = Node(members(10)), Node(reversed(members(10)))
     for node in (one, other):
@@ -84,6 +85,7 @@ def test_equal_questions_have_one_owner_however_busy_the_subject_is() -> None:
     assert one.places("robot") == one.places("robot") == other.places("robot")
 
 
+@pytest.mark.slow
 def test_nodes_that_divide_a_subject_differently_still_agree_on_many_questions() -> None:
     one, other = Node(members(30)), Node(members(30))
     one.meets("robot", one_in=90)
@@ -103,6 +105,7 @@ def test_a_newcomer_takes_questions_about_a_busy_subject_and_moves_none_between_
     assert len(moved) < 1.3 * len(DOCUMENTS) / 10
 
 
+@pytest.mark.slow
 def test_a_subject_on_a_low_weight_node_is_spread_sooner() -> None:
     node = Node([Member("heavy:5000", weight=9), Member("light:5000")])
     users = [f"u{number}" for number in range(100)]

@@ -62,6 +62,7 @@ async def test_a_server_that_comes_ends_the_wait(own_server: PostgresServer) -> 
     await wait_for_server(PostgresSettings(own_server.uri()), 60, come)
 
 
+@pytest.mark.slow
 async def test_permanent_errors_are_raised_without_retry(own_server: PostgresServer) -> None:
     pauses = Pauses()
     with pytest.raises(StorageFailed):
@@ -123,6 +124,7 @@ async def test_the_wait_timeout_includes_the_connection_error() -> None:
         await wait_for_server(NOBODY, 0, Pauses())
 
 
+@pytest.mark.slow
 async def test_open_connection_returns_a_usable_connection(own_server: PostgresServer) -> None:
     connection = await open_connection(PostgresSettings(own_server.uri()))
     assert await connection.fetchval("SELECT 1") == 1

@@ -110,6 +110,7 @@ def numbers(changed: object) -> list[int]:
     return [step.number for step in changed]
 
 
+@pytest.mark.slow
 async def test_an_empty_database_gets_each_migration_once(uri: str) -> None:
     assert [step.applied_at for step in await migrations(uri).status()] == [None] * len(ALL)
     assert await tables(uri) == set()
@@ -210,6 +211,7 @@ async def test_migrations_work_behind_pgbouncer(server: PostgresServer, uri: str
             assert numbers(await migrations(way).up()) == list(ALL)
 
 
+@pytest.mark.slow
 async def test_a_migration_lock_timeout_raises_and_changes_nothing(uri: str) -> None:
     async with connected(uri) as other, other.transaction():
         await other.execute("SELECT pg_advisory_xact_lock(x'72696E6777617264'::bigint)")
@@ -219,6 +221,7 @@ async def test_a_migration_lock_timeout_raises_and_changes_nothing(uri: str) -> 
     assert numbers(await migrations(uri).up()) == list(ALL)
 
 
+@pytest.mark.slow
 async def test_a_database_of_a_newer_version_is_left_alone(uri: str) -> None:
     await migrations(uri).up()
     async with connected(uri) as connection:
@@ -237,6 +240,7 @@ async def test_a_database_of_a_newer_version_is_left_alone(uri: str) -> None:
     assert await shape(uri) == before
 
 
+@pytest.mark.slow
 async def test_tables_that_are_not_there_or_too_old_are_not_served_from(uri: str) -> None:
     async with connected(uri) as connection:
         with pytest.raises(StorageFailed, match=r"at migration 0 of .*ringward migrate up"):
@@ -247,6 +251,7 @@ async def test_tables_that_are_not_there_or_too_old_are_not_served_from(uri: str
             await ensure_ready(connection.fetch)
 
 
+@pytest.mark.slow
 async def test_a_user_without_create_privilege_must_own_the_schema(server: PostgresServer, uri: str) -> None:
     name = uri.rpartition("/")[2]
     server.execute(f"CREATE ROLE poor_{name} LOGIN; REVOKE ALL ON DATABASE {name} FROM PUBLIC")
@@ -259,6 +264,7 @@ async def test_a_user_without_create_privilege_must_own_the_schema(server: Postg
     assert numbers(await poor.up()) == list(ALL)
 
 
+@pytest.mark.slow
 async def test_the_grants_that_are_documented_are_enough_to_serve(server: PostgresServer, uri: str) -> None:
     await migrations(uri).up()
     name = uri.rpartition("/")[2]

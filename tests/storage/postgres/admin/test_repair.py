@@ -212,6 +212,7 @@ async def test_a_restored_horizon_counts_too(restored: PostgresServer) -> None:
     assert counter.newest_id == 9_000_000
 
 
+@pytest.mark.slow
 async def test_a_restored_row_with_the_id_of_the_restoring_transaction_is_no_recent_write(own_server) -> None:
     database = own_server.uri()
     connection = await asyncpg.connect(database)

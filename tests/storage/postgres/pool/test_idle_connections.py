@@ -46,6 +46,7 @@ async def test_callers_that_give_up_share_one_slow_attempt_to_connect(database, 
         assert connections.taken == 0
 
 
+@pytest.mark.slow
 async def test_an_attempt_to_connect_that_hangs_is_followed_by_another(database, monkeypatch):
     monkeypatch.setattr(idle_connections, "_ATTEMPTS_APART_S", 0.2)
     async with through_proxy(database) as (proxy, connections):
@@ -56,6 +57,7 @@ async def test_an_attempt_to_connect_that_hangs_is_followed_by_another(database,
         connections.release(await taking)
 
 
+@pytest.mark.slow
 async def test_callers_share_the_open_connections_while_the_server_is_full(one_connection_only, monkeypatch):
     monkeypatch.setattr(idle_connections, "_ATTEMPTS_APART_S", NEVER_S)
 
@@ -71,6 +73,7 @@ async def test_callers_share_the_open_connections_while_the_server_is_full(one_c
         assert proxy.sessions <= 4
 
 
+@pytest.mark.slow
 async def test_the_wait_at_a_full_server_has_a_limit(one_connection_only, monkeypatch):
     monkeypatch.setattr(idle_connections, "_ATTEMPTS_APART_S", 0.05)
     async with through_proxy(one_connection_only, acquire_timeout_s=0.1) as (_, connections):

@@ -227,6 +227,7 @@ async def test_a_transaction_cancelled_at_any_await_happens_whole_or_not_at_all(
     assert "0 in use" in repr(pool)
 
 
+@pytest.mark.slow
 async def test_cancelled_twice_a_statement_still_ends_on_the_server(pool: Pool) -> None:
     async def sleep() -> None:
         async with pool.transaction() as connection:
@@ -267,6 +268,7 @@ async def test_a_connection_beyond_its_lifetime_is_replaced(database: str) -> No
     await pool.close()
 
 
+@pytest.mark.slow
 async def test_idle_connections_are_closed_down_to_the_minimum(database: str) -> None:
     settings = PostgresSettings(database, idle_s=0.2, min_connections=2)
     pool = await Pool.open(database, place="PostgreSQL", settings=settings)

@@ -97,6 +97,7 @@ async def test_an_unconfirmed_commit_is_no_success_where_warnings_are_hidden(sta
         await writing
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("default", ["role", "lock_timeout"])
 async def test_a_stalled_lock_holder_is_ended(stack, with_defaults, admin, monkeypatch, default):
     monkeypatch.setattr(stalled, "STALLED_S", 0.05)

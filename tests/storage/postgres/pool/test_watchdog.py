@@ -82,6 +82,7 @@ CALLS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("short_limits")
 @pytest.mark.parametrize("call", CALLS)
 async def test_a_call_on_a_silent_connection_is_retried_on_a_new_one(store, proxy, call, monkeypatch):
@@ -92,6 +93,7 @@ async def test_a_call_on_a_silent_connection_is_retried_on_a_new_one(store, prox
     await asyncio.wait_for(CALLS[call](store, at), PATIENCE_S)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("short_limits")
 async def test_a_pool_recovers_although_every_caller_gives_up(store, proxy):
     proxy.silence()

@@ -225,6 +225,7 @@ async def listening(database: str, count: int = 1) -> list[int]:
     return [row["pid"] for row in rows]
 
 
+@pytest.mark.slow
 async def test_commit_on_another_node_wakes_only_its_tenants_waiters(
     notifier: PostgresCommitNotifier, pool: Pool, other: PostgresStorage, database: str
 ) -> None:
@@ -300,6 +301,7 @@ async def test_failover_wakes_waiters(pool: Pool, other: PostgresStorage) -> Non
     await notifier.close()
 
 
+@pytest.mark.slow
 async def test_waiter_behind_the_horizon_is_refused(pool: Pool, other: PostgresStorage) -> None:
     notifier = PostgresCommitNotifier(pool, connect=_refuse, poll_s=0.01)
     reader = PostgresChangeReader(HeadReader(pool), pool, notifier)
@@ -315,6 +317,7 @@ async def test_waiter_behind_the_horizon_is_refused(pool: Pool, other: PostgresS
     await notifier.close()
 
 
+@pytest.mark.slow
 async def test_a_lost_connection_for_notifications_is_opened_again_and_nothing_is_missed(
     pool: Pool, other: PostgresStorage, database: str
 ) -> None:

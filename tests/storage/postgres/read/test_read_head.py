@@ -91,6 +91,7 @@ async def test_late_commit_is_reported_once(store: PostgresStorage, database: st
     ]
 
 
+@pytest.mark.slow
 async def test_many_late_commits_are_each_reported_once(store: PostgresStorage, database: str) -> None:
     """With heads in between, some of whose ids in progress belong to others or to nobody."""
     start = since = await head_of(store)

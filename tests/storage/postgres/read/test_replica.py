@@ -75,6 +75,7 @@ def pause_of(store: PostgresStorage) -> RetryPause:
     return store.replica._pause
 
 
+@pytest.mark.slow
 async def test_a_replica_that_has_replayed_enough_answers(primary: PostgresServer, replica: PostgresServer) -> None:
     async with opened(primary, replica.uri()) as store:
         snapshot = await write_to(store, "fresh", [Changeset(tuples(ANN))])
@@ -311,6 +312,7 @@ async def test_after_a_failover_a_standby_that_follows_the_new_writer_is_read_fr
             await eventually(is_answered)
 
 
+@pytest.mark.slow
 async def test_the_writer_may_be_named_as_its_own_replica(primary: PostgresServer) -> None:
     async with opened(primary, primary.uri()) as store:
         snapshot = await write_to(store, "t1", [Changeset(tuples(BEN))])

@@ -106,6 +106,7 @@ async def test_the_last_moment_of_each_hour_stays(store: PostgresStorage, raw: a
     assert [f"{time:%H:%M}" for (time,) in kept] == ["10:50", "11:40"]
 
 
+@pytest.mark.slow
 async def test_a_write_that_ran_across_a_moment_is_not_behind_it(
     store: PostgresStorage, raw: asyncpg.Connection, database: str
 ) -> None:

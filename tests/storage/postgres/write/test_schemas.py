@@ -15,6 +15,7 @@ from ringward.storage.reads import PageRequest
 from ringward.storage.tokens import token_of
 
 
+@pytest.mark.slow
 async def test_of_concurrent_replacements_on_two_nodes_one_succeeds(store: PostgresStorage, database: str) -> None:
     other = await PostgresStorage.open(PostgresSettings(database))
     latest = ""

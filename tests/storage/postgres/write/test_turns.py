@@ -58,6 +58,7 @@ def deletion(store, tenant, kind):
     return asyncio.create_task(deleting)
 
 
+@pytest.mark.slow
 async def test_writes_that_wait_for_locks_hold_up_no_other_tenant(open_store, connection):
     store = await open_store(max_connections=4)
     async with connection.transaction():

@@ -442,6 +442,7 @@ async def test_unrecorded_transaction_is_not_repeated(database: str) -> None:
 # --- callers who leave ---
 
 
+@pytest.mark.slow
 async def test_a_write_cancelled_anywhere_is_whole_or_absent_and_leaves_no_transaction_open(
     store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:
