@@ -201,7 +201,7 @@ def schema_of(entries: Sequence[ChartValue]) -> Schema:
     """Return the JSON schema of all values.
 
     Raises:
-        ValueError: A number, list or mapping is missing from ``CONSTRAINTS``, or ``CONSTRAINTS`` names an unknown value.
+        ValueError: A number, list or mapping is missing from ``CONSTRAINTS``, or that names an unknown value.
     """
     if unknown := CONSTRAINTS.keys() - {entry.key for entry in entries}:
         raise ValueError(f"bounds are given for values there are not: {', '.join(sorted(unknown))}")

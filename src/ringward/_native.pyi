@@ -1,88 +1,112 @@
-"""gRPC over HTTP/2 on a thread of its own, in front of one event loop; see native/src/lib.rs."""
+"""Runs gRPC over HTTP/2 on a thread of its own, in front of one event loop (``native/src/lib.rs``).
+
+The thread queues events, which the loop fetches with ``Transport.drain``.
+"""
 
 from collections.abc import Sequence
 from typing import Any, Protocol, final
 
 ONE: int
-"""A method takes one message."""
+"""Kind of method: it takes one request message."""
 STREAM_FROM_FIRST: int
-"""It takes a stream of messages, and begins with the first of them, which says what is wanted."""
+"""Kind of method: it takes a stream, and the call begins when the first message has arrived."""
 STREAM: int
-"""It takes a stream of messages, and begins before there is any."""
+"""Kind of method: it takes a stream, and the call begins before any message has arrived."""
 
 BEGAN: int
-"""A call, with its first message unless it is of a ``STREAM``; None for one of ``STREAM_FROM_FIRST`` that has none."""
+"""Event: a call began. The value is its first message; None for a ``STREAM``, or if the stream was empty."""
 MESSAGE: int
-"""A message of a stream, by the call's id: a further one of a call's request, or any of the answer to a call made."""
+"""Event: a further request message of an incoming call arrived, or a response message of an outgoing one."""
 REQUEST_ENDED: int
-"""The end of a streaming request, by the call's id, with None for a message."""
+"""Event: the request stream of a call ended. The value is None."""
 ROOM: int
-"""A call, by its id, takes messages again after ``Call.send`` was False."""
+"""Event: a call accepts messages again, after ``Call.send`` returned False."""
 GONE: int
-"""The client of a call, by its id, has gone or its time is over: no answer is waited for. Calls known to no one too."""
+"""Event: the client left or its deadline passed. Also reported for calls that still wait in ``KnownCalls``."""
 OPENED: int
-"""A call that was made, by its id, is answered; with the metadata the answer opens with."""
+"""Event: the response to an outgoing call began. The value is its initial metadata."""
 ENDED: int
-"""A call that was made, by its id, has ended; with the code and the message of its status."""
+"""Event: an outgoing call ended. The value is the code and the message of its status."""
 CLOSED: int
-"""A listener, by its id, has ended: no connection is left."""
+"""Event: a listener has closed its last connection."""
 KNOWN: int
-"""``KnownCalls``, with None."""
+"""Event: calls with cached answers arrived, as ``KnownCalls``. The value is None."""
 
 @final
 class Call:
-    """One call, taken or made. Whatever is said after its end is dropped."""
+    """One incoming or outgoing call.
+
+    Anything that is sent after its end is dropped.
+    """
 
     @property
     def id(self) -> int:
-        """Unique for the transport."""
+        """The id, which is unique within the transport."""
 
     @property
     def method(self) -> int:
-        """The number of its method, as the listener was told; of no meaning for a call that was made."""
+        """The number that the listener was given for the call's method; meaningless for an outgoing call."""
 
     @property
     def peer(self) -> str:
-        """Where it comes from, or goes: ``host:port``."""
+        """The other side, as ``host:port``."""
 
     def header(self, name: str) -> str | None:
-        """The first value of the call's metadata by that name, in small letters."""
+        """Return the first value of the metadata with this lower-case name."""
 
     def metadata(self) -> list[tuple[str, str]]:
-        """All of the call's metadata."""
+        """Return all of the call's metadata."""
 
     def time_left_s(self) -> float | None:
-        """Seconds until the client's deadline, at least 0; None if it has none."""
+        """Return the seconds until the client's deadline, at least 0; None if it has none."""
 
     def waited_s(self) -> float:
-        """Seconds since the request has arrived."""
+        """Return the seconds since the request arrived."""
 
     def reply(self, message: bytes) -> None:
-        """End a call that was taken with its only message. Raises ValueError for one of 4 GiB or more."""
+        """End an incoming call with its only response.
+
+        Raises ValueError for a message of 4 GiB or more.
+        """
 
     def open(self, metadata: Sequence[tuple[str, str]] = ...) -> None:
-        """Send the head of the response before there is a message. Raises ValueError for what is no metadata."""
+        """Send the response's headers before any message.
+
+        Raises ValueError for invalid metadata.
+        """
 
     def send(self, message: bytes) -> bool:
-        """Send a message of a stream; False if the next should wait until there is ``ROOM``. Raises as ``reply``."""
+        """Send a message of a stream, and return False if the next should wait for ``ROOM``.
+
+        Raises ValueError for a message of 4 GiB or more.
+        """
 
     def finish(self) -> None:
-        """End what is sent, and with it a call that was taken: well."""
+        """End the sent stream; an incoming call thereby ends with OK."""
 
     def fail(self, code: int, message: str, details: bytes, pushback_ms: int | None = None) -> None:
-        """End a call that was taken with a status. details: a serialized google.rpc.Status, or nothing."""
+        """End an incoming call with an error status.
+
+        Args:
+            details: A serialized ``google.rpc.Status``, or empty.
+        """
 
     def ask(self, messages: int = 1) -> None:
-        """Have the transport read more messages of a stream: at first a few, then one whenever one was taken."""
+        """Let the transport read more messages of a stream: a few at first, then one for each that was consumed."""
 
     def give_up(self) -> None:
-        """Want no more of a call that was made: it ends at once."""
+        """Cancel an outgoing call."""
 
 class Bounds(Protocol):
-    """Limits for connections and calls: bytes of a message and of a call's metadata; connections that were accepted, of
-    which those beyond are closed at once, and calls on each; seconds between pings, and until one must be answered;
-    seconds until an accepted connection takes no new calls, and from then until it is closed; both may be infinite;
-    bytes of all requests in progress, and as many of answers not sent yet.
+    """Limits for connections and calls.
+
+    Attributes:
+        connections: Accepted connections; further ones are closed at once.
+        ping_s: The time between pings.
+        pong_s: The time within which a ping must be answered.
+        age_s: The age at which an accepted connection takes no new calls; may be infinite.
+        age_grace_s: The time from then until it is closed; may be infinite.
+        buffer_bytes: The limit for all requests in progress, and again for all unsent responses.
     """
 
     @property
@@ -106,30 +130,43 @@ class Bounds(Protocol):
 
 @final
 class CallerTls:
-    """What encrypted ports are called with: whose certificates are accepted, and the own one; PEM.
+    """The TLS settings of outgoing calls, as PEM.
 
-    server_name: what certificates there are made out to, if not to the host that is called. Raises ValueError if they
-    cannot be used.
+    Args:
+        server_name: The name in the servers' certificates, if that is not the called host.
+
+    Raises:
+        ValueError: The certificates or the key cannot be used.
     """
 
     def __init__(self, ca: bytes, cert: bytes, key: bytes, server_name: str = "") -> None: ...
 
 @final
 class KnownAnswers:
-    """Answers to requests of a method, by the bytes of these. They are right while some state is as it was."""
+    """A cache of one method's responses, keyed by the bytes of the request."""
 
     def __init__(self, alike: Sequence[str], most: int) -> None:
-        """alike: names of headers, in small letters; calls that differ in one never come together. most: answers kept.
+        """Create an empty cache.
 
-        Raises ValueError for what is no name.
+        Args:
+            alike: Lower-case names of headers. Calls that differ in one are never grouped.
+            most: The number of responses that are kept.
+
+        Raises:
+            ValueError: A name is not a valid header name.
         """
 
     def put(self, request: bytes, answer: bytes, tenant: str, state: object, mark: object) -> None:
-        """Remember an answer. state: it is right while this is the present one. mark: see ``KnownCalls.reply``."""
+        """Cache a response.
+
+        Args:
+            state: The response is valid while this object is the tenant's current state.
+            mark: What ``KnownCalls.reply`` returns for this response.
+        """
 
 @final
 class KnownCalls:
-    """Calls of a method and a tenant that came together, and whose requests ``KnownAnswers`` has answers to."""
+    """Calls of one method and tenant that arrived together, and whose responses are in ``KnownAnswers``."""
 
     @property
     def tenant(self) -> str:
@@ -140,48 +177,53 @@ class KnownCalls:
         """The number of the method."""
 
     def __len__(self) -> int:
-        """How many wait."""
+        """Return the number of waiting calls."""
 
     def header(self, name: str) -> str | None:
-        """A header in which they are alike."""
+        """Return one of the headers that all these calls share."""
 
     def has(self, call_id: int) -> bool:
-        """True if a call waits here."""
+        """Return whether a call waits here."""
 
     def reply(self, state: object) -> list[Any]:
-        """End calls whose answers are right in this state, compared by identity; the marks of these answers."""
+        """Answer the calls whose responses are valid in this state, compared by identity, and return their marks."""
 
     def reply_to_each(self, state: object) -> list[tuple[Any, Call]]:
-        """As ``reply``, with each call beside the mark of its answer, for what has to know who asked."""
+        """Do as ``reply`` does, and return each call beside its mark."""
 
     def take(self) -> list[tuple[Call, bytes]]:
-        """The calls that still wait, each with its message. Nothing waits here any more."""
+        """Remove the calls that still wait, and return each with its request."""
 
 @final
 class Transport:
-    """What listens, what calls others, and the thread all of it runs on."""
+    """The listeners, the channels, and the thread on which they run."""
 
     def __init__(self) -> None: ...
     def start(self) -> None:
-        """Start the thread. It can be started again once it was closed."""
+        """Start the thread, also again after ``close``."""
 
     def listener(self, methods: Sequence[tuple[str, int, int, int | None]], bounds: Bounds) -> Listener:
-        """What can listen. methods: others are UNIMPLEMENTED.
+        """Create a listener.
 
-        Of each its full name, its number, what it takes, and its largest message if that is less than the bound.
+        Args:
+            methods: Each method's full name, number, kind, and largest message if that is below the bound. Other
+                methods are UNIMPLEMENTED.
         """
 
     def channel(self, address: str, bounds: Bounds, tls: CallerTls | None = None) -> Channel:
-        """A way to ``host:port``. Raises ValueError for an address no certificate can be made out to."""
+        """Create a channel to ``host:port``.
+
+        Raises ValueError for a host that no certificate could name.
+        """
 
     def use_known(self, method: int, answers: KnownAnswers) -> None:
-        """Bring calls of a method as ``KnownCalls`` if there are answers to them."""
+        """Deliver the calls of a method as ``KnownCalls`` if their responses are cached."""
 
     def fileno(self) -> int:
-        """A descriptor that is readable when there is something to drain."""
+        """Return a descriptor that is readable when there are events to drain."""
 
     def drain(self) -> list[tuple[int, Any, Any]]:
-        """What has happened since, in order: what it is; the call, or the id of call or listener; what comes along."""
+        """Return the queued events in order, each as its kind, its call or the id of a call or listener, and a value."""
 
     def hold(self, calls: int) -> None:
         """Until ``release``, let calls that come as ``KnownCalls`` wait without making ``fileno`` readable.
@@ -191,44 +233,57 @@ class Transport:
         """
 
     def release(self) -> list[tuple[int, Any, Any]]:
-        """What has happened since the last ``drain``. Nothing if ``fileno`` is readable: it comes with that."""
+        """End ``hold``, and return the events since the last ``drain``.
+
+        Returns none if ``fileno`` is readable, since the next ``drain`` brings them.
+        """
 
     def reply_all(self, answers: Sequence[tuple[Call, bytes]]) -> None:
-        """``Call.reply`` for many calls, for which the thread wakes once. Raises ValueError as it does, for all."""
+        """Reply to many calls, and wake the thread once.
+
+        Raises ValueError, and sends none, if a message has 4 GiB or more.
+        """
 
     def close(self) -> None:
-        """Cut off what is left, and wait for the thread to end."""
+        """Abort the remaining calls, and wait for the thread to end."""
 
 @final
 class Channel:
-    """A connection to a server, for as long as this lives; opened by the first call, and anew if it has broken."""
+    """A connection to a server, which the first call opens and a later one reopens if it has broken."""
 
     def call(self, path: str, metadata: Sequence[tuple[str, str]] = ...) -> Call:
-        """Make a call of a method, streaming or not. The transport must run. Raises ValueError for what is no metadata.
+        """Begin a call on a running transport.
 
-        Whatever else goes wrong ends the call.
+        Raises ValueError for invalid metadata. Any other failure ends the call with a status.
         """
 
 @final
 class Listener:
-    """A port, and what is served there."""
+    """A port and the methods that it serves."""
 
     @property
     def id(self) -> int:
-        """Unique for the transport."""
+        """The id, which is unique within the transport."""
 
     def use_tls(self, cert: bytes, key: bytes, client_ca: bytes | None = None) -> None:
-        """Encrypt connections taken from now on. PEM; client_ca: ask clients for a certificate signed by one of these.
+        """Encrypt the connections that are accepted from now on.
 
-        Raises ValueError if they cannot be used.
+        Args:
+            client_ca: Ask clients for a certificate that one of these CAs has signed.
+
+        Raises:
+            ValueError: The PEM texts cannot be used.
         """
 
     def listen(self, address: str) -> int:
-        """Listen on ``host:port``; the port, which for 0 is a free one. Raises OSError. The transport must run."""
+        """Listen on ``host:port``, and return the port; port 0 picks a free one.
+
+        The transport must be running. Raises OSError.
+        """
 
     @property
     def connections(self) -> int:
-        """How many that were taken are open."""
+        """The number of open connections."""
 
     @property
     def refused(self) -> dict[str, int]:
@@ -238,7 +293,7 @@ class Listener:
         """
 
     def refuse_new(self) -> None:
-        """Take no new connections and no new calls; those under way go on."""
+        """Accept no new connections and calls; those in progress go on."""
 
     def close(self) -> None:
-        """Cut off what is left; ``CLOSED`` says when that is done."""
+        """Abort the remaining calls; the event ``CLOSED`` follows."""

@@ -2,8 +2,7 @@
 
 This module holds all rules about snap tokens, staleness, starts and ends, erasure and forwarding
 (docs/design/consistency.md). It does no I/O: ``snapshot_resolver.py`` does the read that ``choose_state`` names, and
-calls it again.
-``tests/cluster/invoker/state/test_state.py`` has the rules as tables.
+calls it again. ``tests/cluster/invoker/state/test_state.py`` has the rules as tables.
 """
 
 from __future__ import annotations

@@ -163,7 +163,7 @@ def _warn_of_unknown_variables() -> None:
 )
 @click.pass_context
 def main(context: click.Context) -> None:
-    """Ringward answers one question, very often and very fast: may this subject do this to that entity?"""
+    """Ringward answers one question, very often and very fast: may this subject do this to that entity?"""  # noqa: D400
     if isinstance(sys.stdout, io.TextIOWrapper):
         # On Windows, redirected output would get a legacy code page.
         encoding = "utf-8" if sys.platform == "win32" else None

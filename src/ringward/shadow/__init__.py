@@ -1,8 +1,7 @@
 """Relays an application's calls to one system, and compares its answers with those of a second one.
 
 The *primary*, or first system, serves the application; the *second* only gets copies of calls to the Permission
-service.
-Either may be Permify or Ringward. The application gets the primary's answers unchanged, and never waits for a
+service. Either may be Permify or Ringward. The application gets the primary's answers unchanged, and never waits for a
 comparison. Calls are compared in a separate process; if that falls behind, calls are skipped and counted.
 
     relay       relay.py passes bytes on; http1_observer.py and http2_observer.py find the calls in copies of them;

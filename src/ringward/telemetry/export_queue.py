@@ -4,8 +4,7 @@ Unlike with OpenTelemetry's batch processors, a producer can wait for room, and 
 
 A batch is sent when it is full, or after ``linger_s``. If that fails, it is retried with exponential backoff. It is
 dropped after ``max_tries``, or at once if the failure is permanent. A full queue drops its oldest item. All dropped
-items
-are counted as lost. The log has one warning when sending begins to fail, and one line when it works again.
+items are counted as lost. The log has one warning when sending begins to fail, and one line when it works again.
 """
 
 from __future__ import annotations

@@ -5,8 +5,7 @@ or with a warning, and an interrupted import can resume. A condition or time lim
 it would widen access.
 
 A *row* is one record of the input, such as a line of CSV, and yields *items*: relationships and attributes. A *fault*
-is
-the reason why an item cannot be stored, and a *place* is a file name or address, perhaps with a line, for messages.
+is the reason why an item cannot be stored, and a *place* is a file name or address, perhaps with a line, for messages.
 
     import       source.py defines rows, importing.py batches them, writing.py sends them, import_log.py saves progress
     files        opening.py detects the format, files/ reads CSV and JSON, foreign/ translates SpiceDB and OpenFGA;

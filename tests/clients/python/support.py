@@ -66,6 +66,6 @@ def subject_of(text: str) -> permify.Subject:
 
 
 def attribute_of(entity: str, name: str, kind: str, value: Any) -> permify.Attribute:
-    """An attribute with a value of kind ``Boolean``, ``Integer``, ``StringArray`` …"""
+    """An attribute with a value of kind ``Boolean``, ``Integer``, ``StringArray`` and so on."""
     packed = permify.Any.from_dict({"@type": f"type.googleapis.com/base.v1.{kind}Value", "data": value})
     return permify.Attribute(entity=entity_of(entity), attribute=name, value=packed)

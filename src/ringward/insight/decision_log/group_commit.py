@@ -32,8 +32,8 @@ class GroupCommit:
     Args:
         place: The name of the sink, for log messages.
         write: Returns once the records are on stable storage, or raises ExportFailed.
-        settings: Only ``max_waiting``, ``max_per_batch`` and ``send_timeout_s`` apply. The records of one call are never
-            split, so they may exceed the first two.
+        settings: Only ``max_waiting``, ``max_per_batch`` and ``send_timeout_s`` apply. The records of one call are
+            never split, so they may exceed the first two.
     """
 
     def __init__(
