@@ -1,0 +1,80 @@
+"""The rules for readable code in CONTRIBUTING.md, as far as a program can check them and ruff doesn't."""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections import defaultdict
+from pathlib import Path
+
+import pytest
+
+import ringward_client
+
+ROOT = Path(__file__).parents[1]
+CLIENT = ROOT / "sdk/python/ringward_client"
+FOLDERS = [*(ROOT / name for name in ("bench", "cluster", "engine", "helm", "proto", "src", "storage")), CLIENT]
+MAX_MODULES = 22  # about twenty
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def modules():
+    """The syntax tree of each module that is neither generated nor frozen."""
+    paths = [path for folder in FOLDERS for path in folder.rglob("*.py")]
+    written = [path for path in paths if not path.stem.endswith("_pb2") and "legacy" not in path.parts]
+    return {path: ast.parse(path.read_text("utf-8")) for path in written}
+
+
+@pytest.fixture(scope="module")
+def packages(modules):
+    """The modules in the folder of each package, without its ``__init__.py``."""
+    found = defaultdict(list)
+    for path in modules:
+        if not path.name.startswith("__") and path.with_name("__init__.py") in modules:
+            found[path.parent].append(path)
+    return found
+
+
+def test_each_package_of_several_modules_has_a_map(modules, packages):
+    maps = {folder: ast.get_docstring(modules[folder / "__init__.py"]) or "" for folder in packages}
+    assert [folder for folder, text in maps.items() if len(packages[folder]) > 1 and "Start" not in text] == []
+
+
+def test_maps_name_only_modules_that_exist(modules):
+    known = [path.as_posix() for path in (*modules, *ROOT.glob("tests/**/*.py"), *CLIENT.glob("django/legacy/*.py"))]
+    wrong = []
+    for path, tree in modules.items():
+        if path.name == "__init__.py":
+            named = re.findall(r"\b[a-z][\w/]*\.py\b", ast.get_docstring(tree) or "")
+            named = [name for name in named if name != "manage.py"]  # of a Django project
+            wrong += [f"{path}: {name}" for name in named if not any(each.endswith(f"/{name}") for each in known)]
+    assert wrong == []
+
+
+def test_a_folder_of_the_server_has_about_twenty_modules_at_most(packages):
+    """Applications import the client's modules by their paths, so those can't be regrouped."""
+    large = [folder for folder, paths in packages.items() if len(paths) > MAX_MODULES]
+    assert [folder for folder in large if not folder.is_relative_to(CLIENT)] == []
+
+
+def test_no_two_classes_share_a_name(modules):
+    places = defaultdict(list)
+    for path, tree in modules.items():
+        for name in (node.name for node in tree.body if isinstance(node, ast.ClassDef)):
+            mirrors_the_server = path.is_relative_to(CLIENT) and name in ringward_client.__all__
+            if not mirrors_the_server:
+                places[name.lstrip("_")].append(path)
+    assert {name: paths for name, paths in places.items() if len(paths) > 1} == {}
+
+
+def test_only_a_swap_assigns_several_values_at_once(modules):
+    packed = []
+    for path, tree in modules.items():
+        for node in ast.walk(tree):
+            match node:
+                case ast.Assign(targets=[ast.Tuple(elts=targets)], value=ast.Tuple(elts=values)):
+                    if sorted(map(ast.unparse, targets)) != sorted(map(ast.unparse, values)):
+                        packed.append(f"{path}:{node.lineno}")
+    assert packed == []
