@@ -223,7 +223,7 @@ class Transport:
         """Return a descriptor that is readable when there are events to drain."""
 
     def drain(self) -> list[tuple[int, Any, Any]]:
-        """Return the queued events in order, each as its kind, its call or the id of a call or listener, and a value."""
+        """Return the queued events in order, each as its kind, a call or the id of a call or listener, and a value."""
 
     def hold(self, calls: int) -> None:
         """Until ``release``, let calls that come as ``KnownCalls`` wait without making ``fileno`` readable.
