@@ -14,16 +14,66 @@ class DescribeClusterRequest(_message.Message):
     def __init__(self, tenant_search: _Optional[str] = ...) -> None: ...
 
 class DescribeClusterResponse(_message.Message):
-    __slots__ = ("nodes", "distributed", "zonal", "decision_sink")
+    __slots__ = ("nodes", "distributed", "zonal", "decision_sink", "verdict", "busiest_tenants")
     NODES_FIELD_NUMBER: _ClassVar[int]
     DISTRIBUTED_FIELD_NUMBER: _ClassVar[int]
     ZONAL_FIELD_NUMBER: _ClassVar[int]
     DECISION_SINK_FIELD_NUMBER: _ClassVar[int]
+    VERDICT_FIELD_NUMBER: _ClassVar[int]
+    BUSIEST_TENANTS_FIELD_NUMBER: _ClassVar[int]
     nodes: _containers.RepeatedCompositeFieldContainer[ClusterNode]
     distributed: bool
     zonal: bool
     decision_sink: str
-    def __init__(self, nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping[str, object]]]] = ..., distributed: _Optional[bool] = ..., zonal: _Optional[bool] = ..., decision_sink: _Optional[str] = ...) -> None: ...
+    verdict: ClusterVerdict
+    busiest_tenants: BusiestTenants
+    def __init__(self, nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping[str, object]]]] = ..., distributed: _Optional[bool] = ..., zonal: _Optional[bool] = ..., decision_sink: _Optional[str] = ..., verdict: _Optional[_Union[ClusterVerdict, _Mapping[str, object]]] = ..., busiest_tenants: _Optional[_Union[BusiestTenants, _Mapping[str, object]]] = ...) -> None: ...
+
+class ClusterVerdict(_message.Message):
+    __slots__ = ("state", "findings")
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    FINDINGS_FIELD_NUMBER: _ClassVar[int]
+    state: str
+    findings: _containers.RepeatedCompositeFieldContainer[ClusterFinding]
+    def __init__(self, state: _Optional[str] = ..., findings: _Optional[_Iterable[_Union[ClusterFinding, _Mapping[str, object]]]] = ...) -> None: ...
+
+class ClusterFinding(_message.Message):
+    __slots__ = ("severity", "kind", "text", "cause", "advice", "nodes")
+    SEVERITY_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    ADVICE_FIELD_NUMBER: _ClassVar[int]
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    severity: str
+    kind: str
+    text: str
+    cause: str
+    advice: str
+    nodes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, severity: _Optional[str] = ..., kind: _Optional[str] = ..., text: _Optional[str] = ..., cause: _Optional[str] = ..., advice: _Optional[str] = ..., nodes: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class BusiestTenants(_message.Message):
+    __slots__ = ("tenants", "partial", "length_s")
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_FIELD_NUMBER: _ClassVar[int]
+    LENGTH_S_FIELD_NUMBER: _ClassVar[int]
+    tenants: _containers.RepeatedCompositeFieldContainer[TenantCalls]
+    partial: bool
+    length_s: float
+    def __init__(self, tenants: _Optional[_Iterable[_Union[TenantCalls, _Mapping[str, object]]]] = ..., partial: _Optional[bool] = ..., length_s: _Optional[float] = ...) -> None: ...
+
+class TenantCalls(_message.Message):
+    __slots__ = ("tenant_id", "calls", "errors", "time_s")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    CALLS_FIELD_NUMBER: _ClassVar[int]
+    ERRORS_FIELD_NUMBER: _ClassVar[int]
+    TIME_S_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    calls: int
+    errors: int
+    time_s: float
+    def __init__(self, tenant_id: _Optional[str] = ..., calls: _Optional[int] = ..., errors: _Optional[int] = ..., time_s: _Optional[float] = ...) -> None: ...
 
 class ClusterNode(_message.Message):
     __slots__ = ("address", "zone", "release", "share", "state", "problem", "load")
@@ -44,7 +94,7 @@ class ClusterNode(_message.Message):
     def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., release: _Optional[str] = ..., share: _Optional[float] = ..., state: _Optional[str] = ..., problem: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping[str, object]]] = ...) -> None: ...
 
 class NodeLoad(_message.Message):
-    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes", "intervals", "memory_limit_bytes", "index_bytes")
+    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes", "intervals", "memory_limit_bytes", "index_bytes", "busiest_tenants")
     HEALTH_FIELD_NUMBER: _ClassVar[int]
     UPTIME_S_FIELD_NUMBER: _ClassVar[int]
     BOUNDS_S_FIELD_NUMBER: _ClassVar[int]
@@ -60,6 +110,7 @@ class NodeLoad(_message.Message):
     INTERVALS_FIELD_NUMBER: _ClassVar[int]
     MEMORY_LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
     INDEX_BYTES_FIELD_NUMBER: _ClassVar[int]
+    BUSIEST_TENANTS_FIELD_NUMBER: _ClassVar[int]
     health: str
     uptime_s: float
     bounds_s: _containers.RepeatedScalarFieldContainer[float]
@@ -75,10 +126,11 @@ class NodeLoad(_message.Message):
     intervals: _containers.RepeatedCompositeFieldContainer[LoadInterval]
     memory_limit_bytes: int
     index_bytes: int
-    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ..., intervals: _Optional[_Iterable[_Union[LoadInterval, _Mapping[str, object]]]] = ..., memory_limit_bytes: _Optional[int] = ..., index_bytes: _Optional[int] = ...) -> None: ...
+    busiest_tenants: BusiestTenants
+    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ..., intervals: _Optional[_Iterable[_Union[LoadInterval, _Mapping[str, object]]]] = ..., memory_limit_bytes: _Optional[int] = ..., index_bytes: _Optional[int] = ..., busiest_tenants: _Optional[_Union[BusiestTenants, _Mapping[str, object]]] = ...) -> None: ...
 
 class LoadInterval(_message.Message):
-    __slots__ = ("length_s", "calls", "checks", "errors", "refusals", "forwarded", "unanswered", "answered_for_peers", "cache_lookups", "cache_hits", "cpu_s", "memory_bytes")
+    __slots__ = ("length_s", "calls", "checks", "errors", "refusals", "forwarded", "unanswered", "answered_for_peers", "cache_lookups", "cache_hits", "cpu_s", "memory_bytes", "outcomes")
     class ErrorsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -93,6 +145,13 @@ class LoadInterval(_message.Message):
         key: str
         value: int
         def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class OutcomesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: CallOutcomes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[_Union[CallOutcomes, _Mapping[str, object]]] = ...) -> None: ...
     LENGTH_S_FIELD_NUMBER: _ClassVar[int]
     CALLS_FIELD_NUMBER: _ClassVar[int]
     CHECKS_FIELD_NUMBER: _ClassVar[int]
@@ -105,6 +164,7 @@ class LoadInterval(_message.Message):
     CACHE_HITS_FIELD_NUMBER: _ClassVar[int]
     CPU_S_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    OUTCOMES_FIELD_NUMBER: _ClassVar[int]
     length_s: float
     calls: _containers.RepeatedScalarFieldContainer[int]
     checks: int
@@ -117,7 +177,20 @@ class LoadInterval(_message.Message):
     cache_hits: int
     cpu_s: float
     memory_bytes: int
-    def __init__(self, length_s: _Optional[float] = ..., calls: _Optional[_Iterable[int]] = ..., checks: _Optional[int] = ..., errors: _Optional[_Mapping[str, int]] = ..., refusals: _Optional[_Mapping[str, int]] = ..., forwarded: _Optional[int] = ..., unanswered: _Optional[int] = ..., answered_for_peers: _Optional[int] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., cpu_s: _Optional[float] = ..., memory_bytes: _Optional[int] = ...) -> None: ...
+    outcomes: _containers.MessageMap[str, CallOutcomes]
+    def __init__(self, length_s: _Optional[float] = ..., calls: _Optional[_Iterable[int]] = ..., checks: _Optional[int] = ..., errors: _Optional[_Mapping[str, int]] = ..., refusals: _Optional[_Mapping[str, int]] = ..., forwarded: _Optional[int] = ..., unanswered: _Optional[int] = ..., answered_for_peers: _Optional[int] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., cpu_s: _Optional[float] = ..., memory_bytes: _Optional[int] = ..., outcomes: _Optional[_Mapping[str, CallOutcomes]] = ...) -> None: ...
+
+class CallOutcomes(_message.Message):
+    __slots__ = ("ok", "failed", "refused", "invalid")
+    OK_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
+    INVALID_FIELD_NUMBER: _ClassVar[int]
+    ok: int
+    failed: int
+    refused: int
+    invalid: int
+    def __init__(self, ok: _Optional[int] = ..., failed: _Optional[int] = ..., refused: _Optional[int] = ..., invalid: _Optional[int] = ...) -> None: ...
 
 class FindOwnerRequest(_message.Message):
     __slots__ = ("tenant_id", "entity", "permission", "subject")
