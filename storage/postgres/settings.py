@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from pathlib import Path
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,6 +15,8 @@ class PostgresSettings:
     Attributes:
         writer_uri: The server that takes writes, as ``postgresql://user:password@host:port/database?sslmode=…``.
         reader_uri: A replica, which answers the reads that it is recent enough for; None reads from the writer.
+        password_file: Holds the password for both servers, and is read for each new connection. None leaves the
+            password to the address, PGPASSWORD or a passfile.
         min_connections: Opened at the start, so that the first requests do not wait for them.
         max_connections: About two per core of the database server, divided among all nodes. More only makes statements
             wait inside the server instead of here.
@@ -41,6 +44,7 @@ class PostgresSettings:
 
     writer_uri: str = field(repr=False)
     reader_uri: str | None = field(default=None, repr=False)
+    password_file: Path | None = None
     min_connections: int = 1
     max_connections: int = 20
     lifetime_s: float = 300.0

@@ -31,6 +31,7 @@ _PUBLIC_URL = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?(/
 
 _FOR_POSTGRES = (
     *_WRITER_AND_READER,
+    "database.password_file",
     "database.auto_migrate",
     "database.max_connections",
     "database.max_open_connections",

@@ -353,9 +353,11 @@ def _postgres_settings(configuration: Configuration) -> PostgresSettings:
         configuration.integer("database.min_idle_connections"),
     )
     lifetime_s = configuration.seconds("database.max_connection_lifetime") or _UNLIMITED_S
+    password_file = configuration.text("database.password_file")
     return PostgresSettings(
         writer_uri=writer.uri,
         reader_uri=reader.uri if reader else None,
+        password_file=Path(password_file).expanduser() if password_file else None,
         min_connections=min(min_connections, max_connections),
         max_connections=max_connections,
         lifetime_s=lifetime_s,

@@ -479,6 +479,10 @@ SETTINGS: tuple[Setting, ...] = (
         "database.writer.uri.",
         secrecy=Secrecy.ADDRESS,
     ),
+    Setting(
+        "database.password_file",
+        "File with the password or token for PostgreSQL; it is read again for each new connection.",
+    ),
     Setting("database.auto_migrate", "Migrate PostgreSQL's tables when a node starts.", ValueKind.SWITCH, "true"),
     Setting(
         "database.max_connections",
