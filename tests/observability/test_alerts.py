@@ -105,8 +105,9 @@ def test_the_runbook_lists_severity_and_pending_duration_of_each_alert(alert: di
 
 @pytest.mark.parametrize("rule", [rule for rule in RULES if "record" in rule], ids=lambda rule: str(rule["record"]))
 def test_each_recorded_series_is_named_by_its_labels(rule: dict[str, Any]) -> None:
-    assert rule["record"].startswith("namespace_job:")
-    assert {"namespace", "job"} <= named_labels(rule["expr"])
+    level = rule["record"].split(":")[0].split("_")
+    assert level[:2] == ["namespace", "job"]
+    assert set(level) <= named_labels(rule["expr"])
 
 
 def test_alert_names_are_unique() -> None:

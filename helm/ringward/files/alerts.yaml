@@ -4,6 +4,75 @@
 # severity: critical pages somebody, because callers are affected or soon will be; warning can wait for the working day; info
 # explains other alerts.
 groups:
+  # Each kind of call has its own alert, because many good checks would hide failing writes in a share of all calls.
+  # Invalid calls are in no numerator and no denominator, so a caller's bad requests neither raise nor hide an alert.
+  # `for` is longer than the window of two minutes, so a short fault, such as a failover, raises nothing.
+  - name: ringward-calls
+    rules:
+      # Has no sample while there are no calls, so `last_over_time` returns the share of the newest calls.
+      - record: namespace_job_kind:ringward_calls_failed:ratio_rate2m
+        expr: |
+          sum by (namespace, job, kind) (rate(ringward_call_outcomes_total{outcome="failed"}[2m]))
+          /
+          (sum by (namespace, job, kind) (rate(ringward_call_outcomes_total{outcome=~"ok|failed"}[2m])) > 0)
+
+      # The second condition is for rare writes: the newest one failed, and none has succeeded since.
+      - alert: RingwardWritesFailing
+        expr: |
+          namespace_job_kind:ringward_calls_failed:ratio_rate2m{kind="write"} > 0.01
+          or
+          last_over_time(namespace_job_kind:ringward_calls_failed:ratio_rate2m{kind="write"}[1h]) == 1
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: Writes to Ringward fail, so access may not be granted or revoked
+          description: "{{ $value | humanizePercentage }} of the latest writes to {{ $labels.job }} {{ $labels.namespace }} failed."
+          runbook_url: docs/reference/alerts.md#ringwardwritesfailing
+
+      # The second condition is for rare checks. Unlike a failed write, a single failed check leaves nothing to repair.
+      - alert: RingwardChecksFailing
+        expr: |
+          namespace_job_kind:ringward_calls_failed:ratio_rate2m{kind="check"} > 0.01
+          or
+          last_over_time(namespace_job_kind:ringward_calls_failed:ratio_rate2m{kind="check"}[15m]) == 1
+          and sum by (namespace, job, kind) (increase(ringward_call_outcomes_total{kind="check", outcome="failed"}[1h])) > 2.5
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: Ringward's checks fail, or take so long that their callers give up
+          description: "{{ $value | humanizePercentage }} of the latest checks, lookups and list filters of {{ $labels.job }} {{ $labels.namespace }} failed."
+          runbook_url: docs/reference/alerts.md#ringwardchecksfailing
+
+      - alert: RingwardOtherCallsFailing
+        expr: |
+          namespace_job_kind:ringward_calls_failed:ratio_rate2m{kind="other"} > 0.01
+          or
+          last_over_time(namespace_job_kind:ringward_calls_failed:ratio_rate2m{kind="other"}[15m]) == 1
+          and sum by (namespace, job, kind) (increase(ringward_call_outcomes_total{kind="other", outcome="failed"}[1h])) > 2.5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Calls to Ringward other than checks and writes fail
+          description: "{{ $value | humanizePercentage }} of the latest other calls to {{ $labels.job }} {{ $labels.namespace }}, such as reads of data and schemas, failed."
+          runbook_url: docs/reference/alerts.md#ringwardothercallsfailing
+
+      # RingwardOverloaded and RingwardRateLimited compare with all calls, and so miss the refusal of a rare kind.
+      - alert: RingwardCallsRefused
+        expr: |
+          sum by (namespace, job, kind) (rate(ringward_call_outcomes_total{outcome="refused"}[2m]))
+          /
+          sum by (namespace, job, kind) (rate(ringward_call_outcomes_total{outcome!="invalid"}[2m])) > 0.05
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Ringward refuses many calls of one kind
+          description: "{{ $labels.job }} {{ $labels.namespace }} refuses {{ $value | humanizePercentage }} of the calls of the kind {{ $labels.kind }}, because of overload or a limit."
+          runbook_url: docs/reference/alerts.md#ringwardcallsrefused
+
   # Availability objective: 99.9 % of the calls of 30 days don't fail through the nodes' fault. Alerts fire by the burn rate of
   # the other 0.1 %, over a long window and a short one, which ends them soon after the trouble. Health, reflection and
   # streams that last until their node stops don't count. Source: The Site Reliability Workbook, chapter 5.
