@@ -94,3 +94,9 @@ class Dashboard:
     purpose: str
     rows: tuple[PanelRow, ...]
     picks_rpc: bool = False
+
+
+def summed_rate(counter: str, *by: str) -> str:
+    """Return the query for a counter's rate on the selected nodes, summed by the given labels."""
+    rate = f"(rate({counter}{{<nodes>}}[$__rate_interval]))"
+    return f"sum by ({', '.join(by)}) {rate}" if by else f"sum{rate}"

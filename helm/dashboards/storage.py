@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelRow, PanelStyle, Unit
+from helm.dashboards.garbage import GARBAGE, SIZE
+from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelRow, PanelStyle, Unit, summed_rate
 
 
 def _mean(name: str) -> PanelQuery:
@@ -16,11 +17,6 @@ def _percentile(name: str) -> PanelQuery:
     return PanelQuery(f"histogram_quantile(0.99, sum by (le) (rate({times}[$__rate_interval])))", "99 %")
 
 
-def _rate(name: str, *by: str) -> str:
-    rate = f"(rate({name}{{<nodes>}}[$__rate_interval]))"
-    return f"sum by ({', '.join(by)}) {rate}" if by else f"sum{rate}"
-
-
 _CHECKS = PanelRow(
     "What checks cost",
     (
@@ -29,9 +25,9 @@ _CHECKS = PanelRow(
             "What the cache does not answer, and no more.",
             "Rises with misses and closed answers: see “The cache” below.",
             (
-                PanelQuery(_rate("ringward_check_rounds_count"), "evaluations"),
-                PanelQuery(_rate("ringward_flights_total"), "questions on their own"),
-                PanelQuery(_rate("ringward_flights_joined_total"), "waited for an equal one"),
+                PanelQuery(summed_rate("ringward_check_rounds_count"), "evaluations"),
+                PanelQuery(summed_rate("ringward_flights_total"), "questions on their own"),
+                PanelQuery(summed_rate("ringward_flights_joined_total"), "waited for an equal one"),
             ),
             Unit.PER_SECOND,
         ),
@@ -64,8 +60,8 @@ _CHECKS = PanelRow(
             "Far fewer reads than requests under load: those that come together share one.",
             "As many reads as requests: under load they should share; see how long one takes.",
             (
-                PanelQuery(_rate("ringward_head_requests_total"), "requests"),
-                PanelQuery(_rate("ringward_head_reads_total"), "reads"),
+                PanelQuery(summed_rate("ringward_head_requests_total"), "requests"),
+                PanelQuery(summed_rate("ringward_head_reads_total"), "reads"),
             ),
             Unit.PER_SECOND,
         ),
@@ -75,8 +71,8 @@ _CHECKS = PanelRow(
             "1 under load: reads are so fast that none has to wait, which is well too.",
             (
                 PanelQuery(
-                    f"{_rate('ringward_head_requests_total', 'instance')} / "
-                    f"{_rate('ringward_head_reads_total', 'instance')}",
+                    f"{summed_rate('ringward_head_requests_total', 'instance')} / "
+                    f"{summed_rate('ringward_head_reads_total', 'instance')}",
                     "{{instance}}",
                 ),
             ),
@@ -119,9 +115,9 @@ _INDEX = PanelRow(
             "Loads after a start, merges after many changes; few evictions.",
             "Loads and evictions all the time: raise service.permission.index.max_size, or add nodes.",
             (
-                PanelQuery(_rate("ringward_index_loads_total"), "loads"),
-                PanelQuery(_rate("ringward_index_merges_total"), "merges"),
-                PanelQuery(_rate("ringward_index_evictions_total"), "evictions"),
+                PanelQuery(summed_rate("ringward_index_loads_total"), "loads"),
+                PanelQuery(summed_rate("ringward_index_merges_total"), "merges"),
+                PanelQuery(summed_rate("ringward_index_evictions_total"), "evictions"),
             ),
             Unit.PER_SECOND,
             width=6,
@@ -156,7 +152,7 @@ _CACHE = PanelRow(
             "What the cache had",
             "Mostly hits.",
             "closed follows the writes; miss with evictions: too small; miss without: new questions.",
-            (PanelQuery(_rate("ringward_cache_lookups_total", "result"), "{{result}}"),),
+            (PanelQuery(summed_rate("ringward_cache_lookups_total", "result"), "{{result}}"),),
             Unit.PER_SECOND,
             PanelStyle.STACK,
         ),
@@ -168,7 +164,7 @@ _CACHE = PanelRow(
             (
                 PanelQuery(
                     'sum by (instance) (rate(ringward_cache_lookups_total{<nodes>, result="hit"}[$__rate_interval]))'
-                    f" / {_rate('ringward_cache_lookups_total', 'instance')}",
+                    f" / {summed_rate('ringward_cache_lookups_total', 'instance')}",
                     "{{instance}}",
                 ),
             ),
@@ -179,14 +175,14 @@ _CACHE = PanelRow(
             "What the cache had for sub-checks",
             "Mostly hits where people ask about many documents of a folder.",
             "Questions that have nothing in common are well too; fewer hits with evictions: too small.",
-            (PanelQuery(_rate("ringward_sub_check_lookups_total", "result"), "{{result}}"),),
+            (PanelQuery(summed_rate("ringward_sub_check_lookups_total", "result"), "{{result}}"),),
             Unit.PER_SECOND,
         ),
         Panel(
             "Evictions",
             "None, or few beside the hits.",
             "Many, and memory is left: raise service.permission.cache.max_cost and number_of_counters.",
-            (PanelQuery(_rate("ringward_cache_evictions_total", "instance"), "{{instance}}"),),
+            (PanelQuery(summed_rate("ringward_cache_evictions_total", "instance"), "{{instance}}"),),
             Unit.PER_SECOND,
         ),
         Panel(
@@ -238,8 +234,8 @@ _WRITES = PanelRow(
             "Concurrent writes of a tenant share transactions.",
             "As many transactions as writes, while writes wait: they change the same items, or are large.",
             (
-                PanelQuery(_rate("ringward_writes_total"), "writes"),
-                PanelQuery(_rate("ringward_write_groups_total"), "transactions"),
+                PanelQuery(summed_rate("ringward_writes_total"), "writes"),
+                PanelQuery(summed_rate("ringward_write_groups_total"), "transactions"),
             ),
             Unit.PER_SECOND,
             width=12,
@@ -271,8 +267,8 @@ _DATABASE = PanelRow(
             "As for answers: the database, its network, or too few connections.",
             (
                 PanelQuery(
-                    f"{_rate('ringward_head_read_seconds_total', 'instance')} / "
-                    f"{_rate('ringward_head_reads_total', 'instance')}",
+                    f"{summed_rate('ringward_head_read_seconds_total', 'instance')} / "
+                    f"{summed_rate('ringward_head_reads_total', 'instance')}",
                     "{{instance}}",
                 ),
             ),
@@ -295,7 +291,7 @@ _DATABASE = PanelRow(
             "Requests answered at an older snapshot",
             "As many as callers allow; none for an outage.",
             "Outage: the writer cannot be reached, and service.max_outage_staleness lets answers go on.",
-            (PanelQuery(_rate("ringward_stale_head_requests_total", "reason"), "{{reason}}"),),
+            (PanelQuery(summed_rate("ringward_stale_head_requests_total", "reason"), "{{reason}}"),),
         ),
         Panel(
             "Age of answers without the writer",
@@ -341,8 +337,8 @@ _DATABASE = PanelRow(
             "Beyond 10 ms callers feel it: more connections, more nodes, or a faster database.",
             (
                 PanelQuery(
-                    f"{_rate('ringward_pool_wait_seconds_total', 'instance', 'pool')} / "
-                    f"{_rate('ringward_pool_uses_total', 'instance', 'pool')}",
+                    f"{summed_rate('ringward_pool_wait_seconds_total', 'instance', 'pool')} / "
+                    f"{summed_rate('ringward_pool_uses_total', 'instance', 'pool')}",
                     "{{pool}} {{instance}}",
                 ),
             ),
@@ -354,9 +350,9 @@ _DATABASE = PanelRow(
             "No refusals, few waits.",
             "A refusal is a request that failed with UNAVAILABLE: too many waited, or none became free in time.",
             (
-                PanelQuery(_rate("ringward_pool_uses_total", "pool"), "uses of the {{pool}}"),
-                PanelQuery(_rate("ringward_pool_waits_total", "pool"), "waits for the {{pool}}"),
-                PanelQuery(_rate("ringward_pool_refusals_total", "pool"), "refusals of the {{pool}}"),
+                PanelQuery(summed_rate("ringward_pool_uses_total", "pool"), "uses of the {{pool}}"),
+                PanelQuery(summed_rate("ringward_pool_waits_total", "pool"), "waits for the {{pool}}"),
+                PanelQuery(summed_rate("ringward_pool_refusals_total", "pool"), "refusals of the {{pool}}"),
             ),
             Unit.PER_SECOND,
         ),
@@ -371,7 +367,7 @@ _REPLICA = PanelRow(
             "Mostly answered; the more is written, the more are behind. Empty without a replica.",
             "behind: it lags behind what clients ask for, and the writer does the work. failed: it is away. "
             "unrelated: it does not follow the writer, as after a promotion.",
-            (PanelQuery(_rate("ringward_replica_reads_total", "outcome"), "{{outcome}}"),),
+            (PanelQuery(summed_rate("ringward_replica_reads_total", "outcome"), "{{outcome}}"),),
             Unit.PER_SECOND,
             PanelStyle.STACK,
             width=12,
@@ -405,7 +401,7 @@ _WATCHING = PanelRow(
             "Commits read for them",
             "The rate of writes to what is followed.",
             "None while there are writes: see how far they are behind.",
-            (PanelQuery(_rate("ringward_watch_commits_total", "instance"), "{{instance}}"),),
+            (PanelQuery(summed_rate("ringward_watch_commits_total", "instance"), "{{instance}}"),),
             Unit.PER_SECOND,
         ),
         Panel(
@@ -419,56 +415,9 @@ _WATCHING = PanelRow(
     ),
 )
 
-_GARBAGE = PanelRow(
-    "Garbage collection",
-    (
-        Panel(
-            "Since the last pass that ended well",
-            "Below a few times database.garbage_collection.interval on every node. Empty where it is off.",
-            "Rising on all nodes: passes fail, and old rows stay; the log says why.",
-            (
-                PanelQuery(
-                    "time() - ringward_garbage_collection_last_success_timestamp_seconds{<nodes>}",
-                    "{{instance}}",
-                ),
-            ),
-            Unit.SECONDS,
-            width=6,
-        ),
-        Panel(
-            "Passes",
-            "completed.",
-            "failed: the database refused, or database.garbage_collection.timeout is too short.",
-            (
-                PanelQuery(
-                    "sum by (outcome) (increase(ringward_garbage_collection_passes_total{<nodes>}[$__rate_interval]))",
-                    "{{outcome}}",
-                ),
-            ),
-            width=6,
-        ),
-        Panel(
-            "Rows removed",
-            "About as many as are deleted and replaced by writes.",
-            "None while there are writes: the window is long, or passes fail.",
-            (PanelQuery(_rate("ringward_garbage_collection_rows_total", "kind"), "{{kind}}"),),
-            Unit.ROWS_PER_SECOND,
-            width=6,
-        ),
-        Panel(
-            "Time it takes",
-            "A small part of a second each second.",
-            "Near the timeout in each pass: shorten the interval, so that each finds less.",
-            (PanelQuery(_rate("ringward_garbage_collection_seconds_total", "instance"), "{{instance}}"),),
-            Unit.RATIO,
-            width=6,
-        ),
-    ),
-)
-
 STORAGE = Dashboard(
     "storage",
     "Ringward: storage",
     "What checks cost, what the cache spares, and how the database bears it.",
-    (_CHECKS, _INDEX, _CACHE, _WRITES, _DATABASE, _REPLICA, _WATCHING, _GARBAGE),
+    (_CHECKS, _INDEX, _CACHE, _WRITES, _DATABASE, _REPLICA, _WATCHING, SIZE, GARBAGE),
 )

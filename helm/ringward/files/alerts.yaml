@@ -596,6 +596,25 @@ groups:
           description: "The last successful run of {{ $labels.job }} {{ $labels.namespace }} was {{ $value | humanizeDuration }} ago; old rows aren't deleted."
           runbook_url: docs/reference/alerts.md#ringwardgarbagecollectionstuck
 
+      # All nodes report the same database. A healthy collection leaves only the rows of one interval, a small share.
+      # The range bridges a node's restart, which would otherwise start the six hours again.
+      - record: namespace_job:ringward_store_collectable_rows:sum
+        expr: sum by (namespace, job) (max by (namespace, job, table) (last_over_time(ringward_store_collectable_rows[15m])))
+
+      - alert: RingwardGarbagePilingUp
+        expr: |
+          namespace_job:ringward_store_collectable_rows:sum > 1000000
+          and
+          namespace_job:ringward_store_collectable_rows:sum
+          > 0.2 * sum by (namespace, job) (max by (namespace, job, table) (last_over_time(ringward_store_table_rows[15m])))
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: Old rows pile up in Ringward's database
+          description: "The database of {{ $labels.job }} {{ $labels.namespace }} has about {{ $value | humanize }} rows that garbage collection would remove. It is off, or doesn't keep up."
+          runbook_url: docs/reference/alerts.md#ringwardgarbagepilingup
+
   - name: ringward-admission
     rules:
       - alert: RingwardOverloaded

@@ -12,7 +12,26 @@ def _lookups(hits: str, misses: str) -> dict[str, str]:
     }
 
 
+def _tuples(rows: str, collectable: str, count: int = 3) -> dict[str, str]:
+    """Return the same series for each of ``count`` nodes."""
+    return {
+        **nodes("ringward_store_table_rows", *[rows] * count, labels=', table="tuples"'),
+        **nodes("ringward_store_collectable_rows", *[collectable] * count, labels=', table="tuples"'),
+    }
+
+
+_GARBAGE = (
+    ("collection is off", _tuples("5e6+1e4x150", "2e6+1e4x150"), "7h", ("",)),
+    ("collection falls behind", _tuples("5e6+1e5x150", "0+1e5x150"), "8h", ("",)),
+    ("the only node restarts", _tuples("5e6x50 stale 5e6x90", "2e6x50 stale 2e6x90", count=1), "7h", ("",)),
+    ("collection has caught up", _tuples("5e6x84 3e6x60", "2e6x84 1e3x60"), "7h10m", ()),
+    ("a small database is mostly garbage", _tuples("6e5x150", "5e5x150"), "7h", ()),
+    ("a large database is collected once a day", _tuples("2e8x150", "2e6+2e4x150"), "12h", ()),
+    ("a mass deletion is collected within hours", _tuples("9e6-1e5x60 3e6x90", "6e6-1e5x60 0x90"), "6h30m", ()),
+)
+
 STORE = (
+    *(Story("RingwardGarbagePilingUp", title, series, at, firing, "5m") for title, series, at, firing in _GARBAGE),
     Story(
         "RingwardCacheHitsCollapsed",
         "hits fall from 80 to 20 %",
