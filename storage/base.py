@@ -495,6 +495,24 @@ class CollectionReport:
     attributes_removed: int
 
 
+@dataclass(frozen=True, slots=True)
+class TableSizes:
+    """The sizes of a store's tables, each by the table's name. A figure that is unknown is left out.
+
+    Attributes:
+        size_bytes: The space that a table takes with its indexes. The name ``all`` stands for the whole store, if it
+            cannot cheaply tell its tables apart.
+        rows: An estimate of a table's rows, expired ones included.
+        collectable_rows: An estimate of the rows that garbage collection would remove.
+        errors: Why figures of a table are missing.
+    """
+
+    size_bytes: dict[str, int] = field(default_factory=dict)
+    rows: dict[str, int] = field(default_factory=dict)
+    collectable_rows: dict[str, int] = field(default_factory=dict)
+    errors: dict[str, str] = field(default_factory=dict)
+
+
 class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
     """An open store.
 
@@ -525,6 +543,13 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
 
         No snapshot from the horizon on can see those rows. Reads and writes may run at the same time. The horizon never
         moves back.
+        """
+
+    async def measure_tables(self, window_s: float | None) -> TableSizes:
+        """Return the sizes of the tables, without reading large ones completely.
+
+        Args:
+            window_s: The window of garbage collection. With None, all expired rows count as collectable.
         """
 
     async def erase(self, erasure: Erasure, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR) -> None:

@@ -15,7 +15,7 @@ also returns the horizon and its own snapshot, the *view*. Advisory locks let on
 
     read/, write/           heads, reads at snapshots and the change feed; write transactions
     pool/                   connections
-    admin/, migrations/     checks at start-up, migrations and repair
+    admin/, migrations/     checks at start-up, migrations, repair, and the sizes of tables
     snapshots.py, horizon.py, position.py    snapshots, and SQL for the state of the server
     epochs.py, sequences.py, truncation.py   notice what a restore, logical replication or a TRUNCATE has done
     settings.py, errors.py                   settings, and the translation of the driver's errors

@@ -29,6 +29,7 @@ from ringward.storage.encoding import attribute_of
 from ringward.storage.erasure import SubjectEraser
 from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
 from ringward.storage.postgres.admin.readiness import ensure_ready, open_connection
+from ringward.storage.postgres.admin.sizes import measure_tables
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.pools import PoolCounts, Pools
@@ -128,6 +129,7 @@ class PostgresStorage:
         self.apply = committer.queue.apply
         self.apply_due = committer.apply_due
         self.has_times = schedule.has_times
+        self.measure_tables = partial(measure_tables, pools.writer)
 
     @classmethod
     async def open(cls, settings: PostgresSettings, clock: Callable[[], float] = time.time) -> Self:

@@ -23,6 +23,7 @@ from ringward.storage.base import (
     HistoryStore,
     ScheduleStore,
     SchemaStore,
+    TableSizes,
     TenantStore,
     TimeReader,
 )
@@ -204,6 +205,12 @@ class SqliteStorage:
             tuples_removed += removed.tuples
             attributes_removed += removed.attributes
         return CollectionReport(Snapshot.at_commit(horizon), tuples_removed, attributes_removed)
+
+    async def measure_tables(self, window_s: float | None) -> TableSizes:  # noqa: ARG002 - no rows are estimated
+        """See Storage; only the whole size is known, since SQLite reads all of a table to measure or count it."""
+        ((page_count,),) = self._reader.rows("PRAGMA page_count")
+        ((page_bytes,),) = self._reader.rows("PRAGMA page_size")
+        return TableSizes(size_bytes={"all": page_count * page_bytes})
 
     async def erase(self, erasure: Erasure, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """See Storage.

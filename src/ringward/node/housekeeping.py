@@ -1,10 +1,10 @@
-"""Collects garbage and removes old history at regular intervals."""
+"""Collects garbage, removes old history and measures the tables at regular intervals."""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -14,11 +14,52 @@ import structlog
 from ringward.cluster.task_group import kept_running
 from ringward.model.errors import AuthzError
 from ringward.node.settings import GarbageCollection
-from ringward.storage.base import Storage
+from ringward.storage.base import Storage, TableSizes
 
 log = structlog.get_logger(__name__)
 
+SAMPLE_INTERVAL_S = 60.0
+MAX_SAMPLE_AGE_S = 180.0
 _HISTORY_INTERVAL_S = 600.0
+
+
+class TableSampler:
+    """Measures the tables in the background, so that a scrape never waits for the database.
+
+    Attributes:
+        is_wanted: Whether metrics read the samples. Otherwise the database is spared the work.
+    """
+
+    def __init__(self) -> None:
+        self.is_wanted = False
+        self._sizes = TableSizes()
+        self._began_s = 0.0
+
+    @property
+    def latest(self) -> TableSizes:
+        """The last sample; empty if it has failed or is too old."""
+        is_recent = time.monotonic() - self._began_s <= MAX_SAMPLE_AGE_S
+        return self._sizes if is_recent else TableSizes()
+
+    async def run(self, storage: Storage, window_s: float | None) -> None:
+        """Take a sample now and after each interval, until cancelled.
+
+        Args:
+            window_s: The window of garbage collection; None if it is off.
+        """
+        while True:
+            began_s = time.monotonic()
+            try:
+                sizes = await storage.measure_tables(window_s)
+            except AuthzError as error:
+                sizes = TableSizes(errors={"all": str(error)})
+            # A lasting cause, such as a missing privilege, is logged only once.
+            if sizes.errors and sizes.errors != self._sizes.errors:
+                reasons = sorted(set(sizes.errors.values()))
+                log.warning("tables could not be measured", tables=list(sizes.errors), errors=reasons)
+            self._sizes = sizes
+            self._began_s = began_s
+            await asyncio.sleep(SAMPLE_INTERVAL_S)
 
 
 @dataclass(slots=True)
@@ -28,6 +69,7 @@ class CollectionCounts:
     Attributes:
         taken_s: The duration of all passes together.
         succeeded_at_s: When a pass last succeeded, in Unix time; the node's start if none has.
+        tables: Measures the tables, and what is left to collect in them.
     """
 
     completed: int = 0
@@ -36,22 +78,25 @@ class CollectionCounts:
     tuples: int = 0
     attributes: int = 0
     succeeded_at_s: float = field(default_factory=time.time)
+    tables: TableSampler = field(default_factory=TableSampler)
 
 
 @asynccontextmanager
 async def garbage_collected(
     storage: Storage, settings: GarbageCollection | None, counts: CollectionCounts
 ) -> AsyncIterator[None]:
-    """Collect garbage periodically while the context lasts.
+    """Collect garbage periodically while the context lasts, and measure the tables if that is wanted.
 
     Args:
         settings: None to collect nothing.
         counts: Updated after each pass.
     """
-    if settings is None:
-        yield
-        return
-    async with kept_running(partial(_collect_forever, storage, settings, counts)):
+    loops: list[Callable[[], Awaitable[None]]] = []
+    if settings is not None:
+        loops.append(partial(_collect_forever, storage, settings, counts))
+    if counts.tables.is_wanted:
+        loops.append(partial(counts.tables.run, storage, settings.window_s if settings else None))
+    async with kept_running(*loops):
         yield
 
 

@@ -44,11 +44,13 @@ SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizo
 FROM (VALUES (1)) AS one LEFT JOIN (SELECT * FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS recorded ON true
 """  # noqa: S608 - a constant
 _NOTE = "INSERT INTO ringward.moments (snapshot) VALUES ($1)"
-_NEWEST_OLD_MOMENT = """
+NEWEST_OLD_MOMENT = """
 SELECT number, snapshot FROM ringward.moments
 WHERE number < ALL (SELECT number FROM ringward.moments WHERE seen_at > clock_timestamp() - make_interval(secs => $1))
 ORDER BY number DESC LIMIT 1
 """
+"""SQL: the moment to which the horizon may move with a window of $1 seconds; no row if none is old enough."""
+
 _FORGET_MOMENTS = """
 DELETE FROM ringward.moments USING (
     SELECT number, seen_at, lead(seen_at) OVER (ORDER BY number) AS next FROM ringward.moments WHERE number <= $1
@@ -134,7 +136,7 @@ async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> S
     if noted != moment:  # an idle database needs no writes
         await connection.execute(_NOTE, wire_of(moment))
     # The statement returns one row, or none if no moment is old enough.
-    for number, wire in await connection.fetch(_NEWEST_OLD_MOMENT, window_s):
+    for number, wire in await connection.fetch(NEWEST_OLD_MOMENT, window_s):
         await connection.execute(_FORGET_MOMENTS, number)
         moved = snapshot_of(wire)
         if moved != horizon and moved.covers(horizon):

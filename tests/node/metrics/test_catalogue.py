@@ -119,7 +119,11 @@ async def two_with_everything(database: str, folder: Path, stack: ExitStack) -> 
         async def has_met() -> bool:
             return "ringward_ring_members 2.0" in await scraped(node)
 
+        async def has_sampled() -> bool:
+            return "ringward_store_collectable_rows{" in await scraped(node)
+
         await eventually(has_met)
+        await eventually(has_sampled)
         await asks(node, ca.cert_pem.bytes())
         yield node
 

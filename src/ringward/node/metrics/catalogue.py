@@ -16,7 +16,7 @@ from ringward.node.metrics.calls import declare_admission, declare_calls, declar
 from ringward.node.metrics.cluster import declare_cluster
 from ringward.node.metrics.measurements import Measurements, ReadLag
 from ringward.node.metrics.parts import MeasuredParts
-from ringward.node.metrics.store import declare_collection, declare_postgres, declare_store
+from ringward.node.metrics.store import declare_collection, declare_postgres, declare_sizes, declare_store
 from ringward.node.settings import DatabaseEngine, NodeSettings
 from ringward.node.transports import chosen
 from ringward.storage.base import Storage
@@ -36,9 +36,13 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
     declare_checks(metrics, parts.check_stack)
     if parts.cluster is not None:
         declare_cluster(metrics, parts.cluster)
-    declare_store(metrics, parts.health)
-    if settings.database.garbage_collection is not None:
+    collects_garbage = settings.database.garbage_collection is not None
+    declare_store(metrics, parts.health, collects_garbage=collects_garbage)
+    if collects_garbage:
         declare_collection(metrics, parts.collections)
+    # A node that measures only for its console has no reader for the sizes.
+    if settings.operations is not None or settings.telemetry.metrics is not None:
+        declare_sizes(metrics, parts.collections.tables)
     if store := _postgres(parts.storage, settings):
         declare_postgres(metrics, store, lambda: measured.replica_lag_s)
     declare_watching(metrics, parts.tails)

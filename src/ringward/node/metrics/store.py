@@ -1,12 +1,12 @@
-"""Declares the metrics of the store: latency, writes, connections, the replica and garbage collection."""
+"""Declares the metrics of the store: latency, size, writes, connections, the replica and garbage collection."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from ringward.api.health import Health
-from ringward.node.housekeeping import CollectionCounts
+from ringward.node.housekeeping import CollectionCounts, TableSampler
 from ringward.telemetry.metrics import Metrics, Numbers
 
 if TYPE_CHECKING:  # the PostgreSQL driver is imported only by nodes that use it
@@ -16,12 +16,36 @@ if TYPE_CHECKING:  # the PostgreSQL driver is imported only by nodes that use it
 ReadLatest = Callable[[], float | None]
 
 
-def declare_store(metrics: Metrics, health: Health) -> None:
+def declare_store(metrics: Metrics, health: Health, *, collects_garbage: bool) -> None:
     """Declare the metrics that every store has."""
     metrics.gauge(
         "ringward_store_ping_seconds",
         "Duration of the last health check of the store.",
         lambda: health.ping_s,
+    )
+    metrics.gauge("ringward_garbage_collection_enabled", "1 if this node collects garbage.", lambda: collects_garbage)
+
+
+def declare_sizes(metrics: Metrics, sampler: TableSampler) -> None:
+    """Declare the metrics of the tables' sizes, and ask for the samples that they read."""
+    sampler.is_wanted = True
+    metrics.gauges(
+        "ringward_store_table_bytes",
+        "Disk space of a table with its indexes.",
+        ("table",),
+        lambda: _by_table(sampler.latest.size_bytes),
+    )
+    metrics.gauges(
+        "ringward_store_table_rows",
+        "Estimated rows of a table.",
+        ("table",),
+        lambda: _by_table(sampler.latest.rows),
+    )
+    metrics.gauges(
+        "ringward_store_collectable_rows",
+        "Estimated rows that garbage collection would remove; all expired rows if it is off.",
+        ("table",),
+        lambda: _by_table(sampler.latest.collectable_rows),
     )
 
 
@@ -70,6 +94,10 @@ def declare_postgres(metrics: Metrics, store: PostgresStorage, lag_s: ReadLatest
     _declare_pools(metrics, store)
     if "reader" in store.counts.pools:
         _declare_replica(metrics, store, lag_s)
+
+
+def _by_table(figures: Mapping[str, int]) -> Numbers:
+    return {(table,): figure for table, figure in figures.items()}
 
 
 def _declare_pools(metrics: Metrics, store: PostgresStorage) -> None:
