@@ -27,7 +27,7 @@ jobs:
         with: {go-version: stable, cache: false}
       - uses: actions/setup-java@v5
         with: {distribution: temurin, java-version: "17"}
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: ~/.cache/ringward
           key: servers-${{ hashFiles('.ci/install-*', 'tests/servers/**') }}

@@ -15,7 +15,7 @@ jobs:
       - run: deploy/release check "$GITHUB_REF_NAME"
       - run: deploy/release notes "$GITHUB_REF_NAME" "$URL" >notes.md
         env: {URL: "${{ github.event.repository.html_url }}"}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: {name: notes, path: notes.md}
   test:
     needs: version
@@ -42,7 +42,7 @@ jobs:
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
       - run: deploy/release wheel dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: {name: "dist-${{ matrix.runner }}", path: dist}
   packages:
     needs: version
@@ -53,7 +53,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
-      - uses: azure/setup-helm@1a275c3b69536ee54be43f2070a358922e12c8d4 # v4.3.1
+      - uses: azure/setup-helm@9bc31f4ebc9c6b171d7bfbaa5d006ae7abdb4310 # v5.0.1
       - run: deploy/release packages dist
       - name: Pack the Go client under the module path in the repository's variable GO_MODULE
         if: vars.GO_MODULE != ''
@@ -62,7 +62,7 @@ jobs:
           deploy/release go-module "$MODULE" build/go
           tar -czf "dist/ringward-go-${GITHUB_REF_NAME#v}.tar.gz" -C build/go module proxy
       - run: helm/package "ghcr.io/${GITHUB_REPOSITORY,,}" "${GITHUB_REF_NAME#v}" dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: {name: dist-packages, path: dist}
   publish-image:
     needs: [test, test-all, image, chart, wheels, packages]
@@ -76,9 +76,9 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
-      - uses: docker/setup-qemu-action@c7c53464625b32c7a7e944ae62b3e17d2b600130 # v3.7.0
-      - uses: docker/setup-buildx-action@e468171a9de216ec08956ac3ada2f0791b6bd435 # v3.11.1
-      - uses: docker/login-action@5e57cd118135c172c3672efd75eb46360885c0ef # v3.6.0
+      - uses: docker/setup-qemu-action@96fe6ef7f33517b61c61be40b68a1882f3264fb8 # v4.2.0
+      - uses: docker/setup-buildx-action@37fe631027851001ddb9b187196cc803df7f5f0e # v4.3.0
+      - uses: docker/login-action@4907a6ddec9925e35a0a9e82d7399ccc52663121 # v4.1.0
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
@@ -86,14 +86,14 @@ jobs:
       - id: image # a repository's name may have capitals, an image's may not
         run: echo "name=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
       - id: about
-        uses: docker/metadata-action@c299e40c65443455700f0fdfc63efafe5b349051 # v5.10.0
+        uses: docker/metadata-action@dc802804100637a589fabce1cb79ff13a1411302 # v6.2.0
         with:
           images: ${{ steps.image.outputs.name }}
           tags: |
             type=semver,pattern={{version}}
             type=semver,pattern={{major}}.{{minor}}
       - id: push
-        uses: docker/build-push-action@263435318d21b8e681c14492fe198d362a7d2c83 # v6.18.0
+        uses: docker/build-push-action@53b7df96c91f9c12dcc8a07bcb9ccacbed38856a # v7.3.0
         with:
           context: .
           file: deploy/Dockerfile
@@ -125,9 +125,9 @@ jobs:
     permissions:
       packages: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with: {name: dist-packages}
-      - uses: azure/setup-helm@1a275c3b69536ee54be43f2070a358922e12c8d4 # v4.3.1
+      - uses: azure/setup-helm@9bc31f4ebc9c6b171d7bfbaa5d006ae7abdb4310 # v5.0.1
       - name: Push the chart
         env:
           TOKEN: ${{ secrets.GITHUB_TOKEN }}
@@ -142,9 +142,9 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with: {name: notes}
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with: {pattern: dist-*, merge-multiple: true, path: dist}
       - name: Create the release with its files
         working-directory: dist

@@ -54,7 +54,7 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - run: make vscode
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: {name: vscode-extension, path: editors/vscode/build/ringward.vsix, if-no-files-found: error}
   without-cel: # cel-expr-python has no wheel for 3.15
     runs-on: ubuntu-24.04
