@@ -6,7 +6,15 @@ from pathlib import Path
 
 import pytest
 
+from ringward.node import activity
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
+from tests.support.patience import NEVER_S
+
+
+@pytest.fixture
+def endless_step(monkeypatch: pytest.MonkeyPatch) -> None:
+    """All that a node does falls into one interval."""
+    monkeypatch.setattr(activity, "STEP_S", NEVER_S)
 
 
 @pytest.fixture

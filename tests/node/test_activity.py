@@ -10,47 +10,26 @@ import grpc
 import pytest
 from click.testing import CliRunner
 
-from ringward.api.settings import LimitSettings, RestSettings
+from ringward.api.settings import LimitSettings
 from ringward.cli.main import main
 from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.peers import forwarding
 from ringward.cluster.task_group import kept_running
-from ringward.node import activity
 from ringward.node.activity import ActivityLog, CounterReading
-from ringward.node.node import open_node
-from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings, NodeSettings
+from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings
 from ringward.proto.base.v1.service_pb2 import PermissionBulkCheckRequest
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.support.client import Client, check_request
+from tests.node.reporting import SCHEMA, described, opened
+from tests.support.client import check_request
 from tests.support.eventually import eventually
 from tests.support.leaping_loop import leaping
 from tests.support.patience import NEVER_S
 from tests.support.processes import free_ports
 
-SCHEMA = "entity user {} entity doc { relation viewer @user }"
-
-
-@pytest.fixture
-def endless_step(monkeypatch):
-    """All that a node does falls into one interval."""
-    monkeypatch.setattr(activity, "STEP_S", NEVER_S)
-
-
-async def opened(stack, *, console=True, **more):
-    settings = NodeSettings(
-        host="127.0.0.1", grpc_port=0, grace_s=0.1, http=RestSettings(port=0, console=console), **more
-    )
-    node = await stack.enter_async_context(open_node(settings))
-    return node, Client(await stack.enter_async_context(grpc.aio.insecure_channel(node.grpc_address)))
-
-
-async def described(client):
-    return (await client.call("Inspect.DescribeCluster", pb.DescribeClusterRequest())).nodes
-
 
 async def work_of(client):
-    return {node.address: node.load.intervals[0] for node in await described(client)}
+    return {node.address: node.load.intervals[0] for node in (await described(client)).nodes}
 
 
 @pytest.mark.parametrize(
@@ -89,7 +68,7 @@ async def test_failed_calls_and_failed_items_of_bulk_calls_are_errors():
         batch = {"resource": entity, "subject": subject, "evaluations": [{"action": {"name": name}} for name in names]}
         async with aiohttp.request("POST", f"{node.rest_url}/access/v1/evaluations", json=batch) as response:
             assert response.status == 200
-        [report] = await described(client)
+        [report] = (await described(client)).nodes
     [work] = report.load.intervals
     assert (work.calls[-1], work.checks, dict(work.errors), dict(work.refusals)) == (5, 11, {"NOT_FOUND": 4}, {})
     assert work.cpu_s > 0
@@ -135,7 +114,7 @@ async def test_a_check_is_counted_on_the_owner_that_was_named(database, size, mo
         client, me = clients[0], addresses[0]
 
         async def sees_all():
-            return sum(bool(node.share and node.load.intervals) for node in await described(client)) == size
+            return sum(bool(node.share and node.load.intervals) for node in (await described(client)).nodes) == size
 
         await eventually(sees_all)
         await client.write_schema(SCHEMA)

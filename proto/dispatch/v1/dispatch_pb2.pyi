@@ -287,7 +287,7 @@ class DescribeResponse(_message.Message):
     def __init__(self, descriptions: _Optional[_Iterable[_Union[Description, _Mapping[str, object]]]] = ..., silences: _Optional[_Iterable[_Union[Silence, _Mapping[str, object]]]] = ...) -> None: ...
 
 class Description(_message.Message):
-    __slots__ = ("card", "is_zonal", "places", "refused", "counts", "peers", "load")
+    __slots__ = ("card", "is_zonal", "places", "refused", "counts", "peers", "load", "verdict", "busiest_tenants")
     class RefusedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -302,6 +302,8 @@ class Description(_message.Message):
     COUNTS_FIELD_NUMBER: _ClassVar[int]
     PEERS_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
+    VERDICT_FIELD_NUMBER: _ClassVar[int]
+    BUSIEST_TENANTS_FIELD_NUMBER: _ClassVar[int]
     card: CardResponse
     is_zonal: bool
     places: _containers.RepeatedCompositeFieldContainer[MemberPlace]
@@ -309,7 +311,9 @@ class Description(_message.Message):
     counts: Counts
     peers: _containers.RepeatedCompositeFieldContainer[PeerState]
     load: _inspect_pb2.NodeLoad
-    def __init__(self, card: _Optional[_Union[CardResponse, _Mapping[str, object]]] = ..., is_zonal: _Optional[bool] = ..., places: _Optional[_Iterable[_Union[MemberPlace, _Mapping[str, object]]]] = ..., refused: _Optional[_Mapping[str, str]] = ..., counts: _Optional[_Union[Counts, _Mapping[str, object]]] = ..., peers: _Optional[_Iterable[_Union[PeerState, _Mapping[str, object]]]] = ..., load: _Optional[_Union[_inspect_pb2.NodeLoad, _Mapping[str, object]]] = ...) -> None: ...
+    verdict: _inspect_pb2.ClusterVerdict
+    busiest_tenants: _inspect_pb2.BusiestTenants
+    def __init__(self, card: _Optional[_Union[CardResponse, _Mapping[str, object]]] = ..., is_zonal: _Optional[bool] = ..., places: _Optional[_Iterable[_Union[MemberPlace, _Mapping[str, object]]]] = ..., refused: _Optional[_Mapping[str, str]] = ..., counts: _Optional[_Union[Counts, _Mapping[str, object]]] = ..., peers: _Optional[_Iterable[_Union[PeerState, _Mapping[str, object]]]] = ..., load: _Optional[_Union[_inspect_pb2.NodeLoad, _Mapping[str, object]]] = ..., verdict: _Optional[_Union[_inspect_pb2.ClusterVerdict, _Mapping[str, object]]] = ..., busiest_tenants: _Optional[_Union[_inspect_pb2.BusiestTenants, _Mapping[str, object]]] = ...) -> None: ...
 
 class MemberPlace(_message.Message):
     __slots__ = ("address", "zone", "weight", "release", "share_ratio")

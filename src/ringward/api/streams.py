@@ -21,6 +21,7 @@ from ringward.api.headers import staleness_headers
 from ringward.api.limits.send_budget import LargeResponse
 from ringward.model.caller import current_caller
 from ringward.model.errors import LimitExceeded, Unauthenticated
+from ringward.telemetry.call_outcomes import set_outcome_of_leaving
 from ringward.transport.calls import Metadata
 
 STALL_TIMEOUT_S = 30.0
@@ -69,6 +70,8 @@ async def send_all(responses: Responses, stream: ResponseStream) -> None:
         except Unauthenticated as error:
             await responses.athrow(error)  # the handler may add where to resume
             raise
+        if not is_open:
+            set_outcome_of_leaving("ok")  # a client may stop reading a stream whenever it has enough
         if isinstance(response, StreamOpened):
             stall_timeout_s = response.stall_timeout_s
             is_open = True

@@ -17,13 +17,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ringward.cluster.invoker.cache import CacheCounts
-from ringward.proto.ringward.v1.inspect_pb2 import LoadInterval
+from ringward.proto.ringward.v1.inspect_pb2 import CallOutcomes, LoadInterval
 from ringward.telemetry.call_metrics import CallMetrics
+from ringward.telemetry.call_outcomes import CallKind, CallOutcome, kind_of
 from ringward.telemetry.histogram import SECONDS
 
 STEP_S = 5.0
 _STEPS = 12
-_CHECKS_AND_LOOKUPS = ("base.v1.Permission/", "ringward.v1.Checks/", "ringward.v1.Lookup/", "access/v1/")
 _REFUSALS = frozenset({"RESOURCE_EXHAUSTED", "UNAUTHENTICATED", "PERMISSION_DENIED"})
 _STATM = Path("/proc/self/statm")
 
@@ -42,13 +42,16 @@ class CounterReading:
 
     Attributes:
         calls: The cumulative histogram of the durations of checks and lookups.
-        failures: Errors and refusals, by status.
+        failures: Their errors and refusals, by status.
+        outcomes: All calls, by kind and outcome.
     """
 
     at_s: float
     calls: Sequence[int] = ()
     checks: int = 0
     failures: Mapping[str, int] = field(default_factory=dict)
+    outcomes: Mapping[tuple[CallKind, CallOutcome], int] = field(default_factory=dict)
+    slow_invalid_calls: int = 0
     traffic: PeerTraffic = field(default_factory=PeerTraffic)
     cache_lookups: int = 0
     cache_hits: int = 0
@@ -66,7 +69,7 @@ def read_counters(calls: CallMetrics | None, cache: CacheCounts, traffic: PeerTr
     checks = 0
     failures = Counter[str]()
     if calls is not None:
-        rpcs = [rpc for (_, name), rpc in calls.seen.items() if name.startswith(_CHECKS_AND_LOOKUPS)]
+        rpcs = [rpc for (_, name), rpc in calls.seen.items() if kind_of(name) == "check"]
         counts = [rpc.durations_s.up_to for rpc in rpcs]
         buckets = [sum(each[bucket] for each in counts) for bucket in range(len(SECONDS) + 1)]
         # The last bucket counts all calls. A bulk call counts as its items instead.
@@ -78,6 +81,8 @@ def read_counters(calls: CallMetrics | None, cache: CacheCounts, traffic: PeerTr
         calls=buckets,
         checks=checks,
         failures=failures,
+        outcomes=calls.count_outcomes() if calls else {},
+        slow_invalid_calls=calls.outcomes.slow_invalid_checks if calls else 0,
         traffic=traffic,
         cache_lookups=cache.asked,
         cache_hits=cache.given,
@@ -109,12 +114,17 @@ class ActivityLog:
 
 def _between(before: CounterReading, after: CounterReading) -> LoadInterval:
     failures = Counter(after.failures) - Counter(before.failures)
+    outcomes: dict[str, dict[str, int]] = {}
+    for (kind, outcome), count in after.outcomes.items():
+        outcomes.setdefault(kind, {})[outcome] = count - before.outcomes[kind, outcome]
     return LoadInterval(
         length_s=after.at_s - before.at_s,
         calls=[new - old for old, new in zip(before.calls, after.calls, strict=True)],
         checks=max(0, after.checks - before.checks),  # a bulk call without items counts as none
         errors={status: count for status, count in failures.items() if status not in _REFUSALS},
         refusals={status: count for status, count in failures.items() if status in _REFUSALS},
+        outcomes={kind: CallOutcomes(**counts) for kind, counts in outcomes.items()},
+        slow_invalid_calls=after.slow_invalid_calls - before.slow_invalid_calls,
         forwarded=after.traffic.forwarded - before.traffic.forwarded,
         unanswered=after.traffic.unanswered - before.traffic.unanswered,
         answered_for_peers=after.traffic.answered_for_peers - before.traffic.answered_for_peers,

@@ -1,13 +1,13 @@
-"""Counts the calls of each RPC by status, and measures how long they take."""
+"""Counts the calls of each RPC by status and by outcome, and measures how long they take."""
 
 from __future__ import annotations
 
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from enum import Enum
 
+from ringward.telemetry.call_outcomes import KINDS, OUTCOMES, CallKind, CallOutcome, OutcomeLog, kind_of
 from ringward.telemetry.histogram import Exemplar, Histogram
 from ringward.telemetry.spans import Span
 
@@ -24,16 +24,19 @@ class RpcCalls:
     numbers of successes and of calls in progress are not counted, but derived when they are read.
     """
 
-    __slots__ = ("_begun", "_end", "_failures", "_span", "durations_s")
+    __slots__ = ("_begun", "_end", "_failures", "_outcomes", "_rpc", "_span", "durations_s")
 
     tells_apart = None  # no request header affects how a call is counted
 
-    def __init__(self, span: GetCurrentSpan | None = None) -> None:
+    def __init__(self, rpc: str, *, outcomes: OutcomeLog, span: GetCurrentSpan | None) -> None:
+        self._rpc = rpc
+        self._outcomes = outcomes
         self._span = span
         self._begun = 0
         self._failures: dict[str, int] = {}
         self.durations_s = Histogram()
-        self._end = self._ended  # bound once, and not for each call
+        # Bound once, and not for each call.
+        self._end = self._write_ended if kind_of(rpc) == "write" else self._ended
 
     @property
     def begun(self) -> int:
@@ -69,23 +72,35 @@ class RpcCalls:
         """Record ``calls`` successful calls that began together and each took ``taken_s``."""
         self.durations_s.observe(taken_s, calls)
 
-    def _ended(self, code: str, _error: Exception | None, taken_s: float) -> None:
+    def _write_ended(self, code: str, error: Exception | None, taken_s: float) -> None:
+        if code == _OK:
+            self._outcomes.note_successful_write()
+        self._ended(code, error, taken_s)
+
+    def _ended(self, code: str, error: Exception | None, taken_s: float) -> None:
         self.durations_s.observe(taken_s)
         if code != _OK:
             self._failures[code] = self._failures.get(code, 0) + 1
+            self._outcomes.add(self._rpc, code, error, taken_s)
         if self._span is not None:
             span = self._span()
             if span is not None:
                 self.durations_s.add_exemplar(Exemplar(span.trace_id, taken_s, time.time()))
 
 
-@dataclass(slots=True)
 class BulkCounts:
     """Counts the answered bulk calls, their items, and by status the items that failed."""
 
-    calls: int = 0
-    items: int = 0
-    failures: Counter[str] = field(default_factory=Counter)
+    def __init__(self, outcomes: OutcomeLog) -> None:
+        self._outcomes = outcomes
+        self.calls = 0
+        self.items = 0
+        self.failures: Counter[str] = Counter()
+
+    def add_failure(self, code: str, error: Exception) -> None:
+        """Count an item that failed, given the name of its gRPC status."""
+        self.failures[code] += 1
+        self._outcomes.add("base.v1.Permission/BulkCheck", code, error, 0.0)
 
 
 class CallMetrics:
@@ -98,15 +113,28 @@ class CallMetrics:
     def __init__(self, span: GetCurrentSpan | None = None) -> None:
         self._span = span
         self._calls: dict[tuple[str, str], RpcCalls] = {}
-        self.bulks = BulkCounts()
+        self.outcomes = OutcomeLog()
+        self.bulks = BulkCounts(self.outcomes)
 
     def __repr__(self) -> str:
         return f"<CallMetrics of {len(self._calls)} RPCs>"
 
     def of(self, transport: Enum, rpc: str) -> RpcCalls:
         """Return the counters of an RPC, given its full name, such as ``/base.v1.Permission/Check``."""
-        place = str(transport.value), rpc.removeprefix("/")
-        return self._calls.setdefault(place, RpcCalls(self._span))
+        name = rpc.removeprefix("/")
+        calls = RpcCalls(name, outcomes=self.outcomes, span=self._span)
+        return self._calls.setdefault((str(transport.value), name), calls)
+
+    def count_outcomes(self) -> Mapping[tuple[CallKind, CallOutcome], int]:
+        """Return the number of ended calls for every kind and outcome.
+
+        A bulk call counts once, and once more for each item that failed.
+        """
+        counts = {(kind, outcome): self.outcomes.counts[kind, outcome] for kind in KINDS for outcome in OUTCOMES}
+        for (_, name), calls in self.seen.items():
+            if kind := kind_of(name):
+                counts[kind, "ok"] += calls.codes.get(_OK, 0)
+        return counts
 
     @property
     def seen(self) -> Mapping[tuple[str, str], RpcCalls]:

@@ -186,7 +186,13 @@ class CheckHandler:
         bulks.items += len(results.answers)
         for answer in results.answers:
             if isinstance(answer.outcome, AuthzError):
-                bulks.failures[status_of(answer.outcome).grpc.name] += 1
+                bulks.add_failure(status_of(answer.outcome).grpc.name, answer.outcome)
+
+    def count_invalid_item(self, error: AuthzError) -> None:
+        """Count an item of a bulk call that could not be read, and so was not submitted."""
+        if (bulks := self._bulks) is not None:
+            bulks.items += 1
+            bulks.add_failure(status_of(error).grpc.name, error)
 
     async def _record_later(self, request: CheckRequest, outcome: Checked, began_s: float) -> CheckResults:
         """Wait for the results and for the decision log."""

@@ -21,6 +21,7 @@ from ringward.api.rest.json_form import print_json, to_object
 from ringward.api.rest.request import HttpRequest, encode_headers
 from ringward.model.current_call import MAX_CHARACTERS, REQUEST_ID, usable_id
 from ringward.model.errors import AuthzError, DeadlineExceeded, LimitExceeded, StorageFailed, Unauthenticated
+from ringward.telemetry.call_outcomes import set_outcome_of_leaving
 
 RPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc", "Cache-Control": "no-store"}
 BODY_TIMEOUT_S = 30.0
@@ -71,11 +72,14 @@ class Exchange:
             raise _too_large(max_bytes)
         if self.request.is_complete:
             return await self._read_pieces(max_bytes, reservation)
+        set_outcome_of_leaving("invalid")  # a slow sender is no failure of the node
         try:
             async with asyncio.timeout(BODY_TIMEOUT_S):
-                return await self._read_pieces(max_bytes, reservation)
+                body = await self._read_pieces(max_bytes, reservation)
         except TimeoutError as error:
             raise DeadlineExceeded(f"the body did not arrive within {BODY_TIMEOUT_S:.0f} s") from error
+        set_outcome_of_leaving(None)
+        return body
 
     async def _read_pieces(self, max_bytes: int, reservation: Reservation) -> bytes:
         body = bytearray()

@@ -26,6 +26,12 @@ def declare_calls(metrics: Metrics, calls: CallMetrics) -> None:
         (*_RPC, "code"),
         lambda: {(*place, code): count for place, rpc in calls.seen.items() for code, count in rpc.codes.items()},
     )
+    metrics.counters(
+        "ringward_call_outcomes_total",
+        "Calls that have ended, and failed items of bulk calls, by kind and by whose fault an error was.",
+        ("kind", "outcome"),
+        lambda: {(*labels,): count for labels, count in calls.count_outcomes().items()},
+    )
     metrics.histograms(
         "ringward_request_duration_seconds",
         "From the arrival of calls to the end of their answers.",

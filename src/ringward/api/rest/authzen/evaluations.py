@@ -104,6 +104,7 @@ class AuthzenEvaluator:
         decisions: list[bytes] = []
         for step in request.steps:
             if isinstance(step, AuthzError):
+                self._bulk.count_invalid_item(step)
                 decisions.append(with_reason(DENIED, step))
             else:
                 with as_check(request.tenant):
