@@ -18,6 +18,7 @@ from grafana_foundation_sdk.models import dashboard as models
 from grafana_foundation_sdk.models import heatmap as heatmap_models
 from grafana_foundation_sdk.models import prometheus as prometheus_models
 
+from helm.dashboards.calls import OF_CLIENTS
 from helm.dashboards.panels import NODES, Dashboard, Panel, PanelQuery, PanelRow, PanelStyle
 
 SOURCE = models.DataSourceRef(type_val="prometheus", uid="${datasource}")
@@ -27,6 +28,7 @@ _MATCHERS = 'namespace=~"$namespace", job="$job", instance=~"$instance"'
 _GREEN = "green"
 _AMBER = "orange"
 _RED = "red"
+_GREY = "#8e8e8e"
 _NUMBER_HEIGHT = 4
 _GRAPH_HEIGHT = 8
 
@@ -82,10 +84,8 @@ def _variables(*, picks_rpc: bool) -> Iterator[page.DatasourceVariable | page.Qu
     nodes = 'ringward_build_info{namespace=~"$namespace", job="$job"}'
     yield _multi_select("instance", f"label_values({nodes}, instance)").label("Node").all_value(".*")
     if picks_rpc:
-        calls = f"ringward_requests_total{{{_MATCHERS}}}"
-        # Offer only the API's RPCs: health checks and reflection are not the callers' work.
-        rpcs = _multi_select("rpc", f"label_values({calls}, rpc)").label("RPC").regex(r"/^base\.v1\..+/")
-        yield rpcs.all_value("base.v1.+")
+        calls = f"ringward_requests_total{{{_MATCHERS}, {OF_CLIENTS}}}"
+        yield _multi_select("rpc", f"label_values({calls}, rpc)").label("RPC").all_value(".+")
 
 
 def _single_select(name: str, query: str) -> page.QueryVariable:
@@ -125,13 +125,27 @@ def _builder_of(panel: Panel) -> _PanelBuilder:
 
 
 def _number(panel: Panel) -> stat.Panel:
-    newest = common.ReduceDataOptions().calcs(["lastNotNull"])
+    newest = common.ReduceDataOptions().calcs(["last"])
     drawn = stat.Panel().height(_NUMBER_HEIGHT).unit(panel.unit.value).reduce_options(newest)
     has_legend = any(query.legend for query in panel.queries)
     modes = common_models.BigValueTextMode
     drawn = drawn.text_mode(modes.VALUE_AND_NAME if has_legend else modes.VALUE)
     drawn = drawn.graph_mode(common_models.BigValueGraphMode.NONE).thresholds(_thresholds(panel))
-    return drawn.color_scheme(page.FieldColor().mode(models.FieldColorModeId.THRESHOLDS))
+    return drawn.mappings([_unknown_if_missing()]).color_scheme(_colour_of_number(panel))
+
+
+def _unknown_if_missing() -> models.SpecialValueMap:
+    """Return the mapping for a query without a result, which Grafana would draw in the lowest threshold's colour."""
+    unknown = models.ValueMappingResult(text="unknown", color=_GREY)
+    options = models.DashboardSpecialValueMapOptions(match=models.SpecialValueMatch.NULL_AND_NAN, result=unknown)
+    return models.SpecialValueMap(options)
+
+
+def _colour_of_number(panel: Panel) -> page.FieldColor:
+    # Green means well, so a number that is compared with nothing has the colour of text.
+    if panel.warns_at is None and panel.alarms_at is None:
+        return page.FieldColor().mode(models.FieldColorModeId.FIXED).fixed_color("text")
+    return page.FieldColor().mode(models.FieldColorModeId.THRESHOLDS)
 
 
 def _heatmap(panel: Panel) -> heatmap.Panel:
@@ -146,7 +160,7 @@ def _lines(panel: Panel) -> timeseries.Panel:
         .display_mode(common_models.LegendDisplayMode.TABLE)
         .placement(common_models.LegendPlacement.BOTTOM)
         .show_legend(True)
-        .calcs(["lastNotNull", "max"])
+        .calcs(["mean", "max"])  # the last value of a line that has ended would look current
         .sort_by("Max")
         .sort_desc(True)
     )

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
+from helm.dashboards.calls import (
+    CALLS,
+    CLIENT_ERRORS,
+    DURATIONS,
+    FAULTS,
+    IN_PROGRESS,
+    OBJECTIVE_CALLS,
+    OBJECTIVE_FAULTS,
+)
+from helm.dashboards.now import NOW
 from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelRow, PanelStyle, Unit
-
-_CALLS = 'ringward_requests_total{<nodes>, rpc=~"$rpc"}'
-_FAULTS = (
-    'ringward_requests_total{<nodes>, rpc=~"$rpc", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}'
-)
-_CLIENT_ERRORS = (
-    'ringward_requests_total{<nodes>, rpc=~"$rpc", code!~"OK|INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}'
-)
-# Watch is left out: its streams last for hours, so their duration says nothing about latency.
-_DURATIONS = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"$rpc", rpc!~".+/Watch"}'
-_CHECKS = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"base.v1.Permission/Check|access/v1/evaluation"}'
 
 
 def _with_zone(by_node: str) -> str:
@@ -27,79 +26,28 @@ def _quantile(quantile: float, buckets: str, *by: str) -> str:
     return f"histogram_quantile({quantile}, sum by ({', '.join(('le', *by))}) (rate({buckets}[$__rate_interval])))"
 
 
-_NOW = PanelRow(
-    "Now",
+def _burn_rate(window: str) -> str:
+    return f"(sum(rate({OBJECTIVE_FAULTS}[{window}])) or vector(0)) / sum(rate({OBJECTIVE_CALLS}[{window}])) / 0.001"
+
+
+def _outcomes_of(kind: str, title: str, otherwise: str) -> Panel:
+    rate = f'rate(ringward_call_outcomes_total{{<nodes>, kind="{kind}"}}[$__rate_interval])'
+    return Panel(
+        title,
+        "ok, and a few invalid ones, which are their callers' mistakes. Covers all APIs, whichever RPCs are selected.",
+        f"refused: overload or a limit, see “Rejected calls”. failed: {otherwise}",
+        (PanelQuery(f"sum by (outcome) ({rate})", "{{outcome}}"),),
+        Unit.CALLS_PER_SECOND,
+        PanelStyle.STACK,
+    )
+
+
+_KINDS = PanelRow(
+    "How calls end, by kind",
     (
-        Panel(
-            "Nodes that are not ready",
-            "None.",
-            "Row “The nodes” below tells which, and “Ringward: cluster” how it stands with them.",
-            (PanelQuery("count(up{<nodes>}) - (sum(ringward_ready{<nodes>}) or vector(0))"),),
-            form=PanelStyle.NUMBER,
-            width=4,
-            warns_at=1,
-            alarms_at=2,
-        ),
-        Panel(
-            "Nodes",
-            "As many as were deployed.",
-            "Prometheus does not know the missing ones: look at the deployment and at the targets of Prometheus.",
-            (PanelQuery("count(up{<nodes>})"),),
-            form=PanelStyle.NUMBER,
-            width=4,
-        ),
-        Panel(
-            "Calls",
-            "As usual for the hour.",
-            "A sudden fall means that callers do not reach the nodes: look at the balancer and at DNS.",
-            (PanelQuery(f"sum(rate({_CALLS}[$__rate_interval]))"),),
-            Unit.CALLS_PER_SECOND,
-            PanelStyle.NUMBER,
-            width=4,
-        ),
-        Panel(
-            "Calls that failed",
-            "Below 0.1 %, which is what the availability objective allows in the long run.",
-            "“Failed, by code” below tells how; UNAVAILABLE is most often the database, DEADLINE_EXCEEDED overload.",
-            (
-                PanelQuery(
-                    f"(sum(rate({_FAULTS}[$__rate_interval])) or vector(0)) / sum(rate({_CALLS}[$__rate_interval]))"
-                ),
-            ),
-            Unit.RATIO,
-            PanelStyle.NUMBER,
-            width=4,
-            warns_at=0.001,
-            alarms_at=0.01,
-        ),
-        Panel(
-            "Check, 99th percentile",
-            "A few milliseconds, and never beyond 100, the objective.",
-            "Compare with the cache and the database below: few hits or a slow database show there.",
-            (PanelQuery(_quantile(0.99, _CHECKS)),),
-            Unit.SECONDS,
-            PanelStyle.NUMBER,
-            width=4,
-            warns_at=0.05,
-            alarms_at=0.1,
-        ),
-        Panel(
-            "Checks the cache answers",
-            "As usual; half and more where the same things are asked again.",
-            "“The cache” below tells whether answers are missing or were closed by writes.",
-            (
-                PanelQuery(
-                    'sum(rate(ringward_cache_lookups_total{<nodes>, result="hit"}[$__rate_interval]))'
-                    " / sum(rate(ringward_cache_lookups_total{<nodes>}[$__rate_interval]))"
-                ),
-            ),
-            Unit.RATIO,
-            PanelStyle.NUMBER,
-            width=4,
-            warns_at=0.3,
-            alarms_at=0.1,
-            is_low_bad=True,
-        ),
+        _outcomes_of("check", "Checks, lookups and list filters", "see RingwardChecksFailing in the runbook."),
+        _outcomes_of("write", "Writes", "see RingwardWritesFailing in the runbook."),
+        _outcomes_of("other", "Other calls", "see RingwardOtherCallsFailing in the runbook."),
     ),
 )
 
@@ -110,7 +58,7 @@ _REQUESTS = PanelRow(
             "Calls by RPC",
             "The mix of RPCs changes slowly.",
             "An RPC that jumps is one caller more often than many: limit it, or find it by the traces.",
-            (PanelQuery(f"sum by (rpc) (rate({_CALLS}[$__rate_interval]))", "{{rpc}}"),),
+            (PanelQuery(f"sum by (rpc) (rate({CALLS}[$__rate_interval]))", "{{rpc}}"),),
             Unit.CALLS_PER_SECOND,
             PanelStyle.STACK,
         ),
@@ -119,15 +67,16 @@ _REQUESTS = PanelRow(
             "Empty, but for single calls while a node is restarted.",
             "UNAVAILABLE: the database or a starting node. DEADLINE_EXCEEDED: too slow, or deadlines too short. "
             "INTERNAL: a bug, and the log has the error.",
-            (PanelQuery(f"sum by (rpc, code) (rate({_FAULTS}[$__rate_interval]))", "{{code}} {{rpc}}"),),
+            (PanelQuery(f"sum by (rpc, code) (rate({FAULTS}[$__rate_interval]))", "{{code}} {{rpc}}"),),
             Unit.CALLS_PER_SECOND,
         ),
         Panel(
             "Turned away or ended by callers, by code",
             "Little, and steady: callers make mistakes.",
             "RESOURCE_EXHAUSTED: a limit, see “Rejected calls”. UNAUTHENTICATED after a change of keys: "
-            "callers have the old ones. INVALID_ARGUMENT after a release: a caller's, or a schema that lost something.",
-            (PanelQuery(f"sum by (rpc, code) (rate({_CLIENT_ERRORS}[$__rate_interval]))", "{{code}} {{rpc}}"),),
+            "callers have the old ones. INVALID_ARGUMENT after a release: a caller's, or a schema that lost something. "
+            "CANCELLED: callers gave up, perhaps because calls hang.",
+            (PanelQuery(f"sum by (rpc, code) (rate({CLIENT_ERRORS}[$__rate_interval]))", "{{code}} {{rpc}}"),),
             Unit.CALLS_PER_SECOND,
         ),
         Panel(
@@ -135,9 +84,9 @@ _REQUESTS = PanelRow(
             "Steady; the 99th percentile within a few times the median.",
             "Points are traces of single calls: open one far up to see in which node, read or peer its time went.",
             (
-                PanelQuery(_quantile(0.5, _DURATIONS), "50 %"),
-                PanelQuery(_quantile(0.9, _DURATIONS), "90 %"),
-                PanelQuery(_quantile(0.99, _DURATIONS), "99 %", exemplars=True),
+                PanelQuery(_quantile(0.5, DURATIONS), "50 %"),
+                PanelQuery(_quantile(0.9, DURATIONS), "90 %"),
+                PanelQuery(_quantile(0.99, DURATIONS), "99 %", exemplars=True),
             ),
             Unit.SECONDS,
         ),
@@ -145,7 +94,7 @@ _REQUESTS = PanelRow(
             "How long calls take, all of them",
             "One dark band low down: answers of the cache; a lighter one above: those that were worked out.",
             "A band that moves up is the database or a busy node; one that appears far up is something new that waits.",
-            (PanelQuery(f"sum by (le) (increase({_DURATIONS}[$__rate_interval]))", "{{le}}"),),
+            (PanelQuery(f"sum by (le) (increase({DURATIONS}[$__rate_interval]))", "{{le}}"),),
             Unit.SECONDS,
             PanelStyle.HEATMAP,
         ),
@@ -153,14 +102,14 @@ _REQUESTS = PanelRow(
             "99th percentile by RPC",
             "Checks in milliseconds; lookups and expansions longer, by how much they find.",
             "One RPC alone: its callers ask for more, or a schema got deeper. All: the database or the nodes.",
-            (PanelQuery(_quantile(0.99, _DURATIONS, "rpc"), "{{rpc}}"),),
+            (PanelQuery(_quantile(0.99, DURATIONS, "rpc"), "{{rpc}}"),),
             Unit.SECONDS,
         ),
         Panel(
             "In progress",
             "About the rate of calls times their duration; streams of Watch for as long as they are followed.",
             "Growing without end: calls wait for something, most often the database.",
-            (PanelQuery('sum by (rpc) (ringward_requests_in_progress{<nodes>, rpc=~"$rpc"})', "{{rpc}}"),),
+            (PanelQuery(f"sum by (rpc) ({IN_PROGRESS})", "{{rpc}}"),),
         ),
         Panel(
             "Rejected calls",
@@ -178,14 +127,7 @@ _REQUESTS = PanelRow(
             "Budget of errors, how fast it is spent",
             "Below 1: at that rate the 0.1 % that may fail lasts for the whole month.",
             "14.4 for an hour is 2 % of the month, and somebody is paged: see RingwardErrorBudgetFast in the runbook.",
-            (
-                PanelQuery(
-                    f"(sum(rate({_FAULTS}[1h])) or vector(0)) / sum(rate({_CALLS}[1h])) / 0.001", "over the last hour"
-                ),
-                PanelQuery(
-                    f"(sum(rate({_FAULTS}[6h])) or vector(0)) / sum(rate({_CALLS}[6h])) / 0.001", "over six hours"
-                ),
-            ),
+            (PanelQuery(_burn_rate("1h"), "over the last hour"), PanelQuery(_burn_rate("6h"), "over six hours")),
             warns_at=1,
             alarms_at=14.4,
         ),
@@ -262,7 +204,7 @@ _NODES = PanelRow(
             "The same for all nodes.",
             "A node with none is out of the balancer: is it ready? gRPC clients that keep one connection stay where "
             "they are: let them balance, or bound the age of connections.",
-            (PanelQuery(f"sum by (instance) (rate({_CALLS}[$__rate_interval]))", "{{instance}}"),),
+            (PanelQuery(f"sum by (instance) (rate({CALLS}[$__rate_interval]))", "{{instance}}"),),
             Unit.CALLS_PER_SECOND,
         ),
         Panel(
@@ -271,7 +213,7 @@ _NODES = PanelRow(
             "A zone without calls: its balancer or its nodes are gone.",
             (
                 PanelQuery(
-                    _with_zone(f"sum by (namespace, job, instance) (rate({_CALLS}[$__rate_interval]))"), "{{zone}}"
+                    _with_zone(f"sum by (namespace, job, instance) (rate({CALLS}[$__rate_interval]))"), "{{zone}}"
                 ),
             ),
             Unit.CALLS_PER_SECOND,
@@ -283,8 +225,8 @@ _NODES = PanelRow(
             "One node: restart or remove it, and read its log. All: what they share, the database above all.",
             (
                 PanelQuery(
-                    f"sum by (instance) (rate({_FAULTS}[$__rate_interval]))"
-                    f" / sum by (instance) (rate({_CALLS}[$__rate_interval]))",
+                    f"sum by (instance) (rate({FAULTS}[$__rate_interval]))"
+                    f" / sum by (instance) (rate({CALLS}[$__rate_interval]))",
                     "{{instance}}",
                 ),
             ),
@@ -293,12 +235,11 @@ _NODES = PanelRow(
             alarms_at=0.01,
         ),
         Panel(
-            "99th percentile of Check, by node",
+            "99th percentile by node",
             "Lines close together.",
             "One far above: that node is busy (“Ringward: node”) or far from the database.",
-            (PanelQuery(_quantile(0.99, _CHECKS, "instance"), "{{instance}}"),),
+            (PanelQuery(_quantile(0.99, DURATIONS, "instance"), "{{instance}}"),),
             Unit.SECONDS,
-            alarms_at=0.1,
         ),
         Panel(
             "Failed by zone",
@@ -306,7 +247,7 @@ _NODES = PanelRow(
             "One zone: its network or its replica.",
             (
                 PanelQuery(
-                    _with_zone(f"sum by (namespace, job, instance) (rate({_FAULTS}[$__rate_interval]))"), "{{zone}}"
+                    _with_zone(f"sum by (namespace, job, instance) (rate({FAULTS}[$__rate_interval]))"), "{{zone}}"
                 ),
             ),
             Unit.CALLS_PER_SECOND,
@@ -332,6 +273,6 @@ OVERVIEW = Dashboard(
     "overview",
     "Ringward: overview",
     "Whether the service is well, and where to look if not.",
-    (_NOW, _REQUESTS, _CACHE, _NODES),
+    (NOW, _KINDS, _REQUESTS, _CACHE, _NODES),
     picks_rpc=True,
 )

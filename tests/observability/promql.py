@@ -32,6 +32,21 @@ def selectors(expression: str) -> Iterator[Selector]:
             yield Selector(name, frozenset(re.findall(r"(\w+)\s*[!=]", matchers)))
 
 
+def reads(expression: str, metric: str, labels: Mapping[str, str]) -> list[bool]:
+    """Return for each selector of the metric whether it matches a series. Only the given labels are compared."""
+    found = re.findall(r"([\w:]+)(?:\{([^}]*)\})?", expression) if metric in expression else []
+    return [_matches(matchers, labels) for name, matchers in found if name == metric]
+
+
+def _matches(matchers: str, labels: Mapping[str, str]) -> bool:
+    for label, operator, value in re.findall(r'(\w+)\s*(=~|!~|!=|=)\s*"([^"]*)"', matchers):
+        if label in labels:
+            pattern = value if "~" in operator else re.escape(value)
+            if bool(re.fullmatch(pattern, labels[label])) == operator.startswith("!"):
+                return False
+    return True
+
+
 def named_labels(expression: str) -> frozenset[str]:
     """The labels it groups, matches or joins by."""
     lists = _LABEL_LIST.findall(_TEXT.sub('""', expression))

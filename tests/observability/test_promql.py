@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from tests.observability.promql import Selector, matched_values, named_labels, selectors, unknown
+from tests.observability.promql import Selector, matched_values, named_labels, reads, selectors, unknown
 
 METRICS = {"calls_total": frozenset({"rpc", "code"}), "up": frozenset[str]()}
 
@@ -15,6 +15,11 @@ def test_metrics_are_found_anywhere_in_a_query() -> None:
         Selector("level:calls:rate5m", frozenset()),
         Selector("up", frozenset()),
     ]
+
+
+def test_each_selector_of_a_metric_is_compared_with_a_series() -> None:
+    expression = 'x{rpc=~"a.+", job="j"} + x{rpc!~"a.+"} + x{rpc="a."} + x{rpc!="a"} + x{rpc=~"a"} + x + x_sum'
+    assert reads(expression, "x", {"rpc": "ab"}) == [True, False, False, True, False, True]
 
 
 def test_labels_are_found_wherever_they_group_or_join() -> None:

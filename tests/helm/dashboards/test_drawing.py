@@ -68,6 +68,22 @@ def test_numbers_use_instant_queries_and_heatmaps_the_heatmap_format() -> None:
     assert buckets["format"] == "heatmap"
 
 
+def test_a_number_without_a_value_is_a_grey_unknown() -> None:
+    panel = only(replace(PANEL, form=PanelStyle.NUMBER, warns_at=1))
+    (mapping,) = panel["fieldConfig"]["defaults"]["mappings"]
+    assert mapping["options"] == {"match": "null+nan", "result": {"text": "unknown", "color": "#8e8e8e"}}
+    assert panel["options"]["reduceOptions"]["calcs"] == ["last"]
+
+
+def test_a_number_without_thresholds_is_not_green() -> None:
+    colour = only(replace(PANEL, form=PanelStyle.NUMBER))["fieldConfig"]["defaults"]["color"]
+    assert colour == {"mode": "fixed", "fixedColor": "text"}
+
+
+def test_legends_do_not_repeat_the_last_value_of_a_line_that_has_ended() -> None:
+    assert only(PANEL)["options"]["legend"]["calcs"] == ["mean", "max"]
+
+
 def test_thresholds_mark_high_values_as_bad() -> None:
     assert steps(replace(PANEL, warns_at=1, alarms_at=5)) == [(None, "green"), (1, "orange"), (5, "red")]
     assert steps(replace(PANEL, alarms_at=5)) == [(None, "green"), (5, "red")]

@@ -1,0 +1,27 @@
+"""Defines the selectors with which the overview reads the calls of clients.
+
+They name the RPCs to leave out, and not those to count, so that a new RPC is counted without a change here.
+"""
+
+from __future__ import annotations
+
+OF_CLIENTS = 'rpc!~"grpc[.].+"'
+"""Leaves out health probes and reflection."""
+
+_SELECTED = f'<nodes>, rpc=~"$rpc", {OF_CLIENTS}'
+# These streams last until their caller or their node stops, so neither their duration nor their end means anything.
+_WITHOUT_ENDLESS = 'rpc!~"base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"'
+_FAULT_CODES = "INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"
+
+CALLS = f"ringward_requests_total{{{_SELECTED}}}"
+FAULTS = f'ringward_requests_total{{{_SELECTED}, code=~"{_FAULT_CODES}"}}'
+CLIENT_ERRORS = f'ringward_requests_total{{{_SELECTED}, code!~"OK|{_FAULT_CODES}"}}'
+IN_PROGRESS = f"ringward_requests_in_progress{{{_SELECTED}}}"
+DURATIONS = f"ringward_request_duration_seconds_bucket{{{_SELECTED}, {_WITHOUT_ENDLESS}}}"
+
+# What the objectives of alerts.yaml count.
+OBJECTIVE_CALLS = f"ringward_requests_total{{{_SELECTED}, {_WITHOUT_ENDLESS}}}"
+OBJECTIVE_FAULTS = f'ringward_requests_total{{{_SELECTED}, {_WITHOUT_ENDLESS}, code=~"{_FAULT_CODES}"}}'
+OBJECTIVE_DURATIONS = (
+    'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"base.v1.Permission/Check|access/v1/evaluation"}'
+)
