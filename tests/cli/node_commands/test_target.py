@@ -148,6 +148,12 @@ def test_health_takes_tls_from_a_named_context_and_can_always_check_the_local_no
         assert attempt(words, **variables).access.address == "localhost:3478"
 
 
+def test_health_finds_the_local_node_if_the_context_of_the_variable_has_no_address(attempt):
+    attempt("context set bare --tenant live")
+    assert attempt("health", CONTEXT="bare", GRPC_PORT="4000").access.address == "localhost:4000"
+    assert attempt("health --context bare", GRPC_PORT="4000").access.address == "localhost:3478"
+
+
 @pytest.mark.parametrize("words", ON_PEER_PORT)
 def test_cluster_commands_do_not_ignore_the_variables_in_silence(attempt, words):
     result = attempt(words, ADDRESS=STAGING)

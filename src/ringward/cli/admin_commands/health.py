@@ -19,7 +19,7 @@ import grpc
 from ringward.cli.addresses import refuse_urls
 from ringward.cli.ignored_options import given_flags, warn_of_ignored
 from ringward.cli.node_commands.output import format_options
-from ringward.cli.node_commands.target import read_variables, target_options
+from ringward.cli.node_commands.target import target_options
 from ringward.cli.node_commands.transport_variables import timeout_from_variable, tls_from_variables, warn_of_unused_tls
 from ringward.config.setting import Value
 from ringward.config.settings_table import SETTINGS_BY_KEY
@@ -133,8 +133,9 @@ def health(context: str, address: str | None, timeout: float, output: str, confi
         context=context, overridden=overridden, changes=False, default_address=_USUAL_ADDRESS, uses_current=False
     )
     if address is None:
-        is_named = context or ("context" in read_variables() and not overridden)
-        address = str(saved.get("address", _USUAL_ADDRESS if is_named else ""))
+        # If the context of RINGWARD_CONTEXT has no address, ask the local node: a container may set that variable and
+        # serve on another port than the usual one.
+        address = str(saved.get("address", _USUAL_ADDRESS if context else ""))
     refuse_urls(address or "")
     flags = {_OPTION_OF.get(name, name) for name in given_flags(click.get_current_context())}
     # Without an address the target is the local node, whose own settings decide on TLS.
