@@ -151,7 +151,7 @@ async def _resolve(query: DnsQuery) -> DnsAnswer:
                     raise
         raise AssertionError("a query has names")
     except (DNSException, OSError) as error:
-        raise Unavailable(f"membership backend {query.shown}: {error or type(error).__name__}") from error
+        raise Unavailable(f"membership backend {query.shown}: {str(error) or type(error).__name__}") from error
 
 
 def _resolver(query: DnsQuery) -> Resolver:

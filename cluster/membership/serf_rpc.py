@@ -54,7 +54,7 @@ async def connected(host: str, port: int, *, auth: str, reply_s: float) -> Async
         async with asyncio.timeout(reply_s):
             _, rpc = await asyncio.get_running_loop().create_connection(lambda: SerfRpc(reply_s), host, port)
     except (OSError, TimeoutError) as error:
-        raise Unavailable(f"the agent can't be reached: {error or 'no answer in time'}") from error
+        raise Unavailable(f"the agent can't be reached: {str(error) or 'no answer in time'}") from error
     try:
         await rpc.ask("handshake", {"Version": _VERSION})
         if auth:

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
-from aiohttp import web
+from aiohttp import ClientSession, web
 from structlog.testing import capture_logs
 
 from ringward.api.auth.issuer import _may_follow, opened_issuer
@@ -60,6 +61,14 @@ async def test_unresponsive_issuer_times_out(issuer: FakeIssuer) -> None:
     with pytest.raises(Unavailable, match="no answer in time"):
         await starting(issuer, fetch_timeout_s=0.05)
     never.set()
+
+
+async def test_an_error_without_a_message_is_named_by_its_type(
+    issuer: FakeIssuer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(ClientSession, "get", Mock(side_effect=ConnectionResetError))
+    with pytest.raises(Unavailable, match=f"{DISCOVERY}: ConnectionResetError$"):
+        await starting(issuer, start_tries=1)
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from contextlib import aclosing
+from unittest.mock import Mock
 
 import dns.asyncresolver
 import pytest
@@ -242,6 +243,12 @@ async def test_a_non_dns_server_is_unavailable(monkeypatch: pytest.MonkeyPatch) 
     with pytest.raises(Unavailable):
         await first_view(f"dns://127.0.0.1:{port}/ringward.test:5000")
     transport.close()
+
+
+async def test_an_error_without_a_message_is_named_by_its_type(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(dns_module, "Resolver", Mock(side_effect=TimeoutError))
+    with pytest.raises(Unavailable, match=r"ringward\.test:5000: TimeoutError$"):
+        await first_view("dns:///ringward.test:5000")
 
 
 async def test_announcing_waits_to_be_cancelled() -> None:

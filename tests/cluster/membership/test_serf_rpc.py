@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, suppress
 
@@ -136,6 +137,14 @@ async def test_a_closed_port_raises_unavailable() -> None:
     with pytest.raises(Unavailable, match="the agent can't be reached"):
         async with connected("127.0.0.1", port, auth="", reply_s=PATIENCE_S):
             pass
+
+
+async def test_a_timeout_while_connecting_is_named() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as mute:
+        port = mute.getsockname()[1]
+        with pytest.raises(Unavailable, match="the agent can't be reached: no answer in time"):
+            async with connected("127.0.0.1", port, auth="", reply_s=0):
+                pass
 
 
 def test_repr_shows_the_connection_state() -> None:

@@ -137,7 +137,7 @@ async def _fetch(session: aiohttp.ClientSession, url: str) -> bytes:
     except TimeoutError as error:
         raise Unavailable(f"{url}: no answer in time") from error
     except (aiohttp.ClientError, OSError, ValueError) as error:
-        raise Unavailable(f"{url}: {error or type(error).__name__}") from error
+        raise Unavailable(f"{url}: {str(error) or type(error).__name__}") from error
 
 
 @dataclass(frozen=True, slots=True)
