@@ -98,6 +98,7 @@ async def test_valid_token_is_accepted(headers: dict[str, str]) -> None:
         {"Authorization": "Bearer"},
         {"Authorization": "Bearer open-sesame"},
         {"Authorization": "Basic !!!"},
+        {"Authorization": "Basic é"},
         {"Authorization": aiohttp.encode_basic_auth(TOKEN, "")},
         {"Authorization": f"Digest {TOKEN}"},
     ],
@@ -207,7 +208,9 @@ async def test_cmdline_omits_option_values(monkeypatch: pytest.MonkeyPatch) -> N
 # --- bounds ---
 
 
-@pytest.mark.parametrize("seconds", ["0", "121", "-1", "1.5", "", "x", "٣", "9" * 50])
+@pytest.mark.parametrize(
+    "seconds", ["0", "121", "-1", "1.5", "", "x", "٣", "9" * 50, pytest.param("9" * 5000, id="long")]
+)
 @pytest.mark.parametrize("path", ["profile", "heap"])
 async def test_invalid_duration_is_rejected(path: str, seconds: str) -> None:
     async with served() as rest:

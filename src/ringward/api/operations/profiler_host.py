@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import binascii
 import hmac
 import sys
 import tracemalloc
@@ -31,6 +30,7 @@ from ringward.api.rest.server import HttpServer
 from ringward.api.settings import ProfilerSettings
 
 MAX_S = 120
+_SECONDS = {str(seconds): seconds for seconds in range(1, MAX_S + 1)}  # int() raises for thousands of digits
 _LOOPBACK = "127.0.0.1"
 _NAMES_OF_LOOPBACK = ("127.0.0.1", "localhost")
 _INDEX = """<!doctype html><meta charset="utf-8"><title>profiles</title>
@@ -91,12 +91,13 @@ class ProfilerHost(HttpServer):
     def _one_at_a_time(self, default_s: int, make: MakeProfile) -> Callable[[Request], Awaitable[Response]]:
         async def answer(request: Request) -> Response:
             text = request.query_params.get("seconds", str(default_s))
-            if not text.isascii() or not text.isdigit() or not 1 <= int(text) <= MAX_S:
+            seconds = _SECONDS.get(text.lstrip("0"))
+            if seconds is None:
                 return PlainTextResponse(f"seconds: expected 1 to {MAX_S}, got {text[:20]!r}\n", 400)
             if self._making.locked():
                 return PlainTextResponse("another profile is being made; try again when it is done\n", 409)
             async with self._making:
-                return await make(request, int(text))
+                return await make(request, seconds)
 
         return answer
 
@@ -181,5 +182,5 @@ def _token_in(authorization: str) -> bytes:
         return b""
     try:
         return base64.b64decode(credentials, validate=True).partition(b":")[2]
-    except binascii.Error:
+    except ValueError:  # not Base64, or not even ASCII
         return b""
