@@ -54,6 +54,24 @@ def test_the_shortest_path_is_shown_by_default_and_all_on_request():
     assert {"owner", "parent.view"} <= {step.name for step in every.tree.walk() if step.outcome is Verdict.ALLOWED}
 
 
+@pytest.mark.parametrize("parents", [(), ("a", "b")])
+def test_the_attribute_and_the_arrow_of_a_parent_are_steps_on_that_parent(parents):
+    schema = """
+    entity user {}
+    entity folder {
+      relation parent @folder
+      attribute public boolean
+      permission view = public or parent.view
+    }
+    """
+    data = " ".join(["folder:low#parent@folder:top", *(f"folder:top#parent@folder:{one}" for one in parents)])
+    _, top = explained("user:ann view folder:low", data, paths=Paths.ALL, schema=schema).tree.steps
+    assert [(str(step.entity), step.name) for step in top.steps] == [
+        ("folder:top", "public"),
+        ("folder:top", "parent.view"),
+    ]
+
+
 def test_a_blocked_path_is_not_given_as_the_reason():
     explanation = explained(
         "user:eva read note:1", "note:1#owner@user:eva note:1#blocked@user:eva note:1#viewer@user:eva"

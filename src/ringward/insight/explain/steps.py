@@ -23,6 +23,7 @@ from ringward.insight.explain.members import (
 from ringward.insight.explain.search import Search
 from ringward.insight.explain.witness import rank_of_proof
 from ringward.model.check import Verdict
+from ringward.model.tuples import EntityRef
 from ringward.schema.compiled import MemberSource
 
 _MAX_STEPS = 8  # below one step, in a short explanation
@@ -92,7 +93,7 @@ class Steps:
             definition=line.definition,
             line=line.number,
             evidence=evidence,
-            steps=[self._operand(one, level + 1) for one in below[: self._max_steps]],
+            steps=[self._operand(one, entity, level + 1) for one in below[: self._max_steps]],
             left_out=max(0, len(below) - self._max_steps),
         )
 
@@ -109,7 +110,8 @@ class Steps:
         question = self._members.evaluation.request.questions[0]
         return not is_excluded and (place[0] in (question.entity, question.subject[:2]) or place in self._way)
 
-    def _operand(self, operand: _ShownOperand, level: int) -> Step:
+    def _operand(self, operand: _ShownOperand, entity: EntityRef, level: int) -> Step:
+        """Return the step of an operand in the formula of a member of ``entity``."""
         formula, is_excluded = operand
         match formula:
             case MemberOf(place, link):
@@ -120,10 +122,10 @@ class Steps:
             case Leaf(name, _, RuleResult() as rule):
                 return self.of_rule(name, rule, is_excluded=is_excluded)
             case Leaf(name, _, inner):
-                return self._leaf(name, inner, is_excluded=is_excluded, level=level)
+                return self._leaf(name, inner, entity=entity, is_excluded=is_excluded, level=level)
         raise AssertionError(f"{formula} is evidence, not a step")
 
-    def _leaf(self, name: str, formula: Formula, *, is_excluded: bool, level: int) -> Step:
+    def _leaf(self, name: str, formula: Formula, *, entity: EntityRef, is_excluded: bool, level: int) -> Step:
         """Return the step of a boolean attribute or an arrow.
 
         An arrow to a single entity is merged with the step of the member there.
@@ -135,12 +137,12 @@ class Steps:
             links = [_evidence(end.link)] if end.link else []
             return self.of(end.place, name=name, links=links, is_excluded=is_excluded, level=level)
         return Step(
-            entity=self._members.evaluation.request.questions[0].entity,
+            entity=entity,
             name=name,
             outcome=_verdict(self._members.outcome(formula)),
             is_excluded=is_excluded,
             evidence=[_evidence(one.formula) for one in shown if isinstance(one.formula, StoredFact)],
-            steps=[self._operand(one, level + 1) for one in ends[: self._max_steps]],
+            steps=[self._operand(one, entity, level + 1) for one in ends[: self._max_steps]],
             left_out=max(0, len(ends) - self._max_steps),
         )
 
