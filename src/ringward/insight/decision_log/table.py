@@ -78,8 +78,11 @@ class DecisionTable:
     async def search(self, query: DecisionQuery) -> AsyncGenerator[Decision | None]:
         """Yield the matching records, as ``DecisionSearch`` describes."""
         place: RecordPlace | None = None  # the time and id of the last record read
-        recent: dict[str, datetime] = {}  # the time of each record sent, by id
+        recent: dict[str, datetime] = {}  # the time of each record that a poll must not send, by id
         if query.limit:
+            # The first poll must not send what the limit excludes. Note those records before reading the newest, so
+            # that one that is written in between is not lost.
+            recent = await self._recent_times(query) if query.follows else {}
             rows = await self._rows.read_newest(query)
             for place, text in rows:
                 time, record_id = place
@@ -118,6 +121,15 @@ class DecisionTable:
                 if removed:
                     log.info("removed old decisions", records=removed)
             await asyncio.sleep(_BETWEEN_REMOVALS_S)
+
+    async def _recent_times(self, query: DecisionQuery) -> dict[str, datetime]:
+        """Return the time of each record that a poll would read now, by id."""
+        times: dict[str, datetime] = {}
+        place = (datetime.now(UTC) - timedelta(seconds=_LATE_S), "")
+        while rows := await self._rows.read(query, place, _PER_PAGE):
+            times.update((record_id, time) for (time, record_id), _ in rows)
+            place, _ = rows[-1]
+        return times
 
 
 def _stored(record: str) -> StoredDecision:
