@@ -94,13 +94,15 @@ def read_items(
         asked = ReadRelationshipsRequest(
             tenant_id=node.tenant, snap_token=snap_token, filter=tuples, page_size=page_size
         )
+        is_first_page = True
         try:
             for page in pages(node, "/ringward.v1.Relationships/Read", asked, ReadRelationshipsResponse):
+                is_first_page = False
                 yield from map(relationship_from_proto, page.relationships)
         except CallFailed as error:
             # Permify and older nodes lack this service. Fall back only on the first page, or items would be yielded
             # twice.
-            if error.code is not grpc.StatusCode.UNIMPLEMENTED or asked.continuous_token:
+            if error.code is not grpc.StatusCode.UNIMPLEMENTED or not is_first_page:
                 raise
             yield from _read_tuples(node, tuples, snap_token, page_size)
     yield from _read_attributes(node, pattern, snap_token, page_size)
