@@ -10,11 +10,11 @@ import signal
 import subprocess
 import tempfile
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from threading import Thread
 
 from ringward.local.ports import free_port
 from ringward.storage.postgres.admin.migrating import Migrations
@@ -180,12 +180,11 @@ def server_folder(parent: str = "/tmp") -> Iterator[Path]:  # noqa: S108 - the p
 
 
 def migrate(uri: str) -> None:
-    """Create Ringward's tables, or migrate them to the current version."""
+    """Create Ringward's tables, or migrate them to the current version; raise as ``Migrations.up``."""
     migrations = Migrations(partial(open_connection, PostgresSettings(uri)))
     # The caller may be inside an event loop, where asyncio.run() fails, so use another thread.
-    thread = Thread(target=lambda: asyncio.run(migrations.up()))
-    thread.start()
-    thread.join()
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(asyncio.run, migrations.up()).result()
 
 
 def plain_user() -> str | None:
