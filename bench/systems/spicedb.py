@@ -27,7 +27,7 @@ from ringward.bench.operations import (
 )
 from ringward.bench.systems.connections import connect_grpc
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, store
-from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto import validate
 from ringward.proto.validate import validate_pb2
 from ringward.schema.compiled import Arrow, ComputedUserset, EntityDefinition, Rewrite, RewriteOperator, SetOperation
@@ -181,19 +181,23 @@ def _message(operation: Operation, consistency: v1.Consistency) -> tuple[str, Me
                 permission=permission,
                 subject=_subject(subject),
             )
+        case Write(deletes=RelationTuple() as row):
+            deletion = v1.RelationshipUpdate(
+                operation=v1.RelationshipUpdate.OPERATION_DELETE, relationship=_relationship(row)
+            )
+            return "WriteRelationships", v1.WriteRelationshipsRequest(updates=[deletion])
         case Write(tuples):
             updates = (
-                v1.RelationshipUpdate(
-                    operation=v1.RelationshipUpdate.OPERATION_TOUCH,
-                    relationship=v1.Relationship(
-                        resource=_object(row.entity), relation=row.relation, subject=_subject(row.subject)
-                    ),
-                )
+                v1.RelationshipUpdate(operation=v1.RelationshipUpdate.OPERATION_TOUCH, relationship=_relationship(row))
                 for row in tuples
             )
             return "WriteRelationships", v1.WriteRelationshipsRequest(updates=updates)
         case _:
             raise ValueError(f"{type(operation).__name__} is not measured on SpiceDB")
+
+
+def _relationship(row: RelationTuple) -> v1.Relationship:
+    return v1.Relationship(resource=_object(row.entity), relation=row.relation, subject=_subject(row.subject))
 
 
 def _object(entity: EntityRef) -> v1.ObjectReference:

@@ -12,7 +12,7 @@ from typing import Any
 import grpc.aio
 import pytest
 
-from ringward.bench.operations import Check, RequestFailed, is_expected
+from ringward.bench.operations import Check, RequestFailed, Write, is_expected
 from ringward.bench.systems.spicedb import SpiceDbEndpoint, spicedb, spicedb_schema, v1
 from ringward.bench.systems.system import RunningSystem
 from ringward.model.check import Question
@@ -40,9 +40,13 @@ class FakePermissions(authzed_grpc.PermissionsServiceServicer):  # type: ignore[
         await _admit(context)
         self.updates.append(len(request.updates))
         for update in request.updates:
-            assert update.operation == v1.RelationshipUpdate.OPERATION_TOUCH
-            row = update.relationship
-            self.store.write(RelationTuple(*_entity(row.resource), row.relation, *_subject(row.subject)))
+            found = update.relationship
+            row = RelationTuple(*_entity(found.resource), found.relation, *_subject(found.subject))
+            if update.operation == v1.RelationshipUpdate.OPERATION_DELETE:
+                del self.store.rows[row]
+            else:
+                assert update.operation == v1.RelationshipUpdate.OPERATION_TOUCH
+                self.store.write(row)
         return v1.WriteRelationshipsResponse()
 
     async def DeleteRelationships(self, request: Any, context: Any) -> Any:
@@ -126,6 +130,14 @@ async def test_data_is_deleted_before_the_next_load_and_on_exit(tmp_path: Path) 
             await agrees(endpoint, [Check(Question(EntityRef("folder", "top"), "view", ANN))], [True])
             assert len(fake.permissions.store.rows) == 1
         assert not fake.permissions.store.rows
+
+
+async def test_a_delete_removes_its_relationship(tmp_path: Path) -> None:
+    kept, deleted = (RelationTuple("folder", "top", "owner", "user", name) for name in ("ann", "ben"))
+    async with FakeSpiceDb.serving() as fake, running(fake, tmp_path) as system:
+        endpoint = await system.load(SmallDataset(rows=(kept, deleted)))
+        await agrees(endpoint, [Write((), deletes=deleted)], [None])
+        assert list(fake.permissions.store.rows) == [kept]
 
 
 async def test_many_relationships_are_written_in_batches(tmp_path: Path) -> None:
