@@ -102,6 +102,7 @@ class RingwardSystem:
         self, folder: Path, store: str, database: BenchDatabase | None, processes: dict[str, int]
     ) -> AsyncIterator[RunningSystem]:
         """Run the nodes over a store, and add their ids to ``processes``."""
+        version = await self._version(folder)
         features = await self._features(folder)
         # Loading ten million tuples outlasts the default age of a connection, and the loader does not reconnect.
         no_max_age = [f"{_MAX_AGE}=0s"] if _MAX_AGE in (folder / "help.log").read_text(encoding="utf-8") else []
@@ -144,7 +145,7 @@ class RingwardSystem:
                 measures["start to ready, s"] = time.monotonic() - began_s
                 measures["memory when idle, MB"] = resident_bytes(process_tree(processes["server"])) / 1e6
             yield RunningSystem(
-                installed_version(),
+                version,
                 self._note(),
                 load,
                 processes,
@@ -155,6 +156,13 @@ class RingwardSystem:
                 program=self._program,
                 addresses=grpc,
             )
+
+    async def _version(self, folder: Path) -> str:
+        """Return the version of the build that is measured."""
+        if self.baseline is None:
+            return installed_version()
+        await run_program((self.baseline, "version"), log=folder / "version.log")
+        return (folder / "version.log").read_text(encoding="utf-8").strip().removeprefix("v")
 
     async def _features(self, folder: Path) -> frozenset[Feature]:
         """Return the features of the build, judging by the help text of ``serve``, which is saved as ``help.log``."""

@@ -100,6 +100,15 @@ async def test_another_build_can_be_measured_with_database_latency(
         assert f"database 20 ms away; the program {program}" in running.note
 
 
+async def test_a_baseline_reports_its_own_version(tmp_path: Path) -> None:
+    program = tmp_path / "another"
+    code = "from ringward import version; version._VERSION = '0.0.7'; from ringward.cli.main import main; main()"
+    program.write_text(f"#!{sys.executable}\n{code}\n")
+    program.chmod(0o755)
+    async with RingwardSystem(baseline=program).start(tmp_path, no_postgres) as running:
+        assert running.version == "0.0.7"
+
+
 async def test_each_dataset_has_a_tenant_and_a_file_needs_no_postgresql(tmp_path: Path) -> None:
     async with RingwardSystem().start(tmp_path, no_postgres) as running:
         assert list(running.processes) == ["server"]
