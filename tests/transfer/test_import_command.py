@@ -14,6 +14,9 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.transfer.writing import DELETION_BUNDLE
 from tests.support.commands import SCHEMA, Run
+from tests.support.patience import PATIENCE_S
+from tests.support.programs import started
+from tests.support.releases import RELEASE_0_5, program_of
 
 TABLE = """entity,relation,subject
 document:1,owner,user:ann
@@ -122,3 +125,16 @@ def test_all_tenants_are_exported_into_a_folder(run: Run, address: str, tmp_path
     run("schema", "write", "-", *at, "--tenant", "listed", stdin=SCHEMA)
     run("export", str(tmp_path / "all"), "--all-tenants", *at)
     assert "listed.jsonl" in {file.name for file in (tmp_path / "all").iterdir()}
+
+
+@pytest.mark.slow
+def test_an_import_that_release_0_5_left_unfinished_is_resumed(run: Run, address: str, table: Path) -> None:
+    at = ("--address", address, "--tenant", "left-unfinished")
+    assert run("schema", "write", "-", *at, stdin=SCHEMA).exit_code == 0
+    # The release keeps its progress, as if it were interrupted after the last row.
+    interrupt = "from ringward.transfer.import_log import ImportLog; ImportLog.finish = ImportLog.save"
+    release = f"{program_of(RELEASE_0_5).removesuffix('main()')}{interrupt}; main()"
+    with started("import", str(table), *at, home=Path.home(), code=release) as process:
+        _, errors = process.communicate(timeout=PATIENCE_S)
+    assert process.returncode == 1, errors  # one row is rejected
+    assert "going on behind line 5" in run("import", str(table), *at).stderr
