@@ -2,6 +2,8 @@
 
 const KEY = "ringward.key";
 
+const TIMEOUT_MS = 60_000;
+
 export const DEPTH = 100;
 
 /** An error of the API. code: the gRPC status. tenants: of a refusal, ids and patterns that the key may use. */
@@ -42,8 +44,8 @@ export function changeKey(key: string | null) {
 
 export const tenantPath = (tenant: string, path: string) => `tenants/${encodeURIComponent(tenant)}/${path}`;
 
-export async function call<T>(path: string, body: object, signal: AbortSignal): Promise<T> {
-  return (await post(path, body, signal)).json();
+export function call<T>(path: string, body: object, signal: AbortSignal, timeoutMs = TIMEOUT_MS): Promise<T> {
+  return within(timeoutMs, signal, async (limited) => (await post(path, body, limited)).json().catch(unreachable));
 }
 
 /** The results of a streaming call that ends by itself, as they arrive. Throws if the stream breaks off. */
@@ -65,10 +67,38 @@ export async function* stream<T>(path: string, body: object, signal: AbortSignal
 }
 
 /** All results of such a call. */
-export async function collect<T>(path: string, body: object, signal: AbortSignal): Promise<T[]> {
-  const parts: T[][] = [];
-  for await (const results of stream<T>(path, body, signal)) parts.push(results);
-  return parts.flat();
+export function collect<T>(path: string, body: object, signal: AbortSignal): Promise<T[]> {
+  return within(TIMEOUT_MS, signal, async (limited) => {
+    const parts: T[][] = [];
+    for await (const results of stream<T>(path, body, limited)) parts.push(results);
+    return parts.flat();
+  });
+}
+
+/** Returns a function that gives the milliseconds since now. */
+export function stopwatch(): () => number {
+  // The monotonic clock may stand still while the machine sleeps, and the wall clock may be set back.
+  const wall = Date.now();
+  const monotonic = performance.now();
+  return () => Math.max(Date.now() - wall, performance.now() - monotonic);
+}
+
+/** Runs a request, and cancels it with an ApiError if it takes too long. */
+async function within<T>(ms: number, signal: AbortSignal, request: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  const late = new ApiError(Status.unavailable, `The node did not answer within ${ms / 1000} s.`);
+  const elapsed = stopwatch();
+  const timeout = new AbortController();
+  const timer = setTimeout(() => timeout.abort(), ms);
+  try {
+    const result = await request(AbortSignal.any([signal, timeout.signal]));
+    // Timers stand still while the machine sleeps, so an answer from before the sleep would pass for a new one.
+    if (elapsed() > ms) throw late;
+    return result;
+  } catch (error) {
+    throw timeout.signal.aborted ? late : error;
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 async function post(path: string, body: object, signal: AbortSignal): Promise<Response> {

@@ -82,10 +82,13 @@ function App() {
           <SignIn />
         ) : View === Playground ? (
           <Playground />
+        ) : View === Cluster ? (
+          // It must not wait for the list of tenants, which needs a database that answers.
+          <Cluster {...route} tenant={tenant} />
         ) : (
           <Await loaded={tenants}>
             {({ patterns }) =>
-              tenant || View === Cluster || View === NotFound ? (
+              tenant || View === NotFound ? (
                 <View key={tenant} {...route} tenant={tenant} />
               ) : (
                 <Notice title="Choose a tenant">

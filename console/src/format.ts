@@ -44,6 +44,12 @@ export const percentText = (ratio: number) => `${numberText(ratio * 100, 1)} %`;
 
 export const durationText = (s: number) => (s < 1 ? `${numberText(s * 1000, 2)} ms` : `${numberText(s, 1)} s`);
 
+export function ageText(ms: number): string {
+  const s = Math.floor(ms / 1000);
+  if (s < 120) return `${s} s`;
+  return s < 7200 ? `${Math.floor(s / 60)} min` : `${numberText(Math.floor(s / 3600))} h`;
+}
+
 export const bytesText = (bytes: number) =>
   bytes < 2 ** 20
     ? `${numberText(bytes / 1024, 1)} KiB`

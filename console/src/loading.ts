@@ -44,8 +44,9 @@ export function usePages() {
 
 /** Waits so long, and then for as long as the tab is hidden. Throws if aborted meanwhile. */
 export async function pause(ms: number, signal: AbortSignal) {
-  do {
-    await new Promise((resolve) => setTimeout(resolve, ms));
-    signal.throwIfAborted();
-  } while (document.hidden);
+  await new Promise((resolve) => setTimeout(resolve, ms));
+  while (document.hidden && !signal.aborted) {
+    await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
+  }
+  signal.throwIfAborted();
 }

@@ -208,21 +208,45 @@ export interface NodeLoad {
   index_bytes?: string;
   memory_limit_bytes?: string;
   intervals?: LoadInterval[];
+  busiest_tenants?: BusiestTenants | null;
 }
 
 export interface LoadInterval {
   length_s: number;
   calls: string[];
   checks: string;
-  errors: Record<string, string>;
-  refusals: Record<string, string>;
   forwarded: string;
-  unanswered: string;
   answered_for_peers: string;
   cache_lookups: string;
   cache_hits: string;
   cpu_s: number;
   memory_bytes: string;
+  /** By the kind of call. Absent or empty for a node of 0.5.0, and for one that does not measure calls. */
+  outcomes?: Record<string, CallOutcomes>;
+}
+
+export type CallOutcomes = Record<"ok" | "failed" | "refused" | "invalid", string>;
+
+export interface BusiestTenants {
+  tenants: TenantCalls[];
+  partial: boolean;
+  length_s: number;
+}
+
+export interface TenantCalls {
+  tenant_id: string;
+  calls: string;
+  errors: string;
+  time_s: number;
+}
+
+export interface ClusterFinding {
+  severity: string;
+  kind: string;
+  text: string;
+  cause: string;
+  advice: string;
+  nodes: string[];
 }
 
 export interface PartialTenant {
@@ -247,6 +271,9 @@ export interface ClusterState {
   distributed: boolean;
   zonal: boolean;
   decision_sink: string;
+  // A node of 0.5.0 sends neither of the following.
+  verdict?: { state: string; findings: ClusterFinding[] } | null;
+  busiest_tenants?: BusiestTenants | null;
 }
 
 export interface PlaygroundRun {

@@ -14,6 +14,23 @@ def rows(page):
     return page.locator("tbody tr")
 
 
+def column(page, name):
+    return page.locator(f"[data-label='{name}']")
+
+
+def figure(page, name):
+    return page.locator(".figures .card").filter(has_text=name)
+
+
+def verdict(page):
+    return card(page, "Summary").get_by_role("heading")
+
+
+def coloured(page):
+    """All that is green, amber or red."""
+    return page.locator(".good, .warn, .bad")
+
+
 async def press(page, name):
     await page.get_by_role("button", name=name, exact=True).click()
 

@@ -4,97 +4,101 @@ import pytest
 from playwright.async_api import expect
 
 from tests.console.data import MARKUP
-from tests.console.pages import card, press
+from tests.console.pages import card, coloured, column, figure, press, verdict
+from tests.console.reports import DESCRIBE, busiest, cluster, ended, finding, node, report, step
 
 pytestmark = [pytest.mark.extended, pytest.mark.asyncio(loop_scope="module")]
-
-COUNTS = ("checks", "forwarded", "unanswered", "answered_for_peers", "cache_lookups", "cache_hits")
-
-
-def step(calls=0, **more):
-    """Five seconds. Counts are text, as in the JSON of the API."""
-    counts = {"checks": calls, "memory_bytes": 2**27} | {name: more.pop(name) for name in COUNTS if name in more}
-    texts = {name: str(count) for name, count in (dict.fromkeys(COUNTS, 0) | counts).items()}
-    return {"length_s": 5, "calls": [str(calls)] * 2, "errors": {}, "refusals": {}, "cpu_s": 0.5, **texts, **more}
-
-
-def node(address, steps, **more):
-    sizes = {"memory_limit_bytes": str(2**30), "index_bytes": "1024", "index_limit_bytes": str(2**29)}
-    load = {"health": "serving", "bounds_s": [0.01], "tenants": [], "tenant_count": 0, "intervals": steps, **sizes}
-    return {"address": address, "zone": "", "share": 0.3, "state": "serving", "problem": "", "load": load | more}
-
-
-def cluster(*nodes):
-    return {"distributed": True, "nodes": nodes}
-
-
-async def report(page, *nodes):
-    await page.route("**/cluster/describe", lambda route: route.fulfill(json=cluster(*nodes)))
-
-
-def column(page, name):
-    return page.locator(f"[data-label='{name}']")
 
 
 async def test_load_that_has_just_begun_shows_at_once_with_its_errors_and_owners(show, page):
     idle = [step()] * 10
-    called = node("a:1", [*idle, *[step(110, forwarded=70, errors={"NOT_FOUND": "55"})] * 2])
-    await report(page, called, *(node(name, [*idle, *[step(answered_for_peers=35)] * 2]) for name in ("b:1", "c:1")))
+    busy = step(110, forwarded=70, check=ended(55, failed=55), write=ended(3, failed=1), other=ended(1, refused=5))
+    owners = (node(name, [*idle, *[step(answered_for_peers=35)] * 2]) for name in ("b:1", "c:1"))
+    await report(page, node("a:1", [*idle, busy, busy]), *owners)
     await show("cluster")
-    values = ["22/s", "14/s", "14/s", "≤ 10 ms", "50 %", "0 %", "10 %", "12.5 %"]
+    values = ["50 %", "25 %", "0 %", "4.2 %", "0 %", "22/s", "14/s", "≤ 10 ms", "10 %", "12.5 %"]
     await expect(page.locator(".figures .value")).to_have_text(values)
-    await expect(card(page, "Summary")).to_contain_text("50 % of checks fail. In the last minute: 110 NOT_FOUND.")
-    await expect(column(page, "Health")).to_have_text(["errors", "serving", "serving"])
+    await expect(figure(page, "Failed writes")).to_contain_text("2 of 8 in the last minute")
     await expect(column(page, "For peers").locator(".value")).to_have_text(["0/s", "7/s", "7/s"])
 
 
-@pytest.mark.parametrize(
-    ("steps", "more", "title", "text"),
-    [
-        ([step(10)] * 12, {}, "Healthy", "1 of 1 node serving"),
-        ([step(10, refusals={"RESOURCE_EXHAUSTED": "2"})] * 12, {}, "Unhealthy", "20 % of checks are refused"),
-        ([step(1, checks=100, errors={"NOT_FOUND": "1"})] * 12, {}, "Needs attention", "1 % of checks fail"),
-        (
-            [step(10, errors={"INTERNAL": "9"}), *[step(10)] * 11],
-            {},
-            "Needs attention",
-            "failed earlier. In the last minute: 9",
-        ),
-        ([step(cpu_s=4.9)] * 12, {}, "Needs attention", "CPU is near"),
-        ([step()] * 12, {"memory_limit_bytes": str(2**27 + 1)}, "Needs attention", "memory is near"),
-        ([step()] * 12, {"health": "the store does not answer"}, "Unhealthy", "the store does not answer"),
-        ([step()] * 2, {}, "Partly unknown", "started less than a minute ago"),
-        ([step() | {"calls": []}] * 12, {"bounds_s": []}, "Partly unknown", "calls and errors unknown"),
-    ],
-)
-async def test_the_summary_says_what_is_wrong(show, page, steps, more, title, text):
-    await report(page, node("a:1", steps, **more))
+async def test_findings_are_shown_as_text_and_colour_only_what_they_name(show, page):
+    failing = node("a:1", [step(1000, write=ended(failed=1))] * 12)
+    found = finding("failing", "writes_failing", "a:1", text=f"Writes {MARKUP}", cause=MARKUP, advice=f"Fix {MARKUP}")
+    await report(page, failing, node("b:1", [step(1000)] * 12), state="failing", findings=[found])
     await show("cluster")
-    await expect(card(page, "Summary").get_by_role("heading")).to_contain_text(title)
-    await expect(card(page, "Summary")).to_contain_text(text)
+    await expect(verdict(page)).to_have_text("Failing")
+    lines = [f"Writes {MARKUP}", f"Cause: {MARKUP}", f"What to do: Fix {MARKUP}", "Nodes: a:1"]
+    await expect(card(page, "Summary").locator("li p")).to_have_text(lines)
+    await expect(page.locator(".figures .bad")).to_contain_text(["Failed writes100 %"])
+    await expect(page.locator("td .bad")).to_contain_text(["writes failing", "100 %"])
+    await expect(page.locator(".bad")).to_have_count(5)
+    await expect(page.locator(".good, .warn")).to_have_count(0)
+
+
+async def test_no_figure_is_alarming_in_a_cluster_that_the_node_calls_healthy(show, page):
+    odd = step(10, check=ended(5, failed=1, refused=4, invalid=990), cpu_s=4.9)
+    await report(page, node("a:1", [odd] * 12), findings=[finding("note", "checks_failing", "a:1")])
+    await show("cluster")
+    await expect(verdict(page)).to_have_text("Healthy")
+    await expect(figure(page, "invalid requests").locator(".value")).to_have_text("99 %")
+    await expect(figure(page, "Failed checks").locator(".value")).to_have_text("10 %")
+    await expect(page.locator(".badge.good")).to_have_text("serving")
+    await expect(page.locator(".bad, .warn")).to_have_count(0)
+
+
+@pytest.mark.parametrize(("state", "title"), [("degraded", "Degraded"), ("unknown", "Unknown"), ("novel", "Unknown")])
+async def test_nothing_is_green_or_red_under_a_verdict_in_between(show, page, state, title):
+    await report(page, node("a:1", [step(10)] * 12), state=state, findings=[finding(state, "novel")])
+    await show("cluster")
+    await expect(verdict(page)).to_have_text(title)
+    await expect(page.locator(".good, .bad")).to_have_count(0)
+
+
+async def test_a_report_without_a_verdict_is_unknown(show, page):
+    older = step(10)
+    del older["outcomes"]
+    await page.route(DESCRIBE, lambda route: route.fulfill(json={"nodes": [node("a:1", [older] * 12)]}))
+    await show("cluster")
+    await expect(verdict(page)).to_have_text("Unknown")
+    await expect(card(page, "Summary")).to_contain_text("a:1, gives no verdict")
+    await expect(figure(page, "Failed writes").locator(".value")).to_have_text("unknown")
+    await expect(figure(page, "Checks received").locator(".value")).to_have_text("2/s")
+    await expect(card(page, "Your busiest tenants")).to_contain_text("Unknown")
+    await expect(coloured(page)).to_have_count(0)
+
+
+async def test_the_busiest_tenants_are_ranked_three_ways(show, page):
+    counted = busiest({"slow": (9, 0, 30), MARKUP: (100, 2, 2), "wrong": (20, 10, 1)})
+    await report(page, node("a:1", [step()], busiest_tenants=counted), busiest_tenants=counted)
+    await show("cluster")
+    tenants = card(page, "Your busiest tenants")
+    await expect(tenants.locator("tbody tr").first.locator("td")).to_have_text(["slow", "9", "0", "30 s", ""])
+    for order, names in (("Calls", [MARKUP, "wrong", "slow"]), ("Errors", ["wrong", MARKUP, "slow"])):
+        await page.get_by_label("Rank by").select_option(order)
+        await expect(column(tenants, "Tenant")).to_have_text(names)
+    await expect(tenants).not_to_contain_text("Partial")
+
+
+async def test_the_busiest_tenants_say_why_they_are_partial(show, page):
+    counted = busiest({f"t{number}": (number, 0, 1) for number in range(30)}, partial=True)
+    await report(page, node("a:1", [step()], busiest_tenants=counted), node("b:1", [step()]), busiest_tenants=counted)
+    await show("cluster")
+    tenants = card(page, "Your busiest tenants")
+    await expect(tenants.get_by_role("note")).to_contain_text(["more tenants were active", "1 node are unknown"])
+    await expect(column(tenants, "Tenant")).to_have_count(10)
 
 
 async def test_what_a_node_does_not_report_is_unknown(show, page):
     older = node("b:1", []) | {"load": {"health": "serving", "bounds_s": [0.01], "tenants": [], "tenant_count": 0}}
     down = node("c:1", []) | {"state": "unreachable", "problem": MARKUP, "load": None}
-    await report(page, node("a:1", [step(10)] * 3), older, down)
+    await report(page, node("a:1", [step(10)] * 3), older, down, state="unknown")
     await show("cluster")
-    for name, known in (("Received", "2/s"), ("Errors", "0 %"), ("CPU", "10 %"), ("Memory", "128 MiB of 1 GiB")):
+    for name, known in (("Received", "2/s"), ("Failed checks", "0 %"), ("CPU", "10 %"), ("Memory", "128 MiB of 1 GiB")):
         await expect(column(page, name)).to_contain_text([known, "unknown", "unknown"])
     await expect(column(page, "Received").locator("rect.unknown")).to_have_count(9)
-    await expect(page.locator(".badge.good")).to_have_count(1)
     await expect(page.locator(".figures .note").first).to_contain_text("2 nodes unknown")
     await expect(column(page, "Health").last).to_contain_text(MARKUP)
-
-
-async def test_old_figures_vanish_while_the_node_is_unreachable(show, page):
-    await show("cluster")
-    await expect(card(page, "Summary")).to_be_visible()
-    await page.route("**/cluster/describe", lambda route: route.abort())
-    await expect(page.get_by_role("alert")).to_contain_text("The node cannot be reached")
-    await expect(card(page, "Summary")).to_have_count(0)
-    await page.unroute("**/cluster/describe")
-    await expect(card(page, "Summary")).to_be_visible()
 
 
 async def test_tenants_are_sorted_and_a_search_finds_unlisted_ones(show, page):
@@ -106,7 +110,7 @@ async def test_tenants_are_sorted_and_a_search_finds_unlisted_ones(show, page):
         found = [tenant for tenant in held if search in tenant["tenant_id"].lower()]
         await route.fulfill(json=cluster(node("a:1", [step()], tenants=found[:3], tenant_count=len(found))))
 
-    await page.route("**/cluster/describe", describe)
+    await page.route(DESCRIBE, describe)
     await show("cluster")
     await expect(column(page, "Tenant")).to_have_text(["t10", "t9", MARKUP])
     await expect(card(page, "Your tenants in memory")).to_contain_text("This list is incomplete")

@@ -125,7 +125,7 @@ async def test_a_cluster_of_three(database, page):
             await press(page, "Find owner")
             await expect(card(page, "Ring")).to_contain_text(re.compile(r":\d+ owns this check \(zone west-"))
             await expect(card(page, "Your tenants in memory")).to_contain_text("t1")
-        await expect(card(page, "Summary")).to_contain_text("Unhealthy · 2 of 3")
+        await expect(card(page, "Summary")).to_contain_text(re.compile("(Degraded|Failing)2 of 3"))
         await expect(rows(page).filter(has_text="west-c")).to_contain_text("it left the cluster, but is still listed")
         await page.get_by_role("link", name="Decisions").click()
         await expect(page.get_by_text("decisions.enabled switches it on")).to_be_visible()

@@ -76,17 +76,6 @@ export function Verdict({ can }: { can: string }) {
   return can === DENIED ? <span class="badge bad">Denied</span> : <span class="badge warn">Failed</span>;
 }
 
-export function LiveSwitch({ isLive, onChange }: { isLive: boolean; onChange: (isLive: boolean) => void }) {
-  return (
-    <>
-      <span class={isLive ? "badge good" : "badge"}>{isLive ? "Live" : "Paused"}</span>
-      <button type="button" onClick={() => onChange(!isLive)}>
-        {isLive ? "Pause" : "Resume"}
-      </button>
-    </>
-  );
-}
-
 export const Time = ({ time }: { time: string }) => (
   <time dateTime={time} title={time}>
     {timeText(time)}

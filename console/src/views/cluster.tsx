@@ -1,21 +1,24 @@
 // The view "Cluster": whether the cluster is well, and where its work goes.
-import { call, hasStatus, Status } from "../api";
 import { bytesText, countText, numberText } from "../format";
-import { pause, useFeed } from "../loading";
-import type { ClusterNode, ClusterState } from "../messages";
+import { type Live, useLive } from "../live";
+import type { ClusterFinding, ClusterNode, ClusterState } from "../messages";
+import { Age } from "../parts/freshness";
 import { Card, Table } from "../parts/layout";
-import { Await, Failure } from "../parts/states";
+import { Await } from "../parts/states";
 import type { Route } from "../route";
-import { Summary, statusOf, statusTone } from "./findings";
+import { Busiest } from "./busiest";
+import { findingsAbout, HealthBadge, Silence, Summary, type Tone, toneOf } from "./findings";
 import {
   CHECKS,
   CPU,
   callsOf,
-  ERRORS,
+  FAILED_CHECKS,
+  FAILED_OTHERS,
+  FAILED_WRITES,
   FOR_PEERS,
   FORWARDED,
-  failuresOf,
   HITS,
+  INVALID,
   lastMinute,
   latest,
   MEDIAN,
@@ -23,89 +26,92 @@ import {
   type Measure,
   memoryOf,
   RECEIVED,
-  REFRESH_MS,
-  REFUSALS,
+  REFUSED,
+  type Share,
   SLOWEST,
   STEPS,
   seriesOf,
   textOf,
-  toneOf,
   total,
 } from "./rates";
+import { describeCluster, outdated, REFRESH_MS } from "./reports";
 import { NodeName, RingCard } from "./ring";
 import { Tenants } from "./tenants";
 
 const TRAFFIC = [RECEIVED, FORWARDED, FOR_PEERS];
 const COLUMNS: [string, Measure][] = [
+  ["Failed checks", FAILED_CHECKS],
+  ["Failed writes", FAILED_WRITES],
+  ["Failed others", FAILED_OTHERS],
+  ["Refused", REFUSED],
   ["Received", RECEIVED],
   ["Forwarded", FORWARDED],
   ["For peers", FOR_PEERS],
-  ["Errors", ERRORS],
-  ["Refusals", REFUSALS],
   ["99th perc.", SLOWEST],
   ["Cache hits", HITS],
   ["CPU", CPU],
 ];
 
-/** While the node is unreachable or overloaded, the view shows that in place of old figures, and keeps asking. */
+/** Without a current report, the view says so, shows each figure as unknown, and keeps asking. */
 export function Cluster(route: Route) {
-  const loaded = useFeed<ClusterState | Error>("", async (publish, signal) => {
-    for (;;) {
-      try {
-        publish(await call<ClusterState>("cluster/describe", {}, signal));
-      } catch (error) {
-        if (!hasStatus(error, Status.unavailable) && !hasStatus(error, Status.exhausted)) throw error;
-        publish(error as Error);
-      }
-      await pause(REFRESH_MS, signal);
-    }
-  });
+  const live = useLive<ClusterState>("", REFRESH_MS, (signal) => describeCluster("", signal));
+  if (live.problem && !live.value) return <Silence live={live} />;
   return (
-    <Await loaded={loaded}>
-      {(found) =>
-        found instanceof Error ? (
-          <Failure error={found} retry={loaded.reload} />
-        ) : (
-          <Overview cluster={found} route={route} />
-        )
-      }
+    <Await loaded={live}>
+      {(report) => (
+        <>
+          {live.problem ? <Silence live={live} /> : <Summary cluster={report} live={live} />}
+          <Overview report={live.problem ? outdated(report) : report} live={live} route={route} />
+        </>
+      )}
     </Await>
   );
 }
 
-function Overview({ cluster, route }: { cluster: ClusterState; route: Route }) {
-  const nodes = cluster.nodes.toSorted((a, b) => a.zone.localeCompare(b.zone) || a.address.localeCompare(b.address));
+function Overview({ report, live, route }: { report: ClusterState; live: Live<unknown>; route: Route }) {
+  const nodes = report.nodes.toSorted((a, b) => a.zone.localeCompare(b.zone) || a.address.localeCompare(b.address));
+  const cluster = { ...report, nodes };
   return (
     <>
-      <Summary nodes={nodes} />
-      <p class="muted small caption">
-        Checks and lookups of all tenants. Figures show the last 10 seconds, and charts the last minute.
+      <p class="caption inline spread">
+        <span class="muted small">
+          Calls of all tenants. Figures show the last 10 seconds, and charts the last minute.
+        </span>
+        <Age of={live} />
       </p>
-      <Figures nodes={nodes} />
-      <Card title="Nodes">
-        <Nodes nodes={nodes} />
+      <Figures nodes={nodes} findings={cluster.verdict?.findings ?? []} />
+      <Card title="Nodes" actions={<Age of={live} />}>
+        <Nodes cluster={cluster} />
       </Card>
-      <RingCard cluster={{ ...cluster, nodes }} route={route} />
-      <Tenants nodes={nodes} />
+      <Busiest cluster={cluster} live={live} />
+      <RingCard cluster={cluster} live={live} route={route} />
+      <Tenants nodes={nodes} live={live} />
     </>
   );
 }
 
-function Figures({ nodes }: { nodes: ClusterNode[] }) {
+/** The colour of a figure is that of the verdict's finding about it. */
+const figureTone = (measure: Measure, findings: ClusterFinding[]) =>
+  toneOf(findings.filter(({ kind }) => measure.findings?.includes(kind)));
+
+function Figures({ nodes, findings }: { nodes: ClusterNode[]; findings: ClusterFinding[] }) {
   const [now, minute] = [latest(nodes), lastMinute(nodes)];
   const inMinute = (count: number) => `${numberText(count)} in the last minute`;
+  const outOf = ({ part, whole }: Share) => `${numberText(total(minute, part))} of ${inMinute(total(minute, whole))}`;
   const hasBulks = total(now, (each) => each.checks) > total(now, callsOf);
   const figures: [name: string, measure: Measure, note: string][] = [
+    ["Failed checks", FAILED_CHECKS, outOf(FAILED_CHECKS)],
+    ["Failed writes", FAILED_WRITES, outOf(FAILED_WRITES)],
+    ["Failed other calls", FAILED_OTHERS, outOf(FAILED_OTHERS)],
+    ["Refused for overload or limits", REFUSED, outOf(REFUSED)],
+    ["Callers' invalid requests", INVALID, outOf(INVALID)],
     [
-      "Calls received",
+      "Checks received",
       RECEIVED,
-      hasBulks ? `${textOf(CHECKS, CHECKS.of(now))} checks, with bulk items` : inMinute(total(minute, callsOf)),
+      hasBulks ? `${textOf(CHECKS, CHECKS.of(now))} with bulk items` : inMinute(total(minute, callsOf)),
     ],
-    ["Forwarded", FORWARDED, inMinute(total(minute, (each) => each.forwarded))],
-    ["Answered for peers", FOR_PEERS, inMinute(total(minute, (each) => each.answered_for_peers))],
-    ["Latency, 99th percentile", SLOWEST, `median ${textOf(MEDIAN, MEDIAN.of(now))}`],
-    ["Errors", ERRORS, inMinute(failuresOf(minute, "errors"))],
-    ["Refusals", REFUSALS, inMinute(failuresOf(minute, "refusals"))],
+    ["Checks forwarded", FORWARDED, inMinute(total(minute, (each) => each.forwarded))],
+    ["Check latency, 99th percentile", SLOWEST, `median ${textOf(MEDIAN, MEDIAN.of(now))}`],
     ["CPU, busiest node", CPU, "of one core"],
     ["Memory, fullest node", MEMORY, "of its limit"],
   ];
@@ -113,11 +119,12 @@ function Figures({ nodes }: { nodes: ClusterNode[] }) {
     <dl class="figures">
       {figures.map(([name, measure, note]) => {
         const value = measure.of(now);
+        const tone = figureTone(measure, findings);
         const unknown = nodes.filter((node) => measure.of(latest([node])) === undefined).length;
         return (
-          <div key={name} class={`card ${toneOf(measure, value)}`}>
+          <div key={name} class={`card ${tone}`}>
             <dt>{name}</dt>
-            <dd class="value">{textOf(measure, value)}</dd>
+            <dd class={value === undefined ? "value unknown" : "value"}>{textOf(measure, value)}</dd>
             <dd class="note muted small">
               {value !== undefined && note}
               {value !== undefined && unknown > 0 && <div>{countText(unknown, "node")} unknown</div>}
@@ -133,7 +140,10 @@ function Figures({ nodes }: { nodes: ClusterNode[] }) {
 }
 
 /** The charts of a column have one scale, and so have those of the three kinds of calls. */
-function Nodes({ nodes }: { nodes: ClusterNode[] }) {
+function Nodes({ cluster }: { cluster: ClusterState }) {
+  const { nodes, verdict } = cluster;
+  const toneAt = (node: ClusterNode, measure: Measure) =>
+    figureTone(measure, findingsAbout(node, verdict?.findings ?? []));
   const each = nodes.map((node) => [node]);
   const columns = COLUMNS.map(([, measure]) => ({
     measure,
@@ -153,30 +163,21 @@ function Nodes({ nodes }: { nodes: ClusterNode[] }) {
           </div>
         </>,
         <>
-          <HealthBadge node={node} />
+          <HealthBadge node={node} verdict={verdict} />
           <div class="muted small problem">{node.problem}</div>
         </>,
-        ...columns.map((column) => <Reading node={node} {...column} />),
-        <Memory node={node} />,
+        ...columns.map((column) => <Reading node={node} tone={toneAt(node, column.measure)} {...column} />),
+        <Memory node={node} tone={toneAt(node, MEMORY)} />,
       ])}
     />
   );
 }
 
-/** Green only for a node that serves, and whose calls are known to succeed. */
-function HealthBadge({ node }: { node: ClusterNode }) {
-  if (statusTone(node)) return <span class={`badge ${statusTone(node)}`}>{statusOf(node)}</span>;
-  const now = latest([node]);
-  const [errors, refusals] = [ERRORS, REFUSALS].map((measure) => toneOf(measure, measure.of(now)));
-  if (errors || refusals) return <span class={`badge ${errors || refusals}`}>{errors ? "errors" : "refusals"}</span>;
-  return <span class={ERRORS.of(now) === undefined ? "badge" : "badge good"}>serving</span>;
-}
-
-function Reading({ node, measure, scale }: { node: ClusterNode; measure: Measure; scale: number }) {
+function Reading({ node, measure, scale, tone }: { node: ClusterNode; measure: Measure; scale: number; tone: Tone }) {
   const value = measure.of(latest([node]));
   if (value === undefined) return <span class="muted nowrap">unknown</span>;
   return (
-    <div class={`reading ${toneOf(measure, value)}`}>
+    <div class={`reading ${tone}`}>
       <span class="value">{textOf(measure, value)}</span>
       <Chart measure={measure} nodes={[node]} scale={scale} />
     </div>
@@ -184,14 +185,14 @@ function Reading({ node, measure, scale }: { node: ClusterNode; measure: Measure
 }
 
 /** The process against its limit, and the index against its budget. */
-function Memory({ node }: { node: ClusterNode }) {
+function Memory({ node, tone }: { node: ClusterNode; tone: Tone }) {
   const { load } = node;
   if (!load?.intervals?.length) return <span class="muted nowrap">unknown</span>;
   const against = (used?: number | string, limit?: string) =>
     `${bytesText(Number(used))} of ${bytesText(Number(limit))}`;
   const used = memoryOf(load.intervals);
   return (
-    <div class={`reading ${toneOf(MEMORY, MEMORY.of(latest([node])))}`}>
+    <div class={`reading ${tone}`}>
       <span class="value">{used ? against(used, load.memory_limit_bytes) : "unknown"}</span>
       <div class="muted small">index {against(load.index_bytes, load.index_limit_bytes)}</div>
     </div>
@@ -221,7 +222,7 @@ function Chart({ measure, nodes, scale }: { measure: Measure; nodes: ClusterNode
         return (
           <rect
             key={step}
-            class={value === undefined ? "unknown" : toneOf(measure, value)}
+            class={value === undefined ? "unknown" : undefined}
             x={step}
             y={1 - height}
             width={0.85}

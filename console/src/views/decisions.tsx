@@ -1,12 +1,14 @@
 // The view "Decisions": follows the decision log.
-import { useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { call, collect, stream, tenantPath } from "../api";
 import { csvName, durationText, numberText, typeOf } from "../format";
-import { pause, useFeed, useLoad, usePages } from "../loading";
+import { useLive } from "../live";
+import { useLoad, usePages } from "../loading";
 import { ALLOWED, type ClusterState, DENIED, type Decision } from "../messages";
 import { type CsvFile, Download, type Progress } from "../parts/download";
 import { Choice, Field, Form, requireOption } from "../parts/fields";
-import { Card, Id, LiveSwitch, Muted, Pager, Table, Time, Verdict } from "../parts/layout";
+import { LiveSwitch, NotLive } from "../parts/freshness";
+import { Card, Id, Muted, Pager, Table, Time, Verdict } from "../parts/layout";
 import { isOngoing, PeriodFields, periodName, periodOf } from "../parts/period";
 import { Await, Notice } from "../parts/states";
 import { go, href, type Params, type Route } from "../route";
@@ -63,29 +65,29 @@ function DecisionList({ tenant, params }: Route) {
   const [isDownloading, setDownloading] = useState(false);
   const canFollow = pages.number === 1 && isOngoing(params);
   const isPaused = canFollow && frozen !== undefined;
-  const loaded = useFeed<Decision[]>([pages.token, isPaused], async (publish, signal) => {
-    if (isPaused) return publish(frozen);
+  const refreshMs = canFollow && !isPaused ? REFRESH_MS : null;
+  const recently = useMemo(() => new Date(Date.now() - CLOCK_SKEW_MS).toISOString(), [refreshMs]);
+  // Polling bounds the work for each viewer; following would send every check of a busy node.
+  const loaded = useLive<Decision[]>([pages.token, isPaused], refreshMs, async (signal, page) => {
+    if (isPaused) return frozen;
     const filter = filterOf(params);
-    let page = await readPage(tenant, filter, pages.token, signal);
-    publish(page);
-    // Polling bounds the work for each viewer; following would send every check of a busy node.
-    const recently = new Date(Date.now() - CLOCK_SKEW_MS).toISOString();
+    if (!page) return readPage(tenant, filter, pages.token, signal);
     const earliest = filter.since && filter.since > recently ? filter.since : recently;
-    while (canFollow) {
-      await pause(REFRESH_MS, signal);
-      const since = page.length === PAGE_SIZE ? page.at(-1)?.time : earliest;
-      const fresh = await readPage(tenant, { ...filter, since }, "", signal);
-      const ids = new Set(fresh.map((each) => each.id));
-      page = [...fresh, ...page.filter((each) => !ids.has(each.id))].slice(0, PAGE_SIZE);
-      publish(page);
-    }
+    const since = page.length === PAGE_SIZE ? page.at(-1)?.time : earliest;
+    const fresh = await readPage(tenant, { ...filter, since }, "", signal);
+    const ids = new Set(fresh.map((each) => each.id));
+    return [...fresh, ...page.filter((each) => !ids.has(each.id))].slice(0, PAGE_SIZE);
   });
   const nodes = useLoad("", nodesNote);
   const oldest = loaded.value?.length === PAGE_SIZE ? loaded.value.at(-1) : undefined;
   const actions = loaded.value && (
     <>
       {canFollow && (
-        <LiveSwitch isLive={!isPaused} onChange={(isLive) => setFrozen(isLive ? undefined : loaded.value)} />
+        <LiveSwitch
+          list={loaded}
+          isPaused={isPaused}
+          onChange={(pauses) => setFrozen(pauses ? loaded.value : undefined)}
+        />
       )}
       <button type="button" disabled={isDownloading} onClick={() => setDownloading(true)}>
         Download CSV
@@ -102,6 +104,7 @@ function DecisionList({ tenant, params }: Route) {
           onEnd={() => setDownloading(false)}
         />
       )}
+      <NotLive list={loaded} />
       <Await loaded={loaded}>
         {(decisions) => (
           <>

@@ -1,116 +1,117 @@
-// Says in a few lines whether the cluster is well, for the view "Cluster".
-import { countText, numberText } from "../format";
-import type { ClusterNode } from "../messages";
-import {
-  CPU,
-  ERRORS,
-  lastMinute,
-  latest,
-  MEMORY,
-  type Measure,
-  REFUSALS,
-  SLOWEST,
-  STEPS,
-  statusesOf,
-  type Tone,
-  textOf,
-  toneOf,
-  total,
-} from "./rates";
+// Shows the node's verdict on the cluster. The console judges nothing: each colour of the view comes from a finding.
+import { ageText, countText } from "../format";
+import type { Live } from "../live";
+import type { ClusterFinding, ClusterNode, ClusterState } from "../messages";
+import { Age } from "../parts/freshness";
 
-const MAX_NAMED = 3;
+const MAX_NAMED = 5;
 
-/** A finding without a tone says what is not known. */
-type Finding = [tone: Tone, text: string];
+export type Tone = "" | "good" | "warn" | "bad";
 
-export const statusOf = ({ state, load }: ClusterNode) => (state === "serving" && load ? load.health : state);
+/** By a verdict's state, or a finding's severity. */
+const LOOKS = new Map<string, { title: string; tone: Tone }>([
+  ["healthy", { title: "Healthy", tone: "good" }],
+  ["degraded", { title: "Degraded", tone: "warn" }],
+  ["failing", { title: "Failing", tone: "bad" }],
+  ["note", { title: "Note", tone: "" }],
+]);
 
-/** Joining, warming up and leaving are part of a rollout; a store that does not answer is not. */
-export const statusTone = (node: ClusterNode): Tone =>
-  statusOf(node) === "serving" ? "" : node.problem || statusOf(node).startsWith("the store") ? "bad" : "warn";
+const lookOf = (state = "") => LOOKS.get(state) ?? { title: "Unknown", tone: "" };
 
-export function Summary({ nodes }: { nodes: ClusterNode[] }) {
-  const findings = [...ofHealth(nodes), ...ofFailures(nodes), ...ofLoad(nodes)];
-  const unknowns = ofUnknowns(nodes);
-  const [tone, title] = findings.some(([each]) => each === "bad")
-    ? ["bad", "Unhealthy"]
-    : findings.length
-      ? ["warn", "Needs attention"]
-      : unknowns.length
-        ? ["", "Partly unknown"]
-        : ["good", "Healthy"];
-  const lines = [...findings.sort(([a], [b]) => a.localeCompare(b)), ...unknowns];
+/** The colour of the worst finding, which is the first. */
+export const toneOf = (findings: ClusterFinding[]) => lookOf(findings[0]?.severity).tone;
+
+export const findingsAbout = (node: ClusterNode, findings: ClusterFinding[]) =>
+  findings.filter(({ nodes }) => nodes.includes(node.address));
+
+export function Summary({ cluster, live }: { cluster: ClusterState; live: Live<unknown> }) {
+  const { verdict, nodes } = cluster;
+  const { title, tone } = lookOf(verdict?.state);
+  const reporting = nodes.filter((node) => node.load).length;
   return (
     <section class={`summary ${tone}`} aria-label="Summary">
-      <h2 aria-live="polite">
-        {title} · {nodes.filter((node) => !statusTone(node)).length} of {countText(nodes.length, "node")} serving
-      </h2>
-      {lines.length > 0 && (
-        <ul>
-          {lines.map(([, text]) => (
-            <li key={text}>{text}</li>
-          ))}
-        </ul>
+      <header>
+        <h2 aria-live="polite">{title}</h2>
+        <span class="muted small">
+          {reporting} of {countText(nodes.length, "node")} reported · <Age of={live} />
+        </span>
+      </header>
+      {verdict ? (
+        <Findings findings={verdict.findings} nodes={nodes} />
+      ) : (
+        <p>
+          The node that answered, <code>{nodes[0]?.address}</code>, gives no verdict: its release is 0.5.0 or earlier.
+          Upgrade it, or open the console of a newer node.
+        </p>
       )}
     </section>
   );
 }
 
-/** One finding for all the nodes to which it applies. */
-function about(nodes: ClusterNode[], tone: Tone, text: string): Finding[] {
-  const names = nodes.slice(0, MAX_NAMED).map((node) => node.address);
-  const more = nodes.length > MAX_NAMED ? ` and ${nodes.length - MAX_NAMED} more` : "";
-  return nodes.length ? [[tone, `${names.join(", ")}${more}: ${text}.`]] : [];
-}
-
-function ofHealth(nodes: ClusterNode[]): Finding[] {
-  const statuses = new Map(nodes.filter(statusTone).map((node) => [statusOf(node), statusTone(node)]));
-  return [...statuses].flatMap(([status, tone]) =>
-    about(
-      nodes.filter((node) => statusOf(node) === status),
-      tone,
-      status,
-    ),
+/** Takes the place of the summary while there is no current answer. */
+export function Silence({ live }: { live: Live<ClusterState> }) {
+  const address = live.value?.nodes[0]?.address;
+  return (
+    <section class="summary silent" aria-label="Summary">
+      <header>
+        <h2 aria-live="polite">Unknown: no report from the console's node</h2>
+      </header>
+      <p>
+        <strong>
+          {address ? `The last report came from ${address}, ${ageText(live.ageMs)} ago.` : "No report has arrived."}
+        </strong>{" "}
+        {live.problem}
+      </p>
+      <p>
+        The console keeps asking. The node may hang, be down or be cut off from you, while the others still serve. To
+        find out, open the console of another node, or run <code>ringward cluster status</code>.
+      </p>
+    </section>
   );
 }
 
-/** Failures that have stopped are a warning until they are a minute old. */
-function ofFailures(nodes: ClusterNode[]): Finding[] {
-  const [now, minute] = [latest(nodes), lastMinute(nodes)];
-  const kinds = [
-    ["errors", ERRORS, "fail", "failed"],
-    ["refusals", REFUSALS, "are refused", "were refused"],
-  ] as const;
-  return kinds.flatMap(([kind, measure, present, past]): Finding[] => {
-    const share = measure.of(now);
-    const tone = toneOf(measure, share);
-    if (!tone && !toneOf(measure, measure.of(minute))) return [];
-    const statuses = statusesOf(minute, kind).map(([status, count]) => `${numberText(count)} ${status}`);
-    const start = tone ? `${textOf(measure, share)} of checks ${present}.` : `Checks ${past} earlier.`;
-    return [[tone || "warn", `${start} In the last minute: ${statuses.join(", ")}.`]];
-  });
+function Findings({ findings, nodes }: { findings: ClusterFinding[]; nodes: ClusterNode[] }) {
+  if (!findings.length) return null;
+  return (
+    <ul class="findings">
+      {findings.map((finding, index) => {
+        const { title, tone } = lookOf(finding.severity);
+        return (
+          <li key={index}>
+            <span class={`severity ${tone || "plain"}`}>{title}</span>
+            <div>
+              <p class={finding.severity === "note" ? undefined : "strong"}>{finding.text}</p>
+              <Detail name="Cause" text={finding.cause} />
+              <Detail name="What to do" text={finding.advice} />
+              <Detail name="Nodes" text={nodes.length > 1 ? namesOf(finding.nodes) : ""} />
+            </div>
+          </li>
+        );
+      })}
+    </ul>
+  );
 }
 
-function ofLoad(nodes: ClusterNode[]): Finding[] {
-  const high = (measure: Measure) => nodes.filter((node) => toneOf(measure, measure.of(latest([node]))));
-  const unanswered = nodes.filter((node) => total(latest([node]), (each) => each.unanswered));
-  return [
-    ...about(high(SLOWEST), "warn", "more than one call in a hundred takes over a second"),
-    ...about(high(CPU), "warn", "CPU is near a full core, which is about all that a node can use"),
-    ...about(high(MEMORY), "warn", "memory is near its limit"),
-    ...about(unanswered, "warn", "forwarded checks got no answer from their owner, and were answered here"),
-  ];
+function Detail({ name, text }: { name: string; text: string }) {
+  if (!text) return null;
+  return (
+    <p>
+      <span class="muted">{name}:</span> {text}
+    </p>
+  );
 }
 
-function ofUnknowns(nodes: ClusterNode[]): Finding[] {
-  const reachable = nodes.filter((node) => !node.problem);
-  const older = reachable.filter(({ load }) => !load?.intervals?.length);
-  const current = reachable.filter((node) => !older.includes(node));
-  const unmeasured = current.filter(({ load }) => !load?.bounds_s.length);
-  const started = current.filter(({ load }) => (load?.intervals?.length ?? 0) < STEPS);
-  return [
-    ...about(older, "", "load unknown, since this release does not report it"),
-    ...about(unmeasured, "", "calls and errors unknown, since neither metrics nor the console are on"),
-    ...about(started, "", "started less than a minute ago; the time before is unknown"),
-  ];
+function namesOf(addresses: string[]): string {
+  const more = addresses.length > MAX_NAMED ? ` and ${addresses.length - MAX_NAMED} more` : "";
+  return addresses.slice(0, MAX_NAMED).join(", ") + more;
+}
+
+/** Green only in a healthy cluster. A serving node is labelled with the worst finding that names it. */
+export function HealthBadge({ node, verdict }: { node: ClusterNode; verdict: ClusterState["verdict"] }) {
+  const status = node.state === "serving" && node.load ? node.load.health : node.state;
+  const findings = findingsAbout(node, verdict?.findings ?? []);
+  const tone = toneOf(findings);
+  if (status !== "serving") return <span class={`badge ${tone}`}>{status}</span>;
+  if (tone) return <span class={`badge ${tone}`}>{findings[0]?.kind.replaceAll("_", " ")}</span>;
+  return <span class={verdict?.state === "healthy" ? "badge good" : "badge"}>serving</span>;
 }

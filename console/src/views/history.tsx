@@ -2,11 +2,13 @@
 import { useState } from "preact/hooks";
 import { call, tenantPath } from "../api";
 import { csvName, entityText, refText } from "../format";
-import { pause, useFeed, usePages } from "../loading";
+import { useLive } from "../live";
+import { usePages } from "../loading";
 import { type HistoryEntry, type Paged, SCHEDULE } from "../messages";
 import { type CsvFile, Download, type Progress } from "../parts/download";
 import { Choice, Field, Form, requireOption } from "../parts/fields";
-import { By, Card, FactCode, Id, LiveSwitch, Pager, Table, Time } from "../parts/layout";
+import { LiveSwitch, NotLive } from "../parts/freshness";
+import { By, Card, FactCode, Id, Pager, Table, Time } from "../parts/layout";
 import { isOngoing, PeriodFields, periodName, periodOf } from "../parts/period";
 import { Await, Notice } from "../parts/states";
 import { go, href, type Params, type Route } from "../route";
@@ -60,17 +62,18 @@ function ChangeList({ tenant, params, entities }: Route & { entities: Entities }
   const [isDownloading, setDownloading] = useState(false);
   const canFollow = pages.number === 1 && isOngoing(params);
   const isPaused = canFollow && frozen !== undefined;
-  const loaded = useFeed<HistoryPage>([pages.token, isPaused], async (publish, signal) => {
-    if (isPaused) return publish(frozen);
-    do {
-      publish(await readPage(tenant, params, pages.token, PAGE_SIZE, signal));
-      await pause(REFRESH_MS, signal);
-    } while (canFollow);
-  });
+  const refreshMs = canFollow && !isPaused ? REFRESH_MS : null;
+  const loaded = useLive<HistoryPage>([pages.token, isPaused], refreshMs, async (signal) =>
+    isPaused ? frozen : readPage(tenant, params, pages.token, PAGE_SIZE, signal),
+  );
   const actions = loaded.value && (
     <>
       {canFollow && (
-        <LiveSwitch isLive={!isPaused} onChange={(isLive) => setFrozen(isLive ? undefined : loaded.value)} />
+        <LiveSwitch
+          list={loaded}
+          isPaused={isPaused}
+          onChange={(pauses) => setFrozen(pauses ? loaded.value : undefined)}
+        />
       )}
       <button type="button" disabled={isDownloading} onClick={() => setDownloading(true)}>
         Download CSV
@@ -86,6 +89,7 @@ function ChangeList({ tenant, params, entities }: Route & { entities: Entities }
           onEnd={() => setDownloading(false)}
         />
       )}
+      <NotLive list={loaded} />
       <Await loaded={loaded}>
         {({ entries, continuous_token: next }) =>
           entries.length ? (

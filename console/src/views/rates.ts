@@ -1,20 +1,18 @@
 // Computes the figures of the view "Cluster" from the intervals of the last minute that nodes report.
 import { durationText, numberText, percentText } from "../format";
-import type { ClusterNode, LoadInterval, NodeLoad } from "../messages";
+import type { CallOutcomes, ClusterNode, LoadInterval, NodeLoad } from "../messages";
 
-export const REFRESH_MS = 2000;
 export const STEPS = 12;
 
 /** For each node that has reported on a time, its intervals of that time. */
 export type Period = { load: NodeLoad; intervals: LoadInterval[] }[];
 
-export type Tone = "" | "warn" | "bad";
-
 export interface Measure {
   /** Undefined if it is unknown, NaN if there was nothing to measure. */
   of: (period: Period) => number | undefined;
   text: (value: number) => string;
-  tone?: (value: number) => Tone;
+  /** The kinds of the findings that give the figure its colour. */
+  findings?: string[];
   /** A chart reaches at least this value. */
   scale: number;
 }
@@ -39,10 +37,8 @@ export const seriesOf = (measure: Measure, nodes: ClusterNode[]) =>
 export const textOf = (measure: Measure, value?: number) =>
   value === undefined ? "unknown" : Number.isNaN(value) ? "–" : measure.text(value);
 
-export const toneOf = (measure: Measure, value?: number): Tone => (value && measure.tone?.(value)) || "";
-
 type Count = (interval: LoadInterval) => number | string | undefined;
-type Failure = "errors" | "refusals";
+type Outcome = keyof CallOutcomes;
 
 const sum = (values: (number | string | undefined)[]) => values.reduce<number>((all, one) => all + Number(one ?? 0), 0);
 
@@ -50,15 +46,13 @@ export const total = (period: Period, count: Count) => sum(period.flatMap(({ int
 
 export const callsOf: Count = (interval) => interval.calls.at(-1);
 
-/** The failed checks of each status, most frequent first. */
-export function statusesOf(period: Period, kind: Failure): [status: string, count: number][] {
-  const statuses = new Set(period.flatMap(({ intervals }) => intervals.flatMap((each) => Object.keys(each[kind]))));
-  return [...statuses]
-    .map((status): [string, number] => [status, total(period, (each) => each[kind][status])])
-    .sort((a, b) => b[1] - a[1]);
-}
-
-export const failuresOf = (period: Period, kind: Failure) => total(period, (each) => sum(Object.values(each[kind])));
+/** The calls that ended in one of these ways: those of one kind, or of all. */
+const ended =
+  (outcomes: Outcome[], kind?: string): Count =>
+  (interval) => {
+    const kinds = Object.entries(interval.outcomes ?? {}).filter(([name]) => !kind || name === kind);
+    return sum(kinds.flatMap(([, counts]) => outcomes.map((outcome) => counts[outcome])));
+  };
 
 /** A figure of the nodes that measure their calls; unknown if none does. */
 const ofCalls = (figure: (period: Period) => number) => (period: Period) => {
@@ -75,12 +69,30 @@ const perSecond = (count: Count): Measure => ({
   scale: 1,
 });
 
-const failed = (kind: Failure): Measure => ({
-  of: ofCalls((period) => failuresOf(period, kind) / total(period, (each) => each.checks)),
+/** The share of some calls that ended in one way. */
+export interface Share extends Measure {
+  part: Count;
+  whole: Count;
+}
+
+const hasOutcomes = (interval: LoadInterval) => Object.keys(interval.outcomes ?? {}).length > 0;
+
+const shareOf = (part: Count, whole: Count, findings: string[]): Share => ({
+  of: (period) =>
+    period.some(({ intervals }) => intervals.some(hasOutcomes))
+      ? total(period, part) / total(period, whole)
+      : undefined,
   text: (share) => (share > 0 && share < 0.001 ? `< ${percentText(0.001)}` : percentText(share)),
-  tone: (share) => (share >= 0.05 ? "bad" : share >= 0.001 ? "warn" : ""),
   scale: 0.05,
+  part,
+  whole,
+  findings,
 });
+
+/** Invalid requests are left out of the whole, or a flood of them would hide the failures. */
+const VALID: Outcome[] = ["ok", "failed", "refused"];
+
+const failed = (kind: string, finding: string) => shareOf(ended(["failed"], kind), ended(VALID, kind), [finding]);
 
 /** The bound that this share of the calls stayed within. Infinity is beyond the last bound, which is ten seconds. */
 const latency = (share: number): Measure => ({
@@ -90,7 +102,6 @@ const latency = (share: number): Measure => ({
     return wanted ? (period[0]?.load.bounds_s.find(holds) ?? Number.POSITIVE_INFINITY) : Number.NaN;
   }),
   text: (bound) => (Number.isFinite(bound) ? `≤ ${durationText(bound)}` : "> 10 s"),
-  tone: (bound) => (bound > 1 ? "warn" : ""),
   scale: 0.01,
 });
 
@@ -98,7 +109,6 @@ const latency = (share: number): Measure => ({
 const usage = (shares: (period: Period) => number[]): Measure => ({
   of: (period) => shares(period).sort((a, b) => b - a)[0],
   text: percentText,
-  tone: (share) => (share >= 0.9 ? "warn" : ""),
   scale: 1,
 });
 
@@ -108,14 +118,20 @@ export const RECEIVED: Measure = { ...perSecond(callsOf), of: ofCalls((period) =
 export const CHECKS = perSecond((each) => each.checks);
 export const FORWARDED = perSecond((each) => each.forwarded);
 export const FOR_PEERS = perSecond((each) => each.answered_for_peers);
-export const ERRORS = failed("errors");
-export const REFUSALS = failed("refusals");
+export const FAILED_CHECKS = failed("check", "checks_failing");
+export const FAILED_WRITES = failed("write", "writes_failing");
+export const FAILED_OTHERS = failed("other", "other_calls_failing");
+export const REFUSED = shareOf(ended(["refused"]), ended(VALID), ["calls_refused"]);
+export const INVALID: Share = { ...shareOf(ended(["invalid"]), ended([...VALID, "invalid"]), []), scale: 1 };
 export const MEDIAN = latency(0.5);
-export const SLOWEST = latency(0.99);
-export const CPU = usage((period) => rates(period, (each) => each.cpu_s));
-export const MEMORY = usage((period) =>
-  period.flatMap(({ load, intervals }) => memoryOf(intervals) / Number(load.memory_limit_bytes) || []),
-);
+export const SLOWEST: Measure = { ...latency(0.99), findings: ["slow"] };
+export const CPU: Measure = { ...usage((period) => rates(period, (each) => each.cpu_s)), findings: ["cpu"] };
+export const MEMORY: Measure = {
+  ...usage((period) =>
+    period.flatMap(({ load, intervals }) => memoryOf(intervals) / Number(load.memory_limit_bytes) || []),
+  ),
+  findings: ["memory"],
+};
 export const HITS: Measure = {
   of: (period) =>
     period.length ? total(period, (each) => each.cache_hits) / total(period, (each) => each.cache_lookups) : undefined,

@@ -1,9 +1,11 @@
 // The ring of the view "Cluster", and the form that finds the owner of a check on it.
 import { call, tenantPath } from "../api";
 import { countText, parseRef, percentText, typeOf } from "../format";
+import type { Live } from "../live";
 import { useLoad } from "../loading";
 import type { ClusterNode, ClusterState } from "../messages";
 import { Field, Form } from "../parts/fields";
+import { Age } from "../parts/freshness";
 import { Card, Muted } from "../parts/layout";
 import { Await } from "../parts/states";
 import { go, type Params, type Route } from "../route";
@@ -15,7 +17,7 @@ const QUESTION = ["subject", "permission", "entity"];
 type Owner = Pick<ClusterNode, "address" | "zone">;
 
 function colourOf(address: string, nodes: ClusterNode[]): string {
-  const index = nodes.findIndex((node) => node.address === address && !node.problem);
+  const index = nodes.findIndex((node) => node.address === address && node.load);
   return index < 0 ? "colour-down" : `colour-${index % COLOURS}`;
 }
 
@@ -26,26 +28,32 @@ export const NodeName = ({ address, nodes }: { address: string; nodes: ClusterNo
   </span>
 );
 
-export function RingCard({ cluster, route }: { cluster: ClusterState; route: Route }) {
+export function RingCard({ cluster, live, route }: { cluster: ClusterState; live: Live<unknown>; route: Route }) {
   const { nodes } = cluster;
   const members = nodes.filter((node) => node.share);
   const zones = cluster.zonal ? [...new Set(members.map((node) => node.zone))] : [undefined];
   return (
-    <Card title="Ring">
+    <Card title="Ring" actions={<Age of={live} />}>
       <div class="ring-layout">
         <div class="rings">
-          {zones.map((zone) => (
-            <Ring
-              key={zone}
-              zone={zone}
-              colour={(node) => colourOf(node.address, nodes)}
-              nodes={members.filter((node) => zone === undefined || node.zone === zone)}
-            />
-          ))}
+          {live.problem && <Muted>Unknown until the node answers.</Muted>}
+          {!live.problem &&
+            zones.map((zone) => (
+              <Ring
+                key={zone}
+                zone={zone}
+                colour={(node) => colourOf(node.address, nodes)}
+                nodes={members.filter((node) => zone === undefined || node.zone === zone)}
+              />
+            ))}
         </div>
         <div class="stack">
           <h3>Which node owns a check?</h3>
-          {route.tenant ? <Owners nodes={nodes} {...route} /> : <Muted>Enter the id of a tenant at the top.</Muted>}
+          {route.tenant ? (
+            <Owners key={route.tenant} nodes={nodes} {...route} />
+          ) : (
+            <Muted>Enter the id of a tenant at the top.</Muted>
+          )}
         </div>
       </div>
       {!cluster.distributed && (

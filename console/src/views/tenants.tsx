@@ -1,13 +1,14 @@
 // The tenants that nodes hold in memory, for the view "Cluster".
 import { useState } from "preact/hooks";
-import { call } from "../api";
 import { bytesText, numberText } from "../format";
-import { pause, useFeed } from "../loading";
-import type { ClusterNode, ClusterState, PartialTenant } from "../messages";
+import { type Live, useLive } from "../live";
+import { pause } from "../loading";
+import type { ClusterNode, PartialTenant } from "../messages";
 import { Choice, Field } from "../parts/fields";
+import { Age } from "../parts/freshness";
 import { Card, Muted, Table } from "../parts/layout";
 import { Await, Notice } from "../parts/states";
-import { REFRESH_MS } from "./rates";
+import { describeCluster, REFRESH_MS } from "./reports";
 import { NodeName } from "./ring";
 
 const MAX_ROWS = 100;
@@ -28,19 +29,20 @@ const ORDERS: Record<string, (a: HeldTenant, b: HeldTenant) => number> = {
   Name: () => 0,
 };
 
-export function Tenants({ nodes }: { nodes: ClusterNode[] }) {
+export function Tenants({ nodes, live }: { nodes: ClusterNode[]; live: Live<unknown> }) {
   const [typed, setTyped] = useState("");
   const [order, setOrder] = useState("Memory");
   const search = typed.trim().toLowerCase();
   const mustAsk = Boolean(search) && nodes.some(hasUnlisted);
-  const found = useFeed<ClusterNode[]>([search, mustAsk], async (publish, signal) => {
-    for (let wait = TYPING_MS; mustAsk; wait = REFRESH_MS) {
-      await pause(wait, signal);
-      publish((await call<ClusterState>("cluster/describe", { tenant_search: search }, signal)).nodes);
-    }
+  const found = useLive<ClusterNode[]>(search, mustAsk ? REFRESH_MS : null, async (signal, previous) => {
+    if (!mustAsk) return [];
+    if (!previous) await pause(TYPING_MS, signal);
+    return (await describeCluster(search, signal)).nodes;
   });
+  const shown: Live<ClusterNode[]> = mustAsk ? found : { ...live, value: nodes };
   const controls = (
-    <div class="toolbar">
+    <div class="controls">
+      <Age of={shown} />
       <Field label="Search" placeholder="part of an id" value={typed} onChange={setTyped} />
       <Choice label="Sort by" value={order} onChange={setOrder} options={Object.keys(ORDERS).map((by) => [by, by])} />
     </div>
@@ -48,11 +50,13 @@ export function Tenants({ nodes }: { nodes: ClusterNode[] }) {
   return (
     <>
       <Card title="Your tenants in memory" actions={controls}>
-        <Await loaded={mustAsk ? found : { ...found, value: nodes }}>
-          {(reports) => <HeldTenants {...{ reports, nodes, search, order }} />}
-        </Await>
+        {shown.problem ? (
+          <Muted>Unknown until the node answers.</Muted>
+        ) : (
+          <Await loaded={shown}>{(reports) => <HeldTenants {...{ reports, nodes, search, order }} />}</Await>
+        )}
       </Card>
-      <PartialTenants nodes={found.value ?? nodes} search={search} />
+      {!shown.problem && <PartialTenants nodes={shown.value ?? nodes} search={search} age={<Age of={shown} />} />}
     </>
   );
 }
@@ -88,7 +92,7 @@ function HeldTenants(props: { reports: ClusterNode[]; nodes: ClusterNode[]; sear
           <div class="inline">
             {holders.map(({ address, loading }) => (
               <span key={address}>
-                <NodeName address={address} nodes={nodes} /> {loading && <span class="badge warn">loading</span>}
+                <NodeName address={address} nodes={nodes} /> {loading && <span class="badge">loading</span>}
               </span>
             ))}
           </div>,
@@ -120,7 +124,15 @@ function byTenant(nodes: ClusterNode[]): HeldTenant[] {
   return [...tenants.values()];
 }
 
-function PartialTenants({ nodes, search }: { nodes: ClusterNode[]; search: string }) {
+function PartialTenants({
+  nodes,
+  search,
+  age,
+}: {
+  nodes: ClusterNode[];
+  search: string;
+  age: preact.ComponentChildren;
+}) {
   const all = nodes.flatMap(
     ({ address, load }) => load?.partial_tenants?.map((tenant) => ({ address, load, tenant })) ?? [],
   );
@@ -134,9 +146,12 @@ function PartialTenants({ nodes, search }: { nodes: ClusterNode[]; search: strin
     <Card
       title="Partly held tenants"
       actions={
-        <Muted>
-          To hold all types, raise <code>service.permission.index.max_size</code>
-        </Muted>
+        <>
+          <Muted>
+            To hold all types, raise <code>service.permission.index.max_size</code>
+          </Muted>
+          {age}
+        </>
       }
     >
       <Table
