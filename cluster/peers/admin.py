@@ -24,7 +24,7 @@ from ringward.cluster.peers.wire import error_from_proto, error_to_proto, questi
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad
+from ringward.proto.ringward.v1.inspect_pb2 import BusiestTenants, ClusterVerdict, NodeLoad
 
 _ANSWERING_S = 10.0  # the extra timeout for a request that the node may have to pass on to others
 
@@ -62,6 +62,8 @@ class NodeReport:
         refused: The nodes that it keeps out of the ring, with the reasons.
         peers: The nodes that it sends checks to.
         load: None if its release does not report one.
+        verdict: On the whole cluster; None unless the node has asked the others, and is newer than 0.5.0.
+        busiest_tenants: Of the whole cluster; None in the same cases, and if no node counts them.
     """
 
     info: NodeInfo
@@ -71,6 +73,8 @@ class NodeReport:
     counts: NodeCounts
     peers: tuple[PeerState, ...]
     load: NodeLoad | None = None
+    verdict: ClusterVerdict | None = None
+    busiest_tenants: BusiestTenants | None = None
 
     @property
     def address(self) -> str:
@@ -275,6 +279,8 @@ def _report_to_proto(report: NodeReport) -> pb.Description:
         counts=_counts_to_proto(report.counts),
         peers=map(_peer_to_proto, report.peers),
         load=report.load,
+        verdict=report.verdict,
+        busiest_tenants=report.busiest_tenants,
     )
 
 
@@ -287,6 +293,8 @@ def _report_from_proto(message: pb.Description) -> NodeReport:
         counts=_counts_from_proto(message.counts),
         peers=tuple(map(_peer_from_proto, message.peers)),
         load=message.load if message.HasField("load") else None,
+        verdict=message.verdict if message.HasField("verdict") else None,
+        busiest_tenants=message.busiest_tenants if message.HasField("busiest_tenants") else None,
     )
 
 

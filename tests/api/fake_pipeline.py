@@ -149,7 +149,7 @@ class Counter(Onlooker):
         self.begun += calls
         return lambda code, _error, _taken_s: self.codes.append(code)
 
-    def answered_together(self, calls: int, _taken_s: float) -> None:
+    def answered_together(self, calls: int, _taken_s: float, _by_tenant: object) -> None:
         self.codes += ["OK"] * calls
 
 

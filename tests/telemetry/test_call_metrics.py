@@ -34,7 +34,7 @@ def test_calls_that_are_answered_together_count_like_others() -> None:
     rpc = metrics.of(Transport.GRPC, CHECK)
     ended = rpc.began_together(5)
     assert rpc.in_progress == 5
-    rpc.answered_together(4, 0.25)
+    rpc.answered_together(4, 0.25, [("t1", 4)])
     assert (rpc.in_progress, rpc.codes, rpc.durations_s.sum) == (1, {"OK": 4}, 1.0)
     ended("CANCELLED", None, 0.25)
     assert (rpc.in_progress, rpc.codes) == (0, {"OK": 4, "CANCELLED": 1})

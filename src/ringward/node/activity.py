@@ -21,9 +21,20 @@ from ringward.proto.ringward.v1.inspect_pb2 import CallOutcomes, LoadInterval
 from ringward.telemetry.call_metrics import CallMetrics
 from ringward.telemetry.call_outcomes import CallKind, CallOutcome, kind_of
 from ringward.telemetry.histogram import SECONDS
+from ringward.telemetry.tenant_tally import TenantStep, TenantTally
 
 STEP_S = 5.0
-_STEPS = 12
+"""The time between two readings. All periods of reports and of the verdict are multiples of it."""
+
+STEPS = 12
+"""A report covers this many steps."""
+
+RECENT_STEPS = 2
+"""The verdict takes this many for the present."""
+
+MEMORY_STEPS = 120
+"""The latest failure is reported for this many."""
+
 _REFUSALS = frozenset({"RESOURCE_EXHAUSTED", "UNAUTHENTICATED", "PERMISSION_DENIED"})
 _STATM = Path("/proc/self/statm")
 
@@ -59,6 +70,11 @@ class CounterReading:
     memory_bytes: int = 0
 
 
+def memory_s() -> float:
+    """Return for how long the latest failure is reported."""
+    return MEMORY_STEPS * STEP_S
+
+
 def read_counters(calls: CallMetrics | None, cache: CacheCounts, traffic: PeerTraffic) -> CounterReading:
     """Return a reading of the counters.
 
@@ -92,24 +108,36 @@ def read_counters(calls: CallMetrics | None, cache: CacheCounts, traffic: PeerTr
 
 
 class ActivityLog:
-    """The readings of the last minute, taken while ``run`` is running."""
+    """The readings of the last minute, taken while ``run`` is running.
 
-    def __init__(self, read: Callable[[], CounterReading]) -> None:
+    Args:
+        tenants: None if calls are not measured.
+    """
+
+    def __init__(self, read: Callable[[], CounterReading], tenants: TenantTally | None = None) -> None:
         self._read = read
-        self._readings: deque[CounterReading] = deque(maxlen=_STEPS + 1)
+        self._tenants = tenants
+        self._readings: deque[CounterReading] = deque(maxlen=STEPS + 1)
+        self._tenant_steps: deque[TenantStep] = deque(maxlen=STEPS - 1)
 
     async def run(self) -> None:
         """Take a reading every ``STEP_S`` until cancelled."""
         while True:
             self._readings.append(self._read())
             await asyncio.sleep(STEP_S)
+            if self._tenants is not None:
+                self._tenant_steps.append(self._tenants.next_step())
+
+    def tenant_steps(self) -> Sequence[TenantStep]:
+        """Return the tenants' calls of the last minute, oldest first; empty if calls are not measured."""
+        return () if self._tenants is None else (*self._tenant_steps, self._tenants.step)
 
     def intervals(self, now: CounterReading) -> Sequence[LoadInterval]:
         """Return the intervals of the last minute up to a new reading, oldest first."""
         readings = [reading for reading in self._readings if reading.at_s < now.at_s]
         if len(readings) > 1 and now.at_s - readings[-1].at_s < STEP_S / 2:
             readings.pop()  # the rates of a very short interval are noise
-        return [_between(*pair) for pair in pairwise([*readings[-_STEPS:], now])]
+        return [_between(*pair) for pair in pairwise([*readings[-STEPS:], now])]
 
 
 def _between(before: CounterReading, after: CounterReading) -> LoadInterval:

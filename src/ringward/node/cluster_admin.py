@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 import structlog
 
@@ -27,7 +28,9 @@ from ringward.cluster.peers.node_info import NodeInfo
 from ringward.cluster.peers.peers import Peers
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError, NotFound, Unavailable
-from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad
+from ringward.node.busiest_tenants import keep_listed
+from ringward.node.overview.description import description_of
+from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterResponse, NodeLoad
 
 log = structlog.get_logger(__name__)
 
@@ -76,27 +79,20 @@ class NodeClusterAdmin:
         self, *, with_others: bool, tenants: Sequence[str] = (), search: str = ""
     ) -> Sequence[NodeReport | UnreachableNode]:
         """Return this node's report, followed by those of the others if requested; see ``ClusterAdmin``."""
-        members = self._member_tracker.members
-        me = self._info().member
-        others = {member.address: Absence(member, "") for member in members if member.address != me.address}
-        # Include the absent nodes, so that they are reported as unreachable. A member's entry overrides an absence.
-        others = {**self._member_tracker.absent, **others} if with_others else {}
-        places = await asyncio.to_thread(places_of, members, is_zonal=self._is_zonal)
-        room = asyncio.Semaphore(_ASKED_AT_ONCE)
-        async with asyncio.TaskGroup() as group:
-            asked = [
-                group.create_task(self._description_of(others[key], tenants, search, room)) for key in sorted(others)
-            ]
-        mine = NodeReport(
-            info=self._info(),
-            is_zonal=self._is_zonal,
-            places=places,
-            refused=dict(self._member_tracker.refused),
-            counts=self._counts(),
-            peers=self._peers.states,
-            load=self._load(tenants, search),
-        )
-        return [mine, *(task.result() for task in asked)]
+        own, others = await self._reports(with_others=with_others, tenants=tenants, search=search)
+        if not with_others:
+            return [own]
+        description = description_of(own, others, tenants)
+        for report in (own, *others):
+            if isinstance(report, NodeReport) and report.load and report.load.HasField("busiest_tenants"):
+                keep_listed(report.load.busiest_tenants)
+        busiest = description.busiest_tenants if description.HasField("busiest_tenants") else None
+        return [replace(own, verdict=description.verdict, busiest_tenants=busiest), *others]
+
+    async def describe_cluster(self, tenants: Sequence[str], search: str) -> DescribeClusterResponse:
+        """Return the description of the whole cluster for the API; see ``describe`` for the arguments."""
+        own, others = await self._reports(with_others=True, tenants=tenants, search=search)
+        return description_of(own, others, tenants)
 
     async def owners(self, tenant: str, schema_version: str, question: Question) -> KeyOwners:
         """Return the owner of a question in each ring; see ``ClusterAdmin``."""
@@ -129,7 +125,30 @@ class NodeClusterAdmin:
         me = self._info().member.address
         return sorted(member.address for member in self._member_tracker.members if member.address != me)
 
-    async def _description_of(
+    async def _reports(
+        self, *, with_others: bool, tenants: Sequence[str], search: str
+    ) -> tuple[NodeReport, Sequence[NodeReport | UnreachableNode]]:
+        members = self._member_tracker.members
+        me = self._info().member
+        others = {member.address: Absence(member, "") for member in members if member.address != me.address}
+        # Include the absent nodes, so that they are reported as unreachable. A member's entry overrides an absence.
+        others = {**self._member_tracker.absent, **others} if with_others else {}
+        places = await asyncio.to_thread(places_of, members, is_zonal=self._is_zonal)
+        room = asyncio.Semaphore(_ASKED_AT_ONCE)
+        async with asyncio.TaskGroup() as group:
+            asked = [group.create_task(self._report_of(others[key], tenants, search, room)) for key in sorted(others)]
+        mine = NodeReport(
+            info=self._info(),
+            is_zonal=self._is_zonal,
+            places=places,
+            refused=dict(self._member_tracker.refused),
+            counts=self._counts(),
+            peers=self._peers.states,
+            load=self._load(tenants, search),
+        )
+        return mine, [task.result() for task in asked]
+
+    async def _report_of(
         self, node: Absence, tenants: Sequence[str], search: str, room: asyncio.Semaphore
     ) -> NodeReport | UnreachableNode:
         """Return the report of another node.

@@ -10,7 +10,8 @@ from ringward.api.health import Health
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.model.caller import TenantScope
-from ringward.node.activity import ActivityLog, CounterReading, PeerTraffic, read_counters
+from ringward.node.activity import ActivityLog, CounterReading, PeerTraffic, memory_s, read_counters
+from ringward.node.busiest_tenants import busiest_in
 from ringward.node.check_stack import CheckStack
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
 from ringward.telemetry.call_metrics import CallMetrics
@@ -51,10 +52,11 @@ class LoadReporter:
     ) -> None:
         self._checks = checks
         self._health = health
+        self._calls = calls
         self._read: Callable[[], CounterReading] = lambda: read_counters(calls, checks.cache.counts, traffic())
         self._started_s = time.monotonic()
         self._memory_limit_bytes = usable_memory_bytes()
-        self.activity = ActivityLog(self._read)
+        self.activity = ActivityLog(self._read, calls.tenants if calls else None)
 
     def report(self, tenants: Sequence[str], search: str = "") -> pb.NodeLoad:
         """Return the node's current load.
@@ -67,7 +69,12 @@ class LoadReporter:
         search = search.lower()
         indexes = self._checks.indexes
         now = self._read()
-        named = {name: loaded for name, loaded in indexes.loaded if name in scope and search in name.lower()}
+
+        def is_wanted(tenant: str) -> bool:
+            return tenant in scope and search in tenant.lower()
+
+        steps = self.activity.tenant_steps()
+        named = {name: loaded for name, loaded in indexes.loaded if is_wanted(name)}
         partial = {name: loaded for name, loaded in partial_tenants(indexes).items() if name in named}
         held = [(name, loaded) for name, loaded in named.items() if name not in partial]
         listed = heapq.nlargest(_MAX_TENANTS, partial.items(), key=lambda each: each[1].missing_bytes)
@@ -86,6 +93,9 @@ class LoadReporter:
             index_bytes=indexes.size_bytes,
             memory_limit_bytes=self._memory_limit_bytes,
             intervals=self.activity.intervals(now),
+            busiest_tenants=busiest_in(steps, is_wanted=is_wanted, now_s=now.at_s) if steps else None,
+            latest_calls=self._latest_calls(now.at_s, with_causes=scope.is_all),
+            warning=self._health.warning,
         )
         for name, loaded in heapq.nlargest(_MAX_TENANTS, held, key=lambda each: each[1].size_bytes):
             is_loading = indexes.is_loading(name)
@@ -93,3 +103,11 @@ class LoadReporter:
                 tenant_id=name, relationships=loaded.relationships, size_bytes=loaded.size_bytes, loading=is_loading
             )
         return load
+
+    def _latest_calls(self, now_s: float, *, with_causes: bool) -> list[pb.LatestCall]:
+        latest = self._calls.outcomes.latest if self._calls else {}
+        return [
+            pb.LatestCall(kind=kind, outcome=outcome, age_s=now_s - at_s, cause=cause if with_causes else "")
+            for (kind, outcome), (at_s, cause) in latest.items()
+            if now_s - at_s <= memory_s()
+        ]

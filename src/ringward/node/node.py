@@ -55,6 +55,7 @@ from ringward.node.housekeeping import CollectionCounts, garbage_collected, remo
 from ringward.node.load import LoadReporter
 from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.operating import measurements_of, measuring, operations_served, profiles_served
+from ringward.node.overview.description import describe_single_node
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import opened_storage, storage_place, warning_about
 from ringward.node.transports import Transports
@@ -112,7 +113,8 @@ async def open_services(settings: NodeSettings) -> AsyncIterator[Services]:
     async with opened_storage(settings.database) as storage:
         checks = CheckStack.over(storage, settings)
         invoker = checks.invoker()
-        inspect = InspectService(storage, invoker, load=LoadReporter(checks, Health(), None).report, cluster=None)
+        describe = partial(describe_single_node, LoadReporter(checks, Health(), None).report)
+        inspect = InspectService(storage, invoker, describe=describe, cluster=None)
         logs = NodeLogEraser(new_node_name(), NO_DECISION_LOG, storage, settings.database.engine, None)
         erasure = ErasureService(storage, invoker, logs=logs, is_person=lambda _caller: False)
         yield _services(settings, storage, invoker, _tails(settings, storage), inspect=inspect, erasure=erasure)
@@ -160,7 +162,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         inspect = InspectService(
             storage,
             invoker,
-            load=load.report,
+            describe=cluster.admin.describe_cluster if cluster else partial(describe_single_node, load.report),
             cluster=cluster.admin if cluster else None,
             decision_sink=settings.decisions.sink if settings.decisions else None,
         )

@@ -6,7 +6,7 @@ counted (ADR 0013).
 
     logs       logs.py formats events, and log_writer.py writes them without blocking
     metrics    metrics.py is the registry; histogram.py and call_metrics.py count;
-               call_outcomes.py decides whose fault an error is
+               call_outcomes.py decides whose fault an error is, and tenant_tally.py counts by tenant
     traces     spans.py is the interface, and tracing.py implements it; sampling.py has the sampler's types
     settings   settings.py and destinations.py; otel_environment.py and otel_variables.py read ``OTEL_*``
     export     pipelines.py runs one pipeline for each signal; exporters.py wraps OpenTelemetry's exporters,

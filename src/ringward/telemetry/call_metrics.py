@@ -1,17 +1,29 @@
-"""Counts the calls of each RPC by status and by outcome, and measures how long they take."""
+"""Counts the calls of each RPC by status, outcome and tenant, and measures how long they take."""
 
 from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 
-from ringward.telemetry.call_outcomes import KINDS, OUTCOMES, CallKind, CallOutcome, OutcomeLog, kind_of
+from ringward.model.caller import is_tenant_pattern
+from ringward.model.current_call import current_call
+from ringward.telemetry.call_outcomes import (
+    KINDS,
+    OPEN_ENDED_RPCS,
+    OUTCOMES,
+    CallKind,
+    CallOutcome,
+    OutcomeLog,
+    kind_of,
+)
 from ringward.telemetry.histogram import Exemplar, Histogram
 from ringward.telemetry.spans import Span
+from ringward.telemetry.tenant_tally import TenantTally
 
 _OK = "OK"
+_NOT_OF_A_TENANT = frozenset({"UNAUTHENTICATED", "PERMISSION_DENIED"})  # such a caller can name any tenant
 
 GetCurrentSpan = Callable[[], Span | None]
 """Returns the span of the current call, or None if it is not traced."""
@@ -24,13 +36,15 @@ class RpcCalls:
     numbers of successes and of calls in progress are not counted, but derived when they are read.
     """
 
-    __slots__ = ("_begun", "_end", "_failures", "_outcomes", "_rpc", "_span", "durations_s")
+    __slots__ = ("_begun", "_end", "_failures", "_is_timed", "_outcomes", "_rpc", "_span", "_tenants", "durations_s")
 
     tells_apart = None  # no request header affects how a call is counted
 
-    def __init__(self, rpc: str, *, outcomes: OutcomeLog, span: GetCurrentSpan | None) -> None:
+    def __init__(self, rpc: str, *, outcomes: OutcomeLog, tenants: TenantTally, span: GetCurrentSpan | None) -> None:
         self._rpc = rpc
         self._outcomes = outcomes
+        self._tenants = tenants
+        self._is_timed = rpc not in OPEN_ENDED_RPCS
         self._span = span
         self._begun = 0
         self._failures: dict[str, int] = {}
@@ -68,9 +82,13 @@ class RpcCalls:
         self._begun += calls
         return self._end
 
-    def answered_together(self, calls: int, taken_s: float) -> None:
+    def answered_together(self, calls: int, taken_s: float, by_tenant: Iterable[tuple[str, int]]) -> None:
         """Record ``calls`` successful calls that began together and each took ``taken_s``."""
         self.durations_s.observe(taken_s, calls)
+        for tenant, its_calls in by_tenant:
+            counts = self._tenants.counts_of(tenant)
+            counts.calls += its_calls
+            counts.time_s += its_calls * taken_s
 
     def _write_ended(self, code: str, error: Exception | None, taken_s: float) -> None:
         if code == _OK:
@@ -79,13 +97,26 @@ class RpcCalls:
 
     def _ended(self, code: str, error: Exception | None, taken_s: float) -> None:
         self.durations_s.observe(taken_s)
+        call = current_call()
         if code != _OK:
-            self._failures[code] = self._failures.get(code, 0) + 1
-            self._outcomes.add(self._rpc, code, error, taken_s)
+            self._count_error(call.tenant if call else "", code, error, taken_s)
+        elif call is not None and call.tenant:
+            # Every check passes here, so this avoids a call of TenantCounts.add.
+            counts = self._tenants.counts_of(call.tenant)
+            counts.calls += 1
+            if self._is_timed:
+                counts.time_s += taken_s
         if self._span is not None:
             span = self._span()
             if span is not None:
                 self.durations_s.add_exemplar(Exemplar(span.trace_id, taken_s, time.time()))
+
+    def _count_error(self, tenant: str, code: str, error: Exception | None, taken_s: float) -> None:
+        self._failures[code] = self._failures.get(code, 0) + 1
+        outcome = self._outcomes.add(self._rpc, code, error, taken_s)
+        # The call may have ended before its tenant was validated.
+        if code not in _NOT_OF_A_TENANT and is_tenant_pattern(tenant):
+            self._tenants.counts_of(tenant).add(1, outcome != "ok", taken_s if self._is_timed else 0.0)
 
 
 class BulkCounts:
@@ -114,6 +145,7 @@ class CallMetrics:
         self._span = span
         self._calls: dict[tuple[str, str], RpcCalls] = {}
         self.outcomes = OutcomeLog()
+        self.tenants = TenantTally()
         self.bulks = BulkCounts(self.outcomes)
 
     def __repr__(self) -> str:
@@ -122,7 +154,7 @@ class CallMetrics:
     def of(self, transport: Enum, rpc: str) -> RpcCalls:
         """Return the counters of an RPC, given its full name, such as ``/base.v1.Permission/Check``."""
         name = rpc.removeprefix("/")
-        calls = RpcCalls(name, outcomes=self.outcomes, span=self._span)
+        calls = RpcCalls(name, outcomes=self.outcomes, tenants=self.tenants, span=self._span)
         return self._calls.setdefault((str(transport.value), name), calls)
 
     def count_outcomes(self) -> Mapping[tuple[CallKind, CallOutcome], int]:

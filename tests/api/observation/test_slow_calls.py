@@ -54,7 +54,7 @@ def test_lines_are_limited_and_the_next_one_counts_the_rest():
     with capture_logs() as logs:
         for _ in range(100):
             observer.began(None)("OK", None, 2.0)
-        observer.answered_together(30, 2.0)
+        observer.answered_together(30, 2.0, ())
         now_s += WINDOW_S
         observer.began(None)("OK", None, 2.0)
     assert [line["skipped"] for line in logs] == [0] * LINES_PER_WINDOW + [130 - LINES_PER_WINDOW]

@@ -26,7 +26,7 @@ from time import perf_counter
 from ringward.api.checks.batches import Batch
 from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
-from ringward.api.limits.admission import AdmissionControl
+from ringward.api.limits.admission import AdmissionControl, usable_tenant
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED, Flow, FlowKey, flow_key
 from ringward.api.observation.observation import CallHead, CallRecord, GroupRecord, RpcRecords
 from ringward.api.observation.traces import describe
@@ -59,7 +59,7 @@ class CheckRoute:
         """Return whether an arriving call must be refused with ``OVERLOADED``, and count it if so."""
         # A caller without the role goes on to admission, which refuses it with PermissionDenied instead.
         if _CHECK in caller.roles and self.admission.overload.refuses(flow):
-            self.records.count_refused()
+            self.records.count_refused(tenant=flow[0])
             return True
         return False
 
@@ -284,6 +284,10 @@ class ClientCheck(BatchedCall):
         """
 
     @abstractmethod
+    def _named_tenant(self) -> str:
+        """Return the tenant of a request that was not read, and may be invalid."""
+
+    @abstractmethod
     def _send(self, response: bytes, headers: Metadata) -> None:
         """Send a response, given as serialized protobuf."""
 
@@ -332,6 +336,7 @@ class ClientCheck(BatchedCall):
             if isinstance(error, LimitExceeded):
                 # The limits are fair only if they know the tenants, which are read only while the node is busy.
                 route.admission.overload.note_busy()
+            self._note_named_tenant()
             # Not _fail(): the call never took a slot, so it must not release one.
             self._send_error(error, self._record)
             self._release()
@@ -340,12 +345,18 @@ class ClientCheck(BatchedCall):
         try:
             self._prepare()
         except Exception as error:
+            self._note_named_tenant()
             self._fail(error)
         else:
             # Counting every check in its flow is measurably slow, so an idle node counts only those that wait.
             if route.admission.overload.is_busy:
                 self._enter()
             self._batch = route.handler.batches.join(self, (self._request.tenant,), self._bound)
+
+    def _note_named_tenant(self) -> None:
+        """Attribute a call that ends before it is accepted to its tenant, if its caller may use that."""
+        if tenant := usable_tenant(self._caller, self._named_tenant()):
+            note_origin(tenant, self._caller.name)
 
     def _prepare(self) -> None:
         """Read the headers and the request of an admitted call."""

@@ -18,12 +18,13 @@ from grpc import StatusCode
 
 from ringward.api.auth.roles import authorize
 from ringward.api.checks.batched_call import CheckRoute, ClientCheck
+from ringward.api.checks.check_handler import CheckRecorder
 from ringward.api.errors import details_of, fail_call
 from ringward.api.headers import MAX_STALENESS, REASON, asks_for_reason, staleness_bound_of
 from ringward.api.limits.admission import flow_of, tenant_in
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED
 from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
-from ringward.api.observation.observation import CallRecord
+from ringward.api.observation.observation import CallRecord, CallsByTenant
 from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS, ParsedRequest
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.caller import Caller
@@ -152,6 +153,9 @@ class _GrpcCheck(ClientCheck):
         request: CheckRequest = self._checks.read(self._message).argument
         return request
 
+    def _named_tenant(self) -> str:
+        return tenant_in(self._message)
+
     def _time_left_s(self) -> float | None:
         return self.native.time_left_s()
 
@@ -240,26 +244,35 @@ class _ReplayedCalls:
         recorder = route.handler.recorder
         # All revisions first: the first reply wakes the transport's thread, which should find the others too.
         revisions = [pipeline.revision(calls.tenant, arrived) for calls in self.parts]
-        requests = []
+        requests: list[CheckRequest] = []
+        by_tenant = []
         # A revision of None replays nothing, since no response is cached for it.
         for calls, revision in zip(self.parts, revisions, strict=True):
-            if recorder is None:
-                requests += calls.reply(revision)
-            elif recorder.has_room_for(len(calls)):
-                for (request, results), call in calls.reply_to_each(revision):
-                    recorder.record_cached(
-                        request, results, call=call, caller=self._caller, began_s=self._record.began_s
-                    )
-                    requests.append(request)
+            replayed = calls.reply(revision) if recorder is None else self._replay_recorded(calls, revision, recorder)
+            if replayed:
+                requests += replayed
+                by_tenant.append((replayed[0].tenant, len(replayed)))
         if requests:
             route.admission.calls.release(len(requests))
             if perf_counter() - self._record.began_s < NOTED_WAIT_S:
-                self._record.answered(len(requests))
+                self._record.answered(len(requests), by_tenant)
             else:
-                Context().run(self._end_late, requests)
+                Context().run(self._end_late, requests, by_tenant)
             pipeline.count_replayed(requests)
 
-    def _end_late(self, requests: Sequence[CheckRequest]) -> None:
+    def _replay_recorded(
+        self, calls: native.KnownCalls, revision: object | None, recorder: CheckRecorder
+    ) -> list[CheckRequest]:
+        """Replay the calls of one tenant if the decision log has room for them, and return their requests."""
+        if not recorder.has_room_for(len(calls)):
+            return []
+        requests = []
+        for (request, results), call in calls.reply_to_each(revision):
+            recorder.record_cached(request, results, call=call, caller=self._caller, began_s=self._record.began_s)
+            requests.append(request)
+        return requests
+
+    def _end_late(self, requests: Sequence[CheckRequest], by_tenant: CallsByTenant) -> None:
         """End replayed calls that have waited noticeably.
 
         The first of them stands for all in the log of slow calls.
@@ -267,4 +280,4 @@ class _ReplayedCalls:
         set_call(CurrentCall(None, None))
         note_origin(requests[0].tenant, self._caller.name)
         self._batch.note_wait(self._record.began_s)
-        self._record.answered(len(requests))
+        self._record.answered(len(requests), by_tenant)

@@ -26,7 +26,7 @@ from ringward.api.limits.request_memory import RequestBudget
 from ringward.api.observation.observation import CallHead
 from ringward.api.settings import LimitSettings
 from ringward.model.caller import Caller, Role, set_caller
-from ringward.model.current_call import EXACT, StalenessBound, note_queue_wait
+from ringward.model.current_call import EXACT, StalenessBound, note_origin, note_queue_wait
 from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.proto.served import SERVICE_FILES
 
@@ -37,6 +37,8 @@ _SHED_RPCS = frozenset(
     {"/base.v1.Permission/Expand", *(rpc for rpc, needs in REQUIREMENTS.items() if needs.role is Role.CHECK)}
 )
 """Checks and lookups. Overload refuses no other call, so that revocations get through."""
+
+_RPCS_WITH_TENANT = frozenset(rpc for rpc, needs in REQUIREMENTS.items() if needs.tenant_field or rpc in _SHED_RPCS)
 
 
 class CallOrigin(NamedTuple):
@@ -69,13 +71,18 @@ def tenant_in(message: bytes) -> str:
         return ""
 
 
+def usable_tenant(caller: Caller, tenant: str) -> str:
+    """Return a tenant that is not validated yet, or an empty string if the call will be refused for it."""
+    is_usable = len(tenant) <= _MAX_TENANT_CHARACTERS and (caller.tenants.is_all or tenant in caller.tenants)
+    return tenant if is_usable else ""
+
+
 def flow_of(rpc: str, caller: Caller, tenant: str, left_s: float | None) -> FlowKey:
     """Return the flow of a call.
 
     A call that will be refused for its tenant does not count against that tenant.
     """
-    is_usable = len(tenant) <= _MAX_TENANT_CHARACTERS and (caller.tenants.is_all or tenant in caller.tenants)
-    return flow_key(tenant if is_usable else "", rpc, left_s)
+    return flow_key(usable_tenant(caller, tenant), rpc, left_s)
 
 
 class AdmissionControl:
@@ -177,9 +184,12 @@ class Admission:
         set_caller(caller)
         note_queue_wait(waited_s)
         flow = flow_of(rpc, caller, tenant, left_s)
+        flow_tenant = flow[0]
+        if rpc in _RPCS_WITH_TENANT:
+            # So that a call which is refused or invalid counts for its tenant too.
+            note_origin(flow_tenant, caller.name)
         if rpc in _SHED_RPCS and control.overload.refuses(flow):
             raise OVERLOADED.error
-        flow_tenant = flow[0]
         control.bucket.take(rpc, flow_tenant)
         if control.cluster_limit is not None:
             await self._take_of_cluster(control.cluster_limit)

@@ -6,6 +6,7 @@ Metrics and traces hook in here, so they also see refused calls, streams, and ca
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextvars import Context
 from enum import Enum
 from functools import partial
 from time import perf_counter
@@ -21,6 +22,9 @@ Ended = Callable[[str, Exception | None, float], None]
 
 A call whose client has left, or that was cut off when the node stopped, ends as ``CANCELLED`` and without an error.
 """
+
+CallsByTenant = Sequence[tuple[str, int]]
+"""Tenants, each with a number of calls."""
 
 
 class EdgeTransport(Enum):
@@ -73,7 +77,7 @@ class GroupObserver(Protocol):
         Returns a callback for the end of each call that is not reported to ``answered_together``.
         """
 
-    def answered_together(self, calls: int, taken_s: float) -> None:
+    def answered_together(self, calls: int, taken_s: float, by_tenant: CallsByTenant) -> None:
         """Record that this many calls of the group were answered at once, each after ``taken_s``."""
 
 
@@ -144,6 +148,10 @@ class RpcRecords:
         """False if an observer has to see each call."""
         self.grouping_headers = tuple(name for each in others if (name := getattr(each, "tells_apart", None)))
         """The headers in which the calls of a group must be equal."""
+        # All refused calls are reported in one context, since a new one for each would be costly.
+        self._refused_call = CurrentCall(None, None)
+        self._refused_context = Context()
+        self._refused_context.run(set_call, self._refused_call)
 
     def must_see_each(self, call: CallHead, calls: int) -> bool:
         """Return whether calls with equal headers must each ``begin`` separately.
@@ -156,14 +164,15 @@ class RpcRecords:
         """Start the record of a group of calls."""
         return GroupRecord(self._group_observers, calls)
 
-    def count_refused(self) -> None:
+    def count_refused(self, tenant: str) -> None:
         """Count a call that was refused for overload.
 
         It gets no record, which would cost more than the refusal.
         """
+        self._refused_call.tenant = tenant
         for observer in self._group_observers if self.may_begin_together else ():
             if ended := observer.began_together(1):
-                ended("RESOURCE_EXHAUSTED", None, 0.0)
+                self._refused_context.run(ended, "RESOURCE_EXHAUSTED", None, 0.0)
 
     def split(self, group: GroupRecord, call: CallHead) -> CallRecord:
         """Return the record of a call that leaves its group and continues in the current context."""
@@ -186,11 +195,11 @@ class GroupRecord:
         self._observers = observers
         self._endings = [observer.began_together(calls) for observer in observers]
 
-    def answered(self, calls: int) -> None:
+    def answered(self, calls: int, by_tenant: CallsByTenant) -> None:
         """Record this many successful calls."""
         taken_s = perf_counter() - self.began_s
         for observer in self._observers:
-            observer.answered_together(calls, taken_s)
+            observer.answered_together(calls, taken_s, by_tenant)
 
     def of_one(self, call: CallHead) -> CallRecord:
         """Return the record of a call that continues alone."""

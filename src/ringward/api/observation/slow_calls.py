@@ -8,7 +8,7 @@ from time import monotonic
 
 import structlog
 
-from ringward.api.observation.observation import CallHead, EdgeTransport, Ended
+from ringward.api.observation.observation import CallHead, CallsByTenant, EdgeTransport, Ended
 from ringward.model.current_call import current_call
 
 log = structlog.get_logger(__name__)
@@ -60,7 +60,7 @@ class _SlowCallsOfRpc:
     def began_together(self, _calls: int) -> Ended:
         return self._on_end
 
-    def answered_together(self, calls: int, taken_s: float) -> None:
+    def answered_together(self, calls: int, taken_s: float, _by_tenant: CallsByTenant) -> None:
         if taken_s >= self._slow_s:
             self._log("OK", taken_s)
             self._skipped += calls - 1

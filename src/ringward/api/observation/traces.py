@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from grpc import StatusCode
 
-from ringward.api.observation.observation import CallHead, EdgeTransport, Ended
+from ringward.api.observation.observation import CallHead, CallsByTenant, EdgeTransport, Ended
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import CurrentCall, current_call
 from ringward.model.lookup import PageOf
@@ -80,7 +80,7 @@ class RpcTraces:
         """Discard the sampling decisions, since no call of a group is traced; see ``GroupObserver``."""
         self._decided.clear()
 
-    def answered_together(self, _calls: int, _taken_s: float) -> None:
+    def answered_together(self, _calls: int, _taken_s: float, _by_tenant: CallsByTenant) -> None:
         """See ``GroupObserver``."""
 
     def _traced(self, call: CallHead, sampled: Sampled) -> Ended:

@@ -126,6 +126,9 @@ class _RestCheck(ClientCheck):
             self._timer = loop.call_later(timeout_s, self._time_out)
         return self._checks.read(exchange)
 
+    def _named_tenant(self) -> str:
+        return self._exchange.tenant
+
     def _time_out(self) -> None:
         self.cancel(timed_out())
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from ringward.api.errors import shorten
@@ -13,8 +13,7 @@ from ringward.api.rpc.reads import read_rows
 from ringward.api.rpc.stored_orphans import OrphanSearch
 from ringward.api.settings import DecisionSink
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.peers.admin import ClusterAdmin, NodeReport
-from ringward.cluster.peers.node_info import NodeState
+from ringward.cluster.peers.admin import ClusterAdmin
 from ringward.convert import entity_from_proto, subject_from_proto
 from ringward.model.caller import current_caller
 from ringward.model.check import Question
@@ -27,7 +26,6 @@ from ringward.schema.warnings import schema_warnings
 from ringward.storage.base import Storage
 from ringward.storage.reads import KnownEntities, just_before
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
-from ringward.version import installed_version
 
 _MAX_IDS_PER_PAGE = 100
 
@@ -36,7 +34,7 @@ class InspectService:
     """The handlers of the Inspect service.
 
     Args:
-        load: Returns this node's load, with the tenants that match the given patterns and search text.
+        describe: Describes the cluster, with the tenants that match the given patterns and search text.
         cluster: None for a single node.
         decision_sink: None if the node logs no decisions.
     """
@@ -46,50 +44,23 @@ class InspectService:
         storage: Storage,
         invoker: Invoker,
         *,
-        load: Callable[[Sequence[str], str], pb.NodeLoad],
+        describe: Callable[[Sequence[str], str], Awaitable[pb.DescribeClusterResponse]],
         cluster: ClusterAdmin | None,
         decision_sink: DecisionSink | None = None,
     ) -> None:
         self._storage = storage
         self._invoker = invoker
-        self._load = load
+        self._describe = describe
         self._cluster = cluster
         self._decision_sink = decision_sink.value if decision_sink else ""
 
     async def describe_cluster(self, request: pb.DescribeClusterRequest) -> pb.DescribeClusterResponse:
-        """Return every member with its load, and the nodes that are missing from the ring.
+        """Return the verdict, every member with its load, and the nodes that are missing from the ring.
 
         Only the caller's tenants are named.
         """
-        tenants = current_caller().tenants.patterns
-        if self._cluster is None:
-            alone = pb.ClusterNode(
-                address=socket.gethostname(),
-                release=installed_version(),
-                share=1.0,
-                state=NodeState.SERVING.value,
-                load=self._load(tenants, request.tenant_search),
-            )
-            return pb.DescribeClusterResponse(nodes=[alone], decision_sink=self._decision_sink)
-        reports = await self._cluster.describe(with_others=True, tenants=tenants, search=request.tenant_search)
-        own = reports[0]
-        assert isinstance(own, NodeReport), "a node reaches itself"
-        places = {place.member.address: place for place in own.places}
-        response = pb.DescribeClusterResponse(distributed=True, zonal=own.is_zonal, decision_sink=self._decision_sink)
-        for report in reports:
-            if isinstance(report, NodeReport):
-                node = response.nodes.add(address=report.address, state=report.info.state.value, load=report.load)
-                node.zone = report.info.member.zone
-                node.release = report.info.member.release
-            else:
-                node = response.nodes.add(address=report.address, state="unreachable", problem=report.reason)
-                node.zone = report.zone
-            if place := places.get(report.address):
-                node.zone = place.member.zone
-                node.release = place.member.release
-                node.share = place.share_ratio
-        for address, reason in sorted(own.refused.items()):
-            response.nodes.add(address=address, state="refused", problem=reason)
+        response = await self._describe(current_caller().tenants.patterns, request.tenant_search)
+        response.decision_sink = self._decision_sink
         return response
 
     async def find_owner(self, request: pb.FindOwnerRequest) -> pb.FindOwnerResponse:

@@ -1,7 +1,7 @@
 """Defines the commands with which operators manage nodes, databases and keys.
 
 health.py    health: asks a node's gRPC health service whether it is ready
-cluster.py   cluster: calls a node's peer port; cluster_report.py formats the answers
+cluster.py   cluster: calls a node's peer port; cluster_report.py and cluster_overview.py format the answers
 database.py  migrate and repair: connect to PostgreSQL, without a node
 keys.py      key: edits the key file that nodes read
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -16,6 +17,7 @@ from ringward.cli.admin_commands.cluster_report import (
     members_table,
     owners_json,
     owners_table,
+    print_status_verdict,
     refusals_table,
     status_json,
     status_tables,
@@ -173,19 +175,23 @@ def owner(
         owners_table(ownership).print()
 
 
-@cluster.command(cls=ClusterCommand, short_help="Show cache and forwarding counts of each node.")
+@cluster.command(cls=ClusterCommand, short_help="Show whether the cluster is well, and the counts of each node.")
 def status(output: str, **given: Any) -> None:
-    """Show for each node what it has cached, how often that helps, and how it stands with its peers.
+    """Show the verdict on the cluster with its reasons, and then each node's cache, peers and calls.
 
-    Tenants that do not fit in a node's index are listed with their held and missing entity types. The last
-    table has each node's calls, errors, CPU and memory in the last minute; the other counts are since its start.
+    Tenants that do not fit in a node's index are listed with their held and missing entity types. The last two
+    tables cover the last minute: each node's calls, errors, CPU and memory, and the busiest tenants. The other
+    counts are since a node's start.
 
-    Exit code: 0 on success, 1 on error.
+    Exit code: 0 if the node answered, whatever the verdict; 1 on error.
     """
     found = _call_node(given, lambda node: node.describe(with_others=True, tenants=("*",)))
+    at = datetime.now(UTC)
     if output == "json":
-        say_json(status_json(found))
+        say_json(status_json(found, at))
         return
+    print_status_verdict(found, at)
+    say()
     _print(*status_tables(found))
 
 

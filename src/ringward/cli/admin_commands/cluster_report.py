@@ -8,10 +8,19 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
+from datetime import datetime
 
+from ringward.cli.admin_commands.cluster_overview import (
+    busiest_json,
+    busiest_table,
+    print_verdict,
+    verdict_in,
+    verdict_json,
+)
 from ringward.cli.terminal import TextTable
 from ringward.cluster.peers.admin import KeyOwners, MemberShare, NodeReport, UnreachableNode
 from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad, PartialTenant
+from ringward.telemetry.call_outcomes import KINDS, OUTCOMES
 
 NodeResults = Sequence[NodeReport | UnreachableNode]
 """The result of ``describe``: the report of the called node, followed by an entry for each other node it asked."""
@@ -19,6 +28,7 @@ NodeResults = Sequence[NodeReport | UnreachableNode]
 _NOTHING = "-"
 _UNKNOWN = "?"
 _NO_ANSWER = "no answer"
+_CALLS = {"check": "checks", "write": "writes", "other": "other calls"}
 
 
 def members_table(found: NodeResults) -> TextTable:
@@ -114,15 +124,26 @@ def owners_json(ownership: KeyOwners) -> object:
     }
 
 
+def print_status_verdict(found: NodeResults, at: datetime) -> None:
+    """Print the verdict on the cluster, given the time at which the reports arrived."""
+    print_verdict(_called_node(found), at=at, length_s=_period_s(found))
+
+
+def _period_s(found: NodeResults) -> float | None:
+    minutes = (_minute_of(one.load) for one in _reports(found))
+    return max((minute.length_s for minute in minutes if minute), default=None)
+
+
 def status_tables(found: NodeResults) -> Sequence[TextTable]:
-    """Return five tables: node counters, peers, partly loaded tenants, unreachable nodes, and the last minute."""
+    """Return the tables of counters, peers, partial tenants, unreachable nodes, the last minute and busy tenants."""
     counters = TextTable(
         _COUNTERS_HEADING,
-        [_counters_row(one) for one in found],
+        [_counters_row(one, _called_node(found)) for one in found],
         right_aligned=frozenset(range(2, len(_COUNTERS_HEADING))),
         red_rows=frozenset(number for number, one in enumerate(found) if isinstance(one, UnreachableNode)),
     )
-    return counters, _peers_table(found), _partial_table(found), unreachable_table(found), _minute_table(found)
+    busiest = busiest_table(_called_node(found).busiest_tenants)
+    return counters, _peers_table(found), _partial_table(found), unreachable_table(found), _minute_table(found), busiest
 
 
 def _peers_table(found: NodeResults) -> TextTable:
@@ -147,6 +168,7 @@ class _Minute:
     Attributes:
         errors: The number of failures by gRPC status, without the refusals.
         refusals: The number of refusals by gRPC status.
+        outcomes: The number of all calls by kind and outcome.
     """
 
     length_s: float
@@ -154,6 +176,7 @@ class _Minute:
     checks: int | None
     errors: Mapping[str, int] | None
     refusals: Mapping[str, int] | None
+    outcomes: Mapping[str, Mapping[str, int]] | None
     forwarded: int
     unanswered: int
     answered_for_peers: int
@@ -179,6 +202,7 @@ def _minute_of(load: NodeLoad | None) -> _Minute | None:
         checks=sum(step.checks for step in steps) if is_measured else None,
         errors=_added(step.errors for step in steps) if is_measured else None,
         refusals=_added(step.refusals for step in steps) if is_measured else None,
+        outcomes={kind: _outcomes_of(load, kind) for kind in KINDS} if steps[-1].outcomes else None,
         forwarded=sum(step.forwarded for step in steps),
         unanswered=sum(step.unanswered for step in steps),
         answered_for_peers=sum(step.answered_for_peers for step in steps),
@@ -188,13 +212,40 @@ def _minute_of(load: NodeLoad | None) -> _Minute | None:
     )
 
 
+def _outcomes_of(load: NodeLoad, kind: str) -> Mapping[str, int]:
+    return {outcome: sum(getattr(step.outcomes[kind], outcome) for step in load.intervals) for outcome in OUTCOMES}
+
+
+def _trouble_of(one: NodeReport, called: NodeReport) -> str:
+    """Return what went wrong with a node's calls in the last minute; empty if nothing did, or it is unknown."""
+    minute = _minute_of(one.load)
+    if minute is None:
+        return ""
+    if minute.outcomes is None:
+        return "checks had errors" if minute.errors or minute.refusals else ""
+    troubles = [
+        f"{_CALLS[kind]} {verb}"
+        for kind, counts in minute.outcomes.items()
+        for outcome, verb in (("failed", "failed"), ("refused", "were refused"))
+        if counts[outcome]
+    ]
+    # The verdict remembers a failed write for longer than a minute.
+    findings = verdict_in(called).findings
+    if not troubles and any(each.kind == "writes_failing" and one.address in each.nodes for each in findings):
+        return "writes failed"
+    return " and ".join(troubles)
+
+
 def _added(counts: Iterable[Mapping[str, int]]) -> Mapping[str, int]:
     return dict(sum(map(Counter, counts), Counter[str]()))
 
 
 def _minute_table(found: NodeResults) -> TextTable:
     """Return a table of each node's last minute, in red if the node is unhealthy or failed or refused calls."""
-    heading = ("NODE", "LAST", "CALLS", "ERRORS", "REFUSED", "FORWARDED", "FOR PEERS", "CPU", "MIB", "LIMIT", "HEALTH")
+    heading = (
+        *("NODE", "LAST", "CALLS", "ERRORS", "REFUSED", "WRITES", "FAILED WRITES", "FORWARDED", "FOR PEERS"),
+        *("CPU", "MIB", "LIMIT", "HEALTH"),
+    )
     rows = []
     red_rows = set()
     for number, one in enumerate(_reports(found)):
@@ -203,15 +254,22 @@ def _minute_table(found: NodeResults) -> TextTable:
         cells = [_UNKNOWN] * (len(heading) - 2)
         if minute := _minute_of(one.load):
             failed = (None if each is None else sum(each.values()) for each in (minute.errors, minute.refusals))
-            counts = (minute.calls, *failed, minute.forwarded, minute.answered_for_peers)
+            writes = minute.outcomes["write"] if minute.outcomes else None
+            written = (sum(writes.values()), writes["failed"] + writes["refused"]) if writes else (None, None)
+            counts = (minute.calls, *failed, *written, minute.forwarded, minute.answered_for_peers)
             cells = [
                 f"{minute.length_s:.0f}s",
                 *(_UNKNOWN if count is None else str(count) for count in counts),
                 _percent(minute.cpu_ratio),
                 *(_mib(size) if size else _UNKNOWN for size in (minute.memory_bytes, minute.memory_limit_bytes)),
             ]
-        if health not in ("serving", _UNKNOWN) or (minute and (minute.errors or minute.refusals)):
+        trouble = _trouble_of(one, _called_node(found))
+        if trouble or health not in ("serving", _UNKNOWN):
             red_rows.add(number)
+        if health == "serving" and trouble:
+            health = f"serving, but {trouble}"
+        elif health == "serving" and minute and (minute.errors or minute.refusals):
+            health = "serving; the errors are the callers' own"
         rows.append((one.address, *cells, health))
     return TextTable(heading, rows, right_aligned=frozenset(range(1, len(heading) - 1)), red_rows=frozenset(red_rows))
 
@@ -249,12 +307,19 @@ _COUNTERS_HEADING = (
 _PEER_HEADING = ("NODE", "PEER", "BREAKER", "IN FLIGHT", "ASKED", "ANSWERED", "FAILED", "TROUBLE")
 
 
-def status_json(found: NodeResults) -> object:
-    """Return the status of each node as a JSON value."""
-    return [
+def status_json(found: NodeResults, at: datetime) -> object:
+    """Return the status of each node as a JSON value; that of the called node also describes the whole cluster."""
+    called = _called_node(found)
+    first = {
+        **_status_json(called),
+        "verdict": verdict_json(called, at=at, length_s=_period_s(found)),
+        "cluster_busiest_tenants": busiest_json(called.busiest_tenants),
+    }
+    others = [
         {"address": one.address, "silence": one.reason} if isinstance(one, UnreachableNode) else _status_json(one)
-        for one in found
+        for one in found[1:]
     ]
+    return [first, *others]
 
 
 def _status_json(one: NodeReport) -> Mapping[str, object]:
@@ -262,6 +327,7 @@ def _status_json(one: NodeReport) -> Mapping[str, object]:
     routing = one.counts.routing
     membership = one.counts.membership
     minute = _minute_of(one.load)
+    busiest = one.load.busiest_tenants if one.load and one.load.HasField("busiest_tenants") else None
     return {
         "address": one.address,
         "state": one.info.state.value,
@@ -273,6 +339,7 @@ def _status_json(one: NodeReport) -> Mapping[str, object]:
         "index": None if one.load is None else _index_json(one.load),
         "health": None if one.load is None else one.load.health,
         "last_minute": asdict(minute) if minute else None,
+        "busiest_tenants": busiest_json(busiest),
     }
 
 
@@ -296,7 +363,7 @@ def _index_json(load: NodeLoad) -> Mapping[str, object]:
     }
 
 
-def _counters_row(one: NodeReport | UnreachableNode) -> tuple[str, ...]:
+def _counters_row(one: NodeReport | UnreachableNode, called: NodeReport) -> tuple[str, ...]:
     if isinstance(one, UnreachableNode):
         return (one.address, _NO_ANSWER, *[_NOTHING] * (len(_COUNTERS_HEADING) - 2))
     cache = one.counts.cache
@@ -306,7 +373,8 @@ def _counters_row(one: NodeReport | UnreachableNode) -> tuple[str, ...]:
     figures = (routing.owned, routing.near, routing.passed_on, routing.unanswered, one.counts.answered_for_peers)
     return (
         one.address,
-        one.info.state.value,
+        # One word, so that the columns after it keep their numbers.
+        one.info.state.value + ("(errors)" if _trouble_of(one, called) else ""),
         str(len(one.places)),
         str(cache.answers),
         _mib(cache.size_bytes),

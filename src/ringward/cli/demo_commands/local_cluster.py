@@ -8,6 +8,7 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING
 import click
 import grpc.aio
 
-from ringward.cli.admin_commands.cluster_report import members_table, status_tables
+from ringward.cli.admin_commands.cluster_report import members_table, print_status_verdict, status_tables
 from ringward.cli.demo_commands.sample import demonstrate, read_sample
 from ringward.cli.running import run_until_signal
 from ringward.cli.terminal import give_up, require_unix, say
@@ -102,6 +103,8 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Cluster
         say(f"\n$ ringward cluster members {options}", style="bold")
         members_table(found).print()
         say(f"\n$ ringward cluster status {options}", style="bold")
+        print_status_verdict(found, datetime.now(UTC))
+        say()
         status_tables(found)[0].print()
         if not once:
             _print_guide(layout, nodes)

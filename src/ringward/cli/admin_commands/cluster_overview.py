@@ -1,0 +1,91 @@
+"""Formats what ``ringward cluster status`` says of the whole cluster: its verdict and its busiest tenants."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime
+
+from ringward.cli.terminal import TextTable, say_line
+from ringward.cluster.peers.admin import NodeReport
+from ringward.proto.ringward.v1.inspect_pb2 import BusiestTenants, ClusterFinding, ClusterVerdict
+
+_STYLES = {"failing": "red", "degraded": "yellow", "healthy": "green"}
+
+
+def verdict_in(called: NodeReport) -> ClusterVerdict:
+    """Return the verdict of the called node, or an unknown one if its release gives none."""
+    if called.verdict is not None:
+        return called.verdict
+    finding = ClusterFinding(
+        severity="unknown",
+        kind="verdict_unknown",
+        text=f"{called.address}: the node gives no verdict, since it runs release 0.5.0 or an earlier one.",
+        advice="Upgrade it, or ask a newer node with --address.",
+        nodes=[called.address],
+    )
+    return ClusterVerdict(state="unknown", findings=[finding])
+
+
+def print_verdict(called: NodeReport, *, at: datetime, length_s: float | None) -> None:
+    """Print the verdict and its reasons.
+
+    Args:
+        at: When the reports arrived.
+        length_s: The period that they cover; None if no node reports one.
+    """
+    verdict = verdict_in(called)
+    period = "" if length_s is None else f" from the last {length_s:.0f} s"
+    style = f"bold {_STYLES.get(verdict.state, '')}".strip()
+    say_line(f"Verdict: {verdict.state} (by {called.address}{period}, at {at:%F %T %Z})", style=style)
+    for finding in verdict.findings:
+        say_line(f"  {finding.severity}: {finding.text}", style=_STYLES.get(finding.severity, ""))
+        if finding.cause:
+            say_line(f"    Cause: {finding.cause}")
+        if finding.advice:
+            say_line(f"    {finding.advice}")
+
+
+def verdict_json(called: NodeReport, *, at: datetime, length_s: float | None) -> Mapping[str, object]:
+    """Return the verdict as a JSON value; see ``print_verdict``."""
+    verdict = verdict_in(called)
+    findings = [
+        {
+            "severity": each.severity,
+            "kind": each.kind,
+            "text": each.text,
+            "cause": each.cause,
+            "advice": each.advice,
+            "nodes": list(each.nodes),
+        }
+        for each in verdict.findings
+    ]
+    return {"state": verdict.state, "findings": findings, "at": at.isoformat(timespec="seconds"), "length_s": length_s}
+
+
+def busiest_table(busiest: BusiestTenants | None) -> TextTable:
+    """Return a table of the busiest tenants, without rows if they are unknown."""
+    heading = ("BUSIEST TENANT", "LAST", "CALLS", "ERRORS", "SECONDS")
+    if busiest is None:
+        return TextTable(heading, [])
+    # A node that met too many tenants has counted some of their calls only.
+    at_least = ">=" if busiest.partial else ""
+    rows = [
+        (
+            each.tenant_id,
+            f"{busiest.length_s:.0f}s",
+            *(f"{at_least}{figure}" for figure in (each.calls, each.errors, f"{each.time_s:.2f}")),
+        )
+        for each in busiest.tenants
+    ]
+    return TextTable(heading, rows, right_aligned=frozenset(range(1, len(heading))))
+
+
+def busiest_json(busiest: BusiestTenants | None) -> Mapping[str, object] | None:
+    """Return the busiest tenants as a JSON value, or None if they are unknown."""
+    if busiest is None:
+        return None
+    tenants = [
+        {"tenant_id": each.tenant_id, "calls": each.calls, "errors": each.errors, "time_s": each.time_s}
+        for each in busiest.tenants
+    ]
+    return {"tenants": tenants, "partial": busiest.partial, "length_s": busiest.length_s}

@@ -1,0 +1,69 @@
+"""Describes a cluster from the reports of its nodes, with its verdict and its busiest tenants."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Sequence
+
+from ringward.cluster.peers.admin import NodeReport, UnreachableNode
+from ringward.cluster.peers.node_info import NodeState
+from ringward.model.caller import TenantScope
+from ringward.node.busiest_tenants import keep_listed, summed
+from ringward.node.overview.verdict import verdict_of
+from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, DescribeClusterResponse, NodeLoad
+from ringward.version import installed_version
+
+
+async def describe_single_node(
+    load: Callable[[Sequence[str], str], NodeLoad], tenants: Sequence[str], search: str
+) -> DescribeClusterResponse:
+    """Describe a node without a cluster; see ``LoadReporter.report`` for the arguments."""
+    node = ClusterNode(
+        address=socket.gethostname(),
+        release=installed_version(),
+        share=1.0,
+        state=NodeState.SERVING.value,
+        load=load(tenants, search),
+    )
+    response = DescribeClusterResponse(nodes=[node])
+    _sum_up(response, tenants)
+    return response
+
+
+def description_of(
+    own: NodeReport, others: Sequence[NodeReport | UnreachableNode], tenants: Sequence[str]
+) -> DescribeClusterResponse:
+    """Describe every member, and the nodes that are missing from the ring.
+
+    Args:
+        own: The report of the called node.
+        tenants: Ids and prefixes of the tenants that the caller may see.
+    """
+    places = {place.member.address: place for place in own.places}
+    response = DescribeClusterResponse(distributed=True, zonal=own.is_zonal)
+    for report in (own, *others):
+        if isinstance(report, NodeReport):
+            node = response.nodes.add(address=report.address, state=report.info.state.value, load=report.load)
+            node.zone = report.info.member.zone
+            node.release = report.info.member.release
+        else:
+            node = response.nodes.add(address=report.address, state="unreachable", problem=report.reason)
+            node.zone = report.zone
+        if place := places.get(report.address):
+            node.zone = place.member.zone
+            node.release = place.member.release
+            node.share = place.share_ratio
+    for address, reason in sorted(own.refused.items()):
+        response.nodes.add(address=address, state="refused", problem=reason)
+    _sum_up(response, tenants)
+    return response
+
+
+def _sum_up(response: DescribeClusterResponse, tenants: Sequence[str]) -> None:
+    """Add the verdict and the busiest tenants to a response that has its nodes."""
+    response.verdict.CopyFrom(verdict_of(response.nodes, with_causes=TenantScope(tenants).is_all))
+    lists = [node.load.busiest_tenants for node in response.nodes if node.load.HasField("busiest_tenants")]
+    if lists:
+        response.busiest_tenants.CopyFrom(summed(lists))
+    for each in lists:
+        keep_listed(each)

@@ -1,0 +1,177 @@
+"""Judges from the reports of a cluster's nodes whether it is well, and says why not.
+
+docs/guides/membership.md lists the kinds of findings.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from ringward.api.health import NodeStatus
+from ringward.node import activity
+from ringward.node.overview.call_findings import call_findings
+from ringward.node.overview.wording import duration, names_of
+from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding, ClusterNode, ClusterVerdict, NodeLoad
+from ringward.telemetry.call_outcomes import SLOW_S
+
+MAX_SLOW_SHARE = 0.01
+MIN_HIGH_USAGE = 0.9
+
+_WORST_FIRST = ("failing", "degraded", "unknown", "note")
+_SERVING = NodeStatus.SERVING.value
+
+
+def verdict_of(nodes: Sequence[ClusterNode], *, with_causes: bool) -> ClusterVerdict:
+    """Return the verdict on a cluster.
+
+    Args:
+        with_causes: Whether findings may quote errors, which can name any tenant.
+    """
+    reporting = [node for node in nodes if node.state not in ("unreachable", "refused")]
+    findings = [
+        *_of_missing_nodes(nodes),
+        *_of_health(reporting),
+        *call_findings(nodes),
+        *_of_load(reporting),
+        *_of_unknowns(reporting),
+    ]
+    findings.sort(key=lambda finding: _WORST_FIRST.index(finding.severity))
+    if not with_causes:
+        for finding in findings:
+            finding.cause = ""
+    worst = findings[0].severity if findings else "note"
+    return ClusterVerdict(state="healthy" if worst == "note" else worst, findings=findings)
+
+
+def _about(
+    nodes: Sequence[ClusterNode], *, severity: str, kind: str, text: str, advice: str = ""
+) -> Iterator[ClusterFinding]:
+    """Yield one finding for all the nodes to which it applies, if there are any."""
+    if addresses := [node.address for node in nodes]:
+        sentence = f"{names_of(addresses)}: {text}."
+        cause = nodes[0].problem
+        yield ClusterFinding(severity=severity, kind=kind, text=sentence, cause=cause, advice=advice, nodes=addresses)
+
+
+def _of_missing_nodes(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
+    yield from _about(
+        [node for node in nodes if node.state == "unreachable"],
+        severity="failing",
+        kind="node_unreachable",
+        text="the node is unreachable, so its own clients may get no answers",
+        advice="See whether it runs, and whether the other nodes can reach its peer port.",
+    )
+    yield from _about(
+        [node for node in nodes if node.state == "refused"],
+        severity="failing",
+        kind="node_refused",
+        text="the node is kept out of the ring, but may still serve its own clients",
+        advice="Compare its database, cluster key and release with those of the other nodes.",
+    )
+
+
+def _of_health(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
+    by_status: dict[str, list[ClusterNode]] = {}
+    by_warning: dict[str, list[ClusterNode]] = {}
+    for node in nodes:
+        status = node.load.health if node.state == _SERVING and node.HasField("load") else node.state
+        if status != _SERVING:
+            by_status.setdefault(status, []).append(node)
+        if node.load.warning:
+            by_warning.setdefault(node.load.warning, []).append(node)
+    for status, found in by_status.items():
+        if status.startswith("the store"):
+            advice = "Look at the database. The node's log has the reason."
+            yield from _about(found, severity="failing", kind="store_failing", text=status, advice=advice)
+        else:
+            text = f"the node is {status}"
+            advice = "This is normal during a rollout."
+            yield from _about(found, severity="degraded", kind="node_not_serving", text=text, advice=advice)
+    for warning, found in by_warning.items():
+        yield from _about(found, severity="degraded", kind="node_warning", text=warning)
+
+
+def _of_load(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
+    yield from _about(
+        [node for node in nodes if _is_slow(node.load)],
+        severity="degraded",
+        kind="checks_slow",
+        text="more than one check or lookup in a hundred takes over a second",
+        advice="Look at the database, and at the slow calls in the node's log.",
+    )
+    yield from _about(
+        [node for node in nodes if _is_cpu_high(node.load)],
+        severity="degraded",
+        kind="cpu_high",
+        text="CPU is near a full core, which is about all that a node can use",
+        advice="See which tenants are busiest, or add nodes.",
+    )
+    yield from _about(
+        [node for node in nodes if _is_memory_high(node.load)],
+        severity="degraded",
+        kind="memory_high",
+        text="memory is near its limit",
+        advice="Raise the limit, or lower service.permission.index.max_size.",
+    )
+    yield from _about(
+        [node for node in nodes if any(each.unanswered for each in node.load.intervals[-activity.RECENT_STEPS :])],
+        severity="degraded",
+        kind="owner_silent",
+        text="forwarded checks got no answer from their owner, and were answered here",
+        advice="Look at the other nodes, and at the network between them.",
+    )
+
+
+def _is_slow(load: NodeLoad) -> bool:
+    if SLOW_S not in load.bounds_s:
+        return False
+    bucket = list(load.bounds_s).index(SLOW_S)
+    recent = load.intervals[-activity.RECENT_STEPS :]
+    slow = sum(each.calls[-1] - each.calls[bucket] - each.slow_invalid_calls for each in recent)
+    return slow > MAX_SLOW_SHARE * sum(each.calls[-1] for each in recent)
+
+
+def _is_cpu_high(load: NodeLoad) -> bool:
+    recent = load.intervals[-activity.RECENT_STEPS :]
+    # Every node uses a full core while it starts.
+    if len(recent) < activity.RECENT_STEPS:
+        return False
+    return sum(each.cpu_s for each in recent) >= MIN_HIGH_USAGE * sum(each.length_s for each in recent)
+
+
+def _is_memory_high(load: NodeLoad) -> bool:
+    if not load.intervals or not load.memory_limit_bytes:
+        return False
+    return load.intervals[-1].memory_bytes >= MIN_HIGH_USAGE * load.memory_limit_bytes
+
+
+def _of_unknowns(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
+    with_load = [node for node in nodes if node.load.intervals]
+    measured = [node for node in with_load if node.load.bounds_s]
+    yield from _about(
+        [node for node in nodes if not node.load.intervals],
+        severity="unknown",
+        kind="load_unknown",
+        text="calls and load are unknown, since the node does not report them",
+        advice="Upgrade the node.",
+    )
+    yield from _about(
+        [node for node in with_load if not node.load.bounds_s],
+        severity="unknown",
+        kind="calls_unknown",
+        text="calls and errors are unknown, since neither metrics nor the console are on",
+        advice="Set metrics.enabled or server.http.console to true.",
+    )
+    yield from _about(
+        [node for node in measured if not node.load.intervals[-1].outcomes],
+        severity="unknown",
+        kind="writes_unknown",
+        text="whether writes succeed is unknown, since releases up to 0.5.0 do not report it",
+        advice="Upgrade the node.",
+    )
+    yield from _about(
+        [node for node in with_load if len(node.load.intervals) < activity.STEPS],
+        severity="note",
+        kind="node_started",
+        text=f"started less than {duration(activity.STEPS * activity.STEP_S)} ago, so the figures cover less time",
+    )

@@ -1,0 +1,94 @@
+"""The verdict on a cluster, from the reports of its nodes."""
+
+import pytest
+
+from ringward.node.overview.verdict import verdict_of
+from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, LoadInterval, NodeLoad
+from ringward.telemetry.call_outcomes import KINDS
+from ringward.telemetry.histogram import SECONDS
+
+GIB = 2**30
+
+
+def step(*, slow=0, check=None, write=None, other=None, **more):
+    """Five seconds with 1000 good checks, unless told otherwise."""
+    outcomes = dict(zip(KINDS, (check or {"ok": 1000}, write or {}, other or {}), strict=True))
+    calls = [1000 - slow if bound <= 1 else 1000 for bound in (*SECONDS, 99)]
+    return LoadInterval(**{"length_s": 5, "calls": calls, "checks": 1000, "outcomes": outcomes, **more})
+
+
+def node(address="a", *, now=None, earlier=None, latest=(), state="serving", **more):
+    """now: each of the last two intervals. earlier: one interval before them."""
+    intervals = [*[step()] * 9, earlier or step(), *[now or step()] * 2]
+    calls = [dict(zip(("kind", "outcome", "age_s", "cause"), each, strict=False)) for each in latest]
+    fields = {"health": "serving", "bounds_s": SECONDS, "intervals": intervals, "memory_limit_bytes": GIB, **more}
+    return ClusterNode(address=address, state=state, load=NodeLoad(latest_calls=calls, **fields))
+
+
+def judged(*nodes):
+    verdict = verdict_of(nodes, with_causes=True)
+    return verdict.state, [finding.kind for finding in verdict.findings]
+
+
+CASES = [
+    (node(), "healthy", []),
+    (ClusterNode(address="a", state="unreachable", problem="silent"), "failing", ["node_unreachable"]),
+    (ClusterNode(address="a", state="refused", problem="another database"), "failing", ["node_refused"]),
+    (node(health="the store does not answer"), "failing", ["store_failing"]),
+    (node(health="warming up"), "degraded", ["node_not_serving"]),
+    (node(state="leaving"), "degraded", ["node_not_serving"]),
+    (node(warning="the replica is not used"), "degraded", ["node_warning"]),
+    (node(now=step(check={"ok": 900, "failed": 100})), "failing", ["checks_failing"]),
+    (node(now=step(check={"ok": 990, "failed": 10})), "degraded", ["checks_failing"]),
+    (node(now=step(check={"ok": 9999, "failed": 1})), "healthy", []),
+    (node(now=step(check={"ok": 900, "refused": 100})), "failing", ["checks_refused"]),
+    (node(earlier=step(check={"failed": 100})), "degraded", ["checks_failed_earlier"]),
+    (node(earlier=step(check={"refused": 100})), "degraded", ["checks_refused_earlier"]),
+    (node(now=step(write={"failed": 1})), "failing", ["writes_failing"]),
+    (node(now=step(write={"refused": 1})), "failing", ["writes_refused"]),
+    (node(now=step(other={"failed": 1})), "degraded", ["other_calls_failing"]),
+    (node(now=step(check={"invalid": 10**6})), "healthy", ["checks_invalid"]),
+    (node(now=step(write={"failed": 1, "invalid": 10**6})), "failing", ["writes_failing", "writes_invalid"]),
+    (node(now=step(slow=11)), "degraded", ["checks_slow"]),
+    (node(now=step(slow=11, slow_invalid_calls=11)), "healthy", []),
+    (node(now=step(cpu_s=4.6)), "degraded", ["cpu_high"]),
+    (node(now=step(memory_bytes=GIB - 1)), "degraded", ["memory_high"]),
+    (node(now=step(unanswered=1)), "degraded", ["owner_silent"]),
+    (node(intervals=[step(cpu_s=5)]), "healthy", ["node_started"]),
+    (ClusterNode(address="a", state="serving"), "unknown", ["load_unknown"]),
+    (node(bounds_s=[], intervals=[LoadInterval(length_s=5)] * 12), "unknown", ["calls_unknown"]),
+    (node(now=step(outcomes={}, errors={"NOT_FOUND": 900})), "unknown", ["writes_unknown"]),
+    (node(now=step(outcomes={}, errors={"UNAVAILABLE": 900})), "failing", ["checks_failing", "writes_unknown"]),
+]
+
+
+@pytest.mark.parametrize(("odd", "state", "kinds"), CASES, ids=["+".join((each[1], *each[2])) for each in CASES])
+def test_one_odd_node_beside_a_healthy_one_gives_its_finding(odd, state, kinds):
+    assert judged(node("b"), odd) == (state, kinds)
+    assert all(list(finding.nodes) == ["a"] for finding in verdict_of([node("b"), odd], with_causes=True).findings)
+
+
+def test_rare_failing_writes_stay_failing_until_one_succeeds_on_any_node():
+    failed = node(latest=[("write", "failed", 150, "no standby"), ("write", "ok", 200)])
+    [finding] = verdict_of([failed, node("b", latest=[("write", "ok", 151)])], with_causes=True).findings
+    assert (finding.severity, finding.kind, finding.cause) == ("failing", "writes_failing", "no standby")
+    assert finding.text == (
+        "The latest write failed 2 minutes ago, on a, and none has succeeded since. "
+        "This finding ends when one succeeds, or 10 minutes after the failure."
+    )
+    assert judged(failed, node("b", latest=[("write", "ok", 149)])) == ("healthy", [])
+
+
+def test_a_finding_has_its_figures_and_the_newest_cause():
+    failing = step(write={"failed": 3})
+    nodes = [node(name, now=failing, latest=[("write", "failed", age_s, name)]) for name, age_s in (("a", 2), ("b", 1))]
+    [finding] = verdict_of(nodes, with_causes=True).findings
+    assert (finding.text, finding.cause) == ("All writes fail: 12 of 12 in the last 10 s.", "b")
+    assert [finding.cause for finding in verdict_of(nodes, with_causes=False).findings] == [""]
+
+
+def test_findings_come_worst_first_and_name_few_nodes():
+    nodes = [node(name, now=step(cpu_s=5)) for name in "abcde"]
+    nodes += [ClusterNode(address="f", state="serving"), node("g", health="the store fails")]
+    assert judged(*nodes) == ("failing", ["store_failing", "cpu_high", "load_unknown"])
+    assert verdict_of(nodes, with_causes=True).findings[1].text.startswith("a, b, c and 2 more: CPU")
