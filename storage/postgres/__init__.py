@@ -15,9 +15,10 @@ also returns the horizon and its own snapshot, the *view*. Advisory locks let on
 
     read/, write/           heads, reads at snapshots and the change feed; write transactions
     pool/                   connections
-    admin/, migrations/     checks at start-up, migrations, repair, and the sizes of tables
+    admin/, migrations/     checks at start-up, migrations and repair
     snapshots.py, horizon.py, position.py    snapshots, and SQL for the state of the server
     epochs.py, sequences.py, truncation.py   notice what a restore, logical replication or a TRUNCATE has done
+    sizes.py                                 measures the tables and estimates their rows, for metrics
     settings.py, errors.py                   settings, and the translation of the driver's errors
 
 Start at store.py, which connects the parts. Importing this package alone does not load the driver.

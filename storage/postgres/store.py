@@ -29,7 +29,6 @@ from ringward.storage.encoding import attribute_of
 from ringward.storage.erasure import SubjectEraser
 from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
 from ringward.storage.postgres.admin.readiness import ensure_ready, open_connection
-from ringward.storage.postgres.admin.sizes import measure_tables
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.pools import PoolCounts, Pools
@@ -46,6 +45,7 @@ from ringward.storage.postgres.read.timed_scan import PostgresTimedScanner
 from ringward.storage.postgres.read.times import PostgresTimeReader
 from ringward.storage.postgres.read.versions import PostgresVersionReader
 from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.sizes import measure_tables
 from ringward.storage.postgres.snapshots import raised
 from ringward.storage.postgres.write.catalog import PostgresBundles, PostgresSchemas, PostgresTenants
 from ringward.storage.postgres.write.collection import Collector

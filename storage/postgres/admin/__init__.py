@@ -1,4 +1,4 @@
-"""Checks, migrates, repairs and measures a database.
+"""Checks, migrates and repairs a database.
 
 A node does not serve from a database whose tables, transaction ids or sequences would give wrong answers.
 
@@ -6,7 +6,6 @@ A node does not serve from a database whose tables, transaction ids or sequences
     migrating.py   applies and reverts the steps in ``postgres/migrations/``
     repair.py      brings the server's transaction ids and sequences in line with restored data
     lowering.py    the part of a repair that rewrites the stored ids
-    sizes.py       measures the tables and estimates their rows, for metrics
 
 Start at readiness.py.
 """

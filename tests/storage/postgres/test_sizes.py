@@ -8,7 +8,7 @@ import pytest
 
 from ringward.model.periods import Period
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.admin import sizes
+from ringward.storage.postgres import sizes
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import TupleFilter
