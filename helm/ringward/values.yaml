@@ -128,12 +128,21 @@ database:
     name: ""
     # Key in the Secret.
     key: uri
-  # Secret with the password only, for URIs without one (PGPASSWORD).
+  # Secret with the password only, for URIs without one (PGPASSWORD). Nodes read it only when they start.
   passwordSecret:
     # Name of the Secret; empty means none.
     name: ""
     # Key in the Secret.
     key: password
+  # Like `database.passwordSecret`, but mounted as a file. Changes need no restart ([details](#rotating-database-passwords)).
+  passwordFileSecret:
+    # Name of the Secret; empty means none.
+    name: ""
+    # Key in the Secret.
+    key: password
+  # Path of a file with the password or token, which a sidecar or an injector keeps current
+  # ([details](#rotating-database-passwords)).
+  passwordFile: ""
   # Secret with the CA that signed the servers' certificates. Turns on sslmode=verify-full, unless a URI sets another mode.
   caSecret:
     # Name of the Secret; empty means none.
@@ -188,6 +197,14 @@ migrations:
     name: ""
     # Key in the Secret.
     key: uri
+  # Like `database.passwordFileSecret`, for the user of `migrations.uriSecret`.
+  passwordFileSecret:
+    # Name of the Secret; empty means none.
+    name: ""
+    # Key in the Secret.
+    key: password
+  # Like `database.passwordFile`, for the user of `migrations.uriSecret`.
+  passwordFile: ""
   # Time limit of one attempt to migrate. The job then tries again, and nodes keep waiting.
   timeoutSeconds: 600
   # CPU and memory of the job; empty requests 50m and 96Mi, with a limit of 192Mi.
@@ -263,7 +280,8 @@ tls:
 externalSecrets:
   # Name and kind (SecretStore or ClusterSecretStore) of the store.
   store: {name: "", kind: SecretStore}
-  # How often they are fetched again. Nodes read most secrets only when they start ([secrets](#secrets)).
+  # How often they are fetched again; shorten it for a rotating password. Nodes read most secrets only when they start
+  # ([secrets](#secrets)).
   refreshInterval: 1h
   # For each Secret and each key in it, where the value is stored:
   # `ringward-database: {uri: {key: prod/ringward, property: uri}}`.
@@ -432,6 +450,9 @@ extraContainers: []
 extraVolumes: []
 # Their mounts in the containers that run Ringward (VolumeMount each).
 extraVolumeMounts: []
+# Folders of those containers that the chart cannot see, because a webhook mounts them or your own image has them, such
+# as /vault/secrets. The chart accepts paths in them ([details](#files)).
+injectedFolders: []
 # Environment variables for the containers that run Ringward (EnvVar each; [details](#environment-variables)).
 extraEnv: []
 # ConfigMaps and Secrets whose keys become variables of the same containers (EnvFromSource each).

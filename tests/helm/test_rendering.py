@@ -5,18 +5,15 @@ from __future__ import annotations
 import json
 import re
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.support.chart import (
     CHART,
-    NAMESPACE,
-    RELEASE,
     VALUE_FILES,
     Refused,
-    copied,
     helm,
+    notes_of,
     rendered,
     rendered_with,
     values_file,
@@ -154,16 +151,3 @@ def test_names_that_look_like_numbers_or_booleans_stay_strings(file: str, word: 
         return re.sub(r"-(config|migrate)-[0-9a-f]+", "", lines)
 
     assert sorted(objects(word).splitlines()) == sorted(objects("plainword").replace("plainword", word).splitlines())
-
-
-def notes_of(file: str, folder: Path, *flags: str, **values: Any) -> str:
-    """What Helm says after an installation, which a template cannot be asked for."""
-    chart = copied(CHART, folder / "ringward")
-    text = (chart / "templates" / "NOTES.txt").read_text(encoding="utf-8")
-    shown = f'{{{{- define "notes" }}}}{text}{{{{- end }}}}\nkind: Notes\nmetadata: {{name: notes}}\n'
-    shown += 'text: {{ include "notes" . | quote }}\n'
-    (chart / "templates" / "notes.yaml").write_text(shown, encoding="utf-8")
-    arguments = (RELEASE, chart, "--namespace", NAMESPACE, *flags)
-    notes = str(rendered_with(arguments, file, **values).one("Notes")["text"])
-    assert "%!" not in notes
-    return notes

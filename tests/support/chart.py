@@ -17,7 +17,16 @@ from tests.support.forking import ROOT
 from tests.support.patience import PATIENCE_S
 
 CHART = ROOT / "helm" / "ringward"
-VALUE_FILES = tuple(sorted(path.stem for path in (CHART / "values").glob("*.yaml")))
+ADD_ONS = {"retention": "three-az"}
+"""The files in values/ that cannot be installed alone, each with one that it can follow."""
+
+EXAMPLES = {
+    name: (ADD_ONS[name], name) if name in ADD_ONS else (name,)
+    for name in sorted(path.stem for path in (CHART / "values").glob("*.yaml"))
+}
+"""For each file in values/, the files of an installation with it."""
+
+VALUE_FILES = tuple(name for name in EXAMPLES if name not in ADD_ONS)
 RELEASE, NAMESPACE = "ringward", "authz"
 
 Object = dict[str, Any]
@@ -158,3 +167,16 @@ def application_chart(folder: Path) -> Path:
     chart = copied(ROOT / "tests" / "helm" / "application", folder / "application")
     copied(CHART, chart / "charts" / "ringward")
     return chart
+
+
+def notes_of(file: str, folder: Path, *flags: str, **values: Any) -> str:
+    """What Helm says after an installation, which a template cannot be asked for."""
+    chart = copied(CHART, folder / "ringward")
+    text = (chart / "templates" / "NOTES.txt").read_text(encoding="utf-8")
+    shown = f'{{{{- define "notes" }}}}{text}{{{{- end }}}}\nkind: Notes\nmetadata: {{name: notes}}\n'
+    shown += 'text: {{ include "notes" . | quote }}\n'
+    (chart / "templates" / "notes.yaml").write_text(shown, encoding="utf-8")
+    arguments = (RELEASE, chart, "--namespace", NAMESPACE, *flags)
+    notes = str(rendered_with(arguments, file, **values).one("Notes")["text"])
+    assert "%!" not in notes
+    return notes

@@ -10,7 +10,7 @@
   volumeMounts:
     - {name: ringward-config, mountPath: /etc/ringward, readOnly: true}
     - {name: ringward-tmp, mountPath: /tmp}
-    {{- with include "ringward.database-mounts" . }}
+    {{- with include "ringward.database-mounts" (list . .Values.database) }}
     {{- . | trim | nindent 4 }}
     {{- end }}
 {{ end -}}

@@ -143,6 +143,7 @@
   {{- $problems = concat $problems (include "ringward.extra-problems" . | fromJsonArray) -}}
 {{- end -}}
 {{- $problems = concat $problems (include "ringward.label-problems" . | fromJsonArray) (include "ringward.variable-problems" . | fromJsonArray) -}}
+{{- $problems = concat $problems (include "ringward.password-problems" . | fromJsonArray) (include "ringward.file-findings" . | fromJson).problems -}}
 {{- with $problems -}}
 {{- printf "\n\nThese values do not go together:\n  - %s\n" (join "\n  - " .) | fail -}}
 {{- end -}}

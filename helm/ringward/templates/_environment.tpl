@@ -79,6 +79,7 @@ envFrom: {{- toYaml . | nindent 2 }}
 {{- include "ringward.secret" (list "RINGWARD_DATABASE_WRITER_URI" .writer.uriSecret) -}}
 {{- include "ringward.secret" (list "RINGWARD_DATABASE_READER_URI" .reader.uriSecret) -}}
 {{- include "ringward.secret" (list "PGPASSWORD" .passwordSecret) -}}
+{{- include "ringward.password-environment" . -}}
 {{- end -}}
 {{- include "ringward.database-ca-environment" . -}}
 {{- end }}
@@ -86,6 +87,7 @@ envFrom: {{- toYaml . | nindent 2 }}
 {{- define "ringward.migration-environment" -}}
 {{- if .Values.migrations.uriSecret.name -}}
 {{- include "ringward.secret" (list "RINGWARD_DATABASE_URI" .Values.migrations.uriSecret) -}}
+{{- include "ringward.password-environment" .Values.migrations -}}
 {{- include "ringward.database-ca-environment" . -}}
 {{- else -}}
 {{- include "ringward.database-environment" . -}}

@@ -2,10 +2,14 @@
 {{- define "ringward.container" -}}
 {{- /* Port names are shared by a pod's containers, and an application is likely to use http and grpc. */ -}}
 {{- $prefix := .Values.sidecar.enabled | ternary "rw-" "" -}}
+{{- $decisions := include "ringward.decision-file" . | fromJson -}}
 name: ringward
 image: {{ include "ringward.image" . | toYaml }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 args: [serve, --config, /etc/ringward/config.yaml]
+{{- with $decisions.workingFolder }}
+workingDir: {{ . }}
+{{- end }}
 {{ include "ringward.variables" (list . (include "ringward.environment" .)) }}
 ports:
   - {name: {{ $prefix }}grpc, containerPort: {{ .Values.ports.grpc }}}
@@ -39,6 +43,9 @@ volumeMounts:
   {{- if eq .Values.database.engine "sqlite" }}
   - {name: data, mountPath: /data}
   {{- end }}
+  {{- with $decisions.folder }}
+  - {name: ringward-decisions, mountPath: {{ . }}}
+  {{- end }}
   {{- if (.Values.authn.keysSecret).name }}
   - {name: ringward-keys, mountPath: /keys, readOnly: true} {{- /* a folder: Kubernetes does not update a subPath */}}
   {{- end }}
@@ -48,13 +55,18 @@ volumeMounts:
   {{- if and .Values.cluster.enabled .Values.tls.peers.enabled }}
   - {name: ringward-peers-tls, mountPath: /tls/peers, readOnly: true}
   {{- end }}
-  {{- with include "ringward.database-mounts" . }}
+  {{- with include "ringward.database-mounts" (list . .Values.database) }}
   {{- . | trim | nindent 2 }}
   {{- end }}
 {{- end }}
 
-{{/* Mounts of every container that connects to the database, and their volumes. */}}
+{{/*
+Mounts of every container that connects to the database, and their volumes. Given: the root context, and the section of
+the values that has the container's password.
+*/}}
 {{- define "ringward.database-mounts" -}}
+{{- include "ringward.password-mount" (last .) }}
+{{- with first . }}
 {{- if or (.Values.database.caSecret).name (.Values.database.caConfigMap).name }}
 - {name: ringward-database-ca, mountPath: /tls/database, readOnly: true}
 {{- end }}
@@ -62,12 +74,16 @@ volumeMounts:
 {{ toYaml . }}
 {{- end }}
 {{- end }}
+{{- end }}
 
 {{- define "ringward.database-volumes" -}}
+{{- $login := last . -}}
+{{- with first . -}}
 - name: ringward-config
   configMap: {name: {{ include "ringward.config-name" . }}}
 - name: ringward-tmp
   emptyDir: {sizeLimit: 64Mi}
+{{- include "ringward.password-volume" $login }}
 {{- with .Values.database }}
 {{- if (.caSecret).name }}
 - name: ringward-database-ca
@@ -81,10 +97,15 @@ volumeMounts:
 {{ toYaml . }}
 {{- end }}
 {{- end }}
+{{- end }}
 
 {{/* Volumes the container mounts, wherever it is. */}}
 {{- define "ringward.volumes" -}}
-{{ include "ringward.database-volumes" . }}
+{{ include "ringward.database-volumes" (list . .Values.database) }}
+{{- if (include "ringward.decision-file" . | fromJson).folder }}
+- name: ringward-decisions
+  emptyDir: {} {{- /* no sizeLimit, which would evict the pod: the log's rotation bounds it */}}
+{{- end }}
 {{- with .Values.authn.keysSecret }}
 {{- if .name }}
 - name: ringward-keys

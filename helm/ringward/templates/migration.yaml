@@ -17,6 +17,7 @@ spec:
 {{- end }}
 
 {{- define "ringward.migration" -}}
+{{- $login := empty .Values.migrations.uriSecret.name | ternary .Values.database .Values.migrations -}}
 {{- /* Nodes wait for it for ever, so it must outlast an outage of the database. The time limit is that of one pod. */ -}}
 backoffLimit: 1000
 template:
@@ -55,8 +56,8 @@ template:
         volumeMounts:
           - {name: ringward-config, mountPath: /etc/ringward, readOnly: true}
           - {name: ringward-tmp, mountPath: /tmp}
-          {{- with include "ringward.database-mounts" . }}
+          {{- with include "ringward.database-mounts" (list . $login) }}
           {{- . | trim | nindent 10 }}
           {{- end }}
-    volumes: {{- include "ringward.database-volumes" . | nindent 6 }}
+    volumes: {{- include "ringward.database-volumes" (list . $login) | nindent 6 }}
 {{- end }}
