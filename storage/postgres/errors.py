@@ -11,14 +11,30 @@ import asyncpg
 from ringward.model.errors import AuthzError, ErrorCode, FailedPrecondition, InvalidRequest, StorageFailed, Unavailable
 from ringward.storage.postgres.sequences import sequence_behind
 
+
+class LoginFailed(Exception):
+    """The server refused a login, or the password for it could not be read.
+
+    Attributes:
+        predicate: Completes "the database …" with the cause and the source of the password; for operators only.
+        can_rotate: Whether the password is read from a file, so that the same login may soon succeed.
+    """
+
+    def __init__(self, predicate: str, *, can_rotate: bool = False) -> None:
+        super().__init__(f"the database {predicate}")
+        self.predicate = predicate
+        self.can_rotate = can_rotate
+
+
 DRIVER_ERRORS = (
+    LoginFailed,
     asyncpg.PostgresError,
     asyncpg.InterfaceError,
     asyncpg.InternalClientError,
     OSError,  # TimeoutError is one
     UnicodeEncodeError,
 )
-"""The foreign errors that using a connection can raise."""
+"""The errors that opening or using a connection can raise, and that ``translated`` takes."""
 
 _LOST_CONNECTION = (
     asyncpg.PostgresConnectionError,
@@ -40,7 +56,7 @@ _FENCE_IS_PUBLISHED = "RW001"  # raised by migration 6
 _KEY_WITH_SEQUENCE = re.compile(r"(tuples|attributes|schedule|moments)(_\d+)?_pkey")  # or that of a partition
 
 _REFUSED_OPTION = "refuses an option in its URI"
-_REFUSED_USER = "refuses the user or the password in its URI"
+_REFUSED_USER = "refuses the user or its password"  # a pooler may log in only at the first statement
 _NO_DATABASE = "does not have the database named in its URI"
 
 _FAILURES: tuple[tuple[type[BaseException], str], ...] = (
@@ -50,7 +66,6 @@ _FAILURES: tuple[tuple[type[BaseException], str], ...] = (
     (asyncpg.InvalidSchemaNameError, "has no tables; run `ringward migrate up`"),
     (asyncpg.InsufficientPrivilegeError, "refuses its user; grant it what docs/guides/postgres.md lists"),
     (asyncpg.InvalidAuthorizationSpecificationError, _REFUSED_USER),
-    (asyncpg.InvalidPasswordError, _REFUSED_USER),
     (asyncpg.InvalidCatalogNameError, _NO_DATABASE),
     (ssl.SSLCertVerificationError, "shows a certificate that its URI does not let us trust"),
     (asyncpg.DataCorruptedError, "is damaged; restore it from a backup"),
@@ -122,11 +137,19 @@ def translated(error: BaseException, *, place: str, code: ErrorCode) -> AuthzErr
     for kind, text in _REFUSALS:
         if isinstance(error, kind):
             return InvalidRequest(text, ErrorCode.VALIDATION)
-    cause = cause_of(error)
     if getattr(error, "sqlstate", None) == _FENCE_IS_PUBLISHED:
-        return FailedPrecondition(cause)
+        return FailedPrecondition(cause_of(error))
     if table := table_with_taken_id(error):
         return sequence_behind(table)
+    return _store_error(error, place=place, code=code)
+
+
+def _store_error(error: BaseException, *, place: str, code: ErrorCode) -> StorageFailed | Unavailable:
+    if isinstance(error, LoginFailed) and error.can_rotate:
+        return Unavailable(f"the store {place} needs a valid password, which the node does not have now", code)
+    if isinstance(error, LoginFailed):
+        return StorageFailed(f"the store {place} {error.predicate}", code)
+    cause = cause_of(error)
     if failure := _failure(error, cause):
         return StorageFailed(f"the store {place} {failure} ({cause})", code)
     for kind, text in _OUTAGES:

@@ -114,3 +114,27 @@ def test_an_option_with_two_values_is_named(uri, named):
 @pytest.mark.parametrize("uri", ["postgres://h/d?sslmode=require&sslmode=require", "host=h user=u user='u'"])
 def test_an_option_may_repeat_its_value(uri):
     assert warnings_for(uri) == ()
+
+
+@pytest.mark.parametrize("key", ["database.uri", "database.writer.uri", "database.reader.uri"])
+@pytest.mark.parametrize(
+    ("uri", "option"),
+    [
+        ("postgres://u:hush@h/d", "password"),
+        ("postgres://u@h/d?password=hush", "password"),
+        ("host=h password=hush", "password"),
+        ("postgres://u@h/d?passfile=/hush", "passfile"),
+        ("postgres://u:@h/d", ""),
+    ],
+)
+def test_a_password_file_is_refused_beside_a_password_in_the_address(uri, option, key):
+    flags = {"database.writer.uri": ["postgres://w/d"], key: [uri]}
+    environment = {"RINGWARD_DATABASE_PASSWORD_FILE": "/secret"}
+    problems = load_configuration(flags=flags, file=None, environment=environment).problems
+    expected = f"{key}: has a {option}, and database.password_file is given too; remove one"
+    assert [problem.partition(": ")[2] for problem in problems] == [expected] * bool(option)
+
+
+def test_a_password_file_without_postgres_warns():
+    (warning,) = warnings_for("data.db", RINGWARD_DATABASE_PASSWORD_FILE="/secret")
+    assert warning.endswith("database.password_file: ignored, since database.engine is sqlite")

@@ -141,11 +141,24 @@ def _postgres_problems(values: Mapping[str, Value], places: Mapping[str, str]) -
                 PostgresUri.parse(str(values[key]))
             except ValueError as error:
                 yield f"{places[key]}: {key}: {error}"
+    if values["database.password_file"]:
+        yield from _password_file_problems(values, places)
+
+
+def _password_file_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+    for key in _used_addresses(values):
+        with suppress(ValueError):  # already reported as a problem
+            if option := PostgresUri.parse(str(values[key])).password_option:
+                yield f"{places[key]}: {key}: has a {option}, and database.password_file is given too; remove one"
+
+
+def _used_addresses(values: Mapping[str, Value]) -> tuple[str, ...]:
+    """Return the keys of the addresses that count: if database.uri is given, the other two are ignored."""
+    return ("database.uri",) if values["database.uri"] else _WRITER_AND_READER
 
 
 def _address_warnings(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
-    # If database.uri is given, the other two addresses are ignored.
-    for key in ("database.uri",) if values["database.uri"] else _WRITER_AND_READER:
+    for key in _used_addresses(values):
         with suppress(ValueError):  # already reported as a problem
             for warning in store_warnings(PostgresUri.parse(str(values[key]))):
                 yield f"{places[key]}: {key}: {warning}"

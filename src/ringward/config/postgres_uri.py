@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, Self
-from urllib.parse import parse_qsl, quote, urlencode
+from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +49,15 @@ class PostgresUri:
             uri += f"?{urlencode(options.for_driver, quote_via=quote, safe='/,')}"
         ignored = (*options.ignored, "everything after #") if parts.has_fragment else options.ignored
         return cls(uri, options.keeps_statements, options.settings, ignored, parts.repeated)
+
+    @property
+    def password_option(self) -> str:
+        """``password`` or ``passfile`` if the address has one; else empty."""
+        parts = urlsplit(self.uri)
+        options = dict(parse_qsl(parts.query))
+        if parts.password or "password" in options:
+            return "password"
+        return "passfile" if "passfile" in options else ""
 
 
 def is_postgres_address(text: str) -> bool:

@@ -16,7 +16,7 @@ import structlog
 
 from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, Misconfigured, StorageFailed, Unavailable
-from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of, translated
+from ringward.storage.postgres.errors import DRIVER_ERRORS, LoginFailed, cause_of, translated
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import MAINTENANCE, Opener
@@ -178,8 +178,8 @@ _BACKOFF = Backoff(0.1, 5.0)
 async def open_connection(settings: PostgresSettings) -> PooledConnection:
     """Open a ``MAINTENANCE`` session on the writer, outside the pools; the caller closes it.
 
-    Raises Unavailable if the server cannot be reached now, StorageFailed if it refuses us, Misconfigured if the address
-    has invalid options.
+    Raises Unavailable if the server cannot be reached now or the password file has no valid password, StorageFailed if
+    the server refuses us otherwise, and Misconfigured if the address has invalid options.
     """
     _ensure_files(settings.writer_uri)
     try:
@@ -201,7 +201,12 @@ def _ensure_files(uri: str) -> None:
 
 def _with_cause(error: BaseException, settings: PostgresSettings) -> AuthzError:
     """Return our error with its cause in the message, since only the operator sees errors before a node serves."""
-    fault = translated(error, place=place_of(settings.writer_uri), code=ErrorCode.DATASTORE)
+    place = place_of(settings.writer_uri)
+    if isinstance(error, LoginFailed):
+        # A sidecar may be about to write the password file. Other sources end a start at once, which scripts rely on.
+        kind = Unavailable if error.can_rotate and settings.password_file else StorageFailed
+        return kind(f"the store {place} {error.predicate}", ErrorCode.DATASTORE)
+    fault = translated(error, place=place, code=ErrorCode.DATASTORE)
     if isinstance(fault, Unavailable) and not isinstance(error, TimeoutError):
         return Unavailable(f"{fault} ({cause_of(error)})", fault.code)
     return fault

@@ -46,6 +46,7 @@ class PooledConnection(asyncpg.Connection):
         warning: The last warning that the server sent.
         refuses_writes: Known from the start for a standby, otherwise once a write was refused.
         is_direct: Whether no pooler is in between.
+        has_rotating_password: Whether its password was read from a file.
         begin: SQL that begins a transaction with the settings that the session lacks; empty if it has them
             (``sessions.py``).
         pending: The statement that awaits its answer, and since when, by ``time.monotonic``.
@@ -56,6 +57,7 @@ class PooledConnection(asyncpg.Connection):
     __slots__ = (
         "begin",
         "commit",
+        "has_rotating_password",
         "idle_since",
         "is_direct",
         "is_time_limited",
@@ -72,7 +74,7 @@ class PooledConnection(asyncpg.Connection):
         self.opened_at = self.idle_since = self.replace_at = 0.0
         self.commit: asyncio.Task[str] | None = None
         self.warning = self.begin = ""
-        self.refuses_writes = self.is_direct = False
+        self.refuses_writes = self.is_direct = self.has_rotating_password = False
         self.pending: tuple[str, float] | None = None
         self.is_watched = self.is_time_limited = True
         self.add_log_listener(_note_warning)

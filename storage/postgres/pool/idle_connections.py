@@ -13,6 +13,10 @@ After a failover the name of the database leads to the demoted server for some t
 stay there. So while connections turn out to be read-only, one a second is replaced by a new one. As soon as a new one
 accepts writes, all older ones are closed. Replacing every one at once would only burden a database that stays
 read-only.
+
+While a password is rotated, its file and the server disagree for a time, and only the open connections work. So callers
+share those, as if the server were full, and one attempt at a time tries the file again. The open connections outlive
+their lifetime meanwhile, and the last one is never closed for its age before a new one has logged in.
 """
 
 from __future__ import annotations
@@ -23,15 +27,21 @@ from contextvars import Context
 from dataclasses import replace
 from math import inf, nextafter
 
-from ringward.storage.postgres.errors import DRIVER_ERRORS, is_server_full
+import structlog
+
+from ringward.storage.postgres.errors import DRIVER_ERRORS, LoginFailed, is_server_full
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import MONITORING, POOLED, Opener, SessionKind
-from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.settings import PostgresSettings, place_of
+
+log = structlog.get_logger(__name__)
 
 _CLOSE_TIMEOUT_S = 1.0
 _ATTEMPTS_APART_S = 1.5  # before the next attempt to connect, after one that hangs or finds the server full
 _RECHECK_S = 0.25  # how often a waiting caller checks whether another attempt is due
 _TRIALS_APART_S = 1.0  # between two new connections that are tried while the present ones are read-only
+_LOGINS_APART_S = 0.25  # after a failed login; each costs both ends some milliseconds of hashing
+_LOGIN_GRACE_S = 1.0  # how long logins are retried before callers fail; enough for a file that is being written
 
 _Waiter = asyncio.Future[PooledConnection | BaseException]
 
@@ -57,6 +67,9 @@ class IdleConnections:
         self._next_trial_at = 0.0  # when a read-only connection may next be replaced
         self._oldest_at = 0.0  # connections that were opened before this time are closed on release
         self._full_until = 0.0  # until when the server is assumed to have no free connection
+        self._login_failure = ""  # why logins with a rotating password fail; empty while they succeed
+        self._logins_fail_since = 0.0
+        self._next_login_at = 0.0
         self._settings = settings
         self._idle: list[PooledConnection] = []
         self._timer: asyncio.TimerHandle | None = None
@@ -87,7 +100,7 @@ class IdleConnections:
     async def take(self) -> PooledConnection:
         """Return the idle connection that was used last, or else the next that is opened or released.
 
-        Raises what the driver raises, and Misconfigured for an address that cannot be read.
+        Raises DRIVER_ERRORS, and Misconfigured for an address that cannot be read.
         """
         while self._idle:
             connection = self._idle.pop()
@@ -106,7 +119,14 @@ class IdleConnections:
         """Release a connection, which must be in no transaction and run no statement."""
         self.in_use.discard(connection)
         now_s = self._loop.time()
-        if connection.is_closed() or now_s >= connection.replace_at or connection.opened_at < self._oldest_at:
+        is_too_old = now_s >= connection.replace_at
+        if is_too_old and self._may_be_irreplaceable(connection):
+            is_too_old = False
+            # Even if no caller waits: only an attempt shows whether the connection can be replaced.
+            if not self._attempts and now_s >= self._next_login_at:
+                self._next_login_at = now_s + _LOGINS_APART_S
+                self._start_attempt()
+        if connection.is_closed() or is_too_old or connection.opened_at < self._oldest_at:
             connection.terminate()
             # A waiter may have counted on this connection, and there is room for a new one now.
             self._open_more()
@@ -146,6 +166,14 @@ class IdleConnections:
                     await connection.close(timeout=_CLOSE_TIMEOUT_S)
             finally:
                 connection.terminate()
+
+    def _may_be_irreplaceable(self, released: PooledConnection) -> bool:
+        """Return whether to keep a connection beyond its lifetime, since its password may be in rotation."""
+        if self._is_closed or released.is_closed() or not released.has_rotating_password:
+            return False
+        others = len(self.in_use) + len(self._idle)
+        has_room_for_trial = others + 1 < self._settings.max_connections
+        return has_room_for_trial and (not others or bool(self._login_failure))
 
     def _is_time_for_trial(self) -> bool:
         """Return whether a read-only connection is to be replaced now, and if so start the pause until the next."""
@@ -206,17 +234,28 @@ class IdleConnections:
         # Older attempts may hang, so they count against the limit but serve no waiter.
         recent = sum(loop.time() - began_at < _ATTEMPTS_APART_S for began_at in self._attempts.values())
         room = self._settings.max_connections - len(self.in_use) - len(self._idle) - len(self._attempts)
-        for _ in range(min(len(self._waiters) - recent, room)):
-            # An attempt belongs to no caller, so it does not inherit this one's context.
-            attempt = loop.create_task(self._opener.open(), context=Context())
-            self._attempts[attempt] = loop.time()
-            attempt.add_done_callback(self._end_attempt)
+        wanted = len(self._waiters)
+        # All attempts would send the same password, so one at a time is enough to learn when it works again.
+        if self._login_failure:
+            wanted = min(wanted, 1) if loop.time() >= self._next_login_at else 0
+        for _ in range(min(wanted - recent, room)):
+            self._start_attempt()
+
+    def _start_attempt(self) -> None:
+        # An attempt belongs to no caller, so it does not inherit this one's context.
+        attempt = self._loop.create_task(self._opener.open(), context=Context())
+        self._attempts[attempt] = self._loop.time()
+        attempt.add_done_callback(self._end_attempt, context=Context())
 
     def _end_attempt(self, attempt: asyncio.Task[PooledConnection]) -> None:
         began_at = self._attempts.pop(attempt)
         if attempt.cancelled():
             return
-        if (error := attempt.exception()) is not None:
+        error = attempt.exception()
+        if isinstance(error, LoginFailed) and error.can_rotate:
+            self._note_failed_login(error, began_at=began_at)
+            return
+        if error is not None:
             # Callers that came after the attempt began get one of their own: the server may be back by now.
             self._fail_waiters(error, arrived_by=began_at)
             self._open_more()
@@ -227,7 +266,30 @@ class IdleConnections:
             self._oldest_at = connection.opened_at
             self.drop_idle()
         self._is_trying_for_writes = False
+        # Logins work, so the connections that were kept beyond their lifetime are no longer needed.
+        for kept in [each for each in self._idle if each.replace_at <= each.idle_since]:
+            self._idle.remove(kept)
+            kept.terminate()
         self._offer(connection, connection.opened_at)
+        if self._login_failure:
+            log.info("logging in to the database works again", place=place_of(self._uri))
+            self._login_failure = ""
+            self._open_more()
+
+    def _note_failed_login(self, error: LoginFailed, *, began_at: float) -> None:
+        """Pause the attempts to connect, and fail the waiters that have no prospect of a connection."""
+        now_s = self._loop.time()
+        if not self._login_failure:
+            self._logins_fail_since = now_s
+        # Clients don't get the cause, which names files and users.
+        if self._login_failure != str(error):
+            self._login_failure = str(error)
+            log.warning("logging in to the database failed, retrying", place=place_of(self._uri), reason=str(error))
+        self._next_login_at = now_s + _LOGINS_APART_S
+        if self.in_use:
+            self._fail_waiters(error, arrived_by=now_s - self._settings.acquire_timeout_s)
+        elif now_s - self._logins_fail_since >= _LOGIN_GRACE_S:
+            self._fail_waiters(error, arrived_by=began_at)
 
     def _fail_waiters(self, error: BaseException, *, arrived_by: float) -> None:
         """Fail the waiters that arrived by a given time with the error of an attempt to connect."""

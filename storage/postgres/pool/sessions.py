@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 import asyncpg
@@ -21,6 +21,7 @@ import structlog
 
 from ringward.model.errors import Misconfigured
 from ringward.storage.postgres.pool.connection import PooledConnection, keepalive_settings
+from ringward.storage.postgres.pool.login import log_in
 from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 log = structlog.get_logger(__name__)
@@ -101,7 +102,7 @@ class Opener:
     async def open(self) -> PooledConnection:
         """Open a session.
 
-        Raises what the driver raises, and Misconfigured for an address that cannot be read.
+        Raises DRIVER_ERRORS, and Misconfigured for an address that cannot be read.
         """
         # Read once, since a concurrent attempt may detect a pooler while this one connects.
         sends_options = self._sends_options
@@ -146,9 +147,11 @@ class Opener:
         if settings.application_name:
             options["application_name"] = settings.application_name
         keeps_statements = kind is POOLED and (sends_options or settings.is_behind_pooler is False)
-        try:
+
+        async def connect(password: Callable[[], str]) -> PooledConnection:
             return await asyncpg.connect(
                 self._uri,
+                password=password,
                 timeout=settings.connect_timeout_s,
                 command_timeout=settings.statement_timeout_s if kind is POOLED else None,
                 statement_cache_size=_STATEMENTS_KEPT if keeps_statements else 0,
@@ -156,6 +159,9 @@ class Opener:
                 connection_class=PooledConnection,
                 server_settings=options if sends_options else None,
             )
+
+        try:
+            return await log_in(self._uri, settings, connect)
         except OSError:
             # An untrusted certificate is both an OSError and a ValueError, and must not count as a bad address.
             raise

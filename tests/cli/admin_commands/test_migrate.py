@@ -15,6 +15,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from ringward.cli.main import main
+from tests.support.passwords import ask_for_passwords, set_password
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.processes import free_port
@@ -273,3 +274,20 @@ def test_prompt_names_the_database_without_its_password(
     monkeypatch.setattr("ringward.cli.admin_commands.database._run", lambda _work: [])
     warning = run("migrate", step, f"--database-uri={address}").stderr
     assert (name in warning, "secret" in warning) == (True, False), warning
+
+
+@pytest.mark.slow
+def test_migrate_and_repair_take_the_password_from_a_file(tmp_path: Path) -> None:
+    file = tmp_path / "password"
+    with postgres_server() as server:
+        server.execute("CREATE ROLE app LOGIN SUPERUSER")
+        set_password(server, "app", "hush")
+        ask_for_passwords(server)
+        uri = f"--database-uri={server.uri().replace('postgres@', 'app@')}"
+        missing = run("migrate", "up", uri, f"--database-password-file={file}")
+        assert missing.exit_code == 1
+        assert "No such file" in " ".join(missing.stderr.split())
+        file.write_text("hush\n")
+        assert run("migrate", "up", uri, f"--database-password-file={file}").stdout == said("applied", *STEPS)
+        repaired = run("repair", "datastore", uri, env={"RINGWARD_DATABASE_PASSWORD_FILE": str(file)})
+        assert "nothing to repair" in repaired.stdout

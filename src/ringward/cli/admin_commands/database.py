@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
@@ -23,32 +24,47 @@ from ringward.node.settings import DatabaseSettings
 if TYPE_CHECKING:
     from ringward.node.maintenance import Counter, MigrationStep, Repair
 
-_Command = TypeVar("_Command", bound=Callable[..., object])
+
+def database_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options that choose the database, and pass the command its settings as the first argument."""
+
+    @click.option(
+        "-c",
+        "--config",
+        type=click.Path(path_type=Path),
+        metavar="FILE",
+        help="Configuration file (YAML) of the nodes; without it ./config/config.yaml, if there is one.",
+    )
+    @click.option("--database-engine", metavar="NAME", help="postgres, if nothing else is configured.")
+    @click.option("--database-uri", metavar="URI", help="postgres://user:password@host:port/database.")
+    @click.option("--database-password-file", metavar="FILE", help="File with the password, if the URI has none.")
+    @wraps(command)
+    def with_database(
+        *,
+        config: Path | None,
+        database_engine: str | None,
+        database_uri: str | None,
+        database_password_file: str | None,
+        **others: object,
+    ) -> None:
+        given = {
+            "database.engine": database_engine,
+            "database.uri": database_uri,
+            "database.password_file": database_password_file,
+        }
+        command(_database_of(config, given), **others)
+
+    return with_database
 
 
-def database_options(command: _Command) -> _Command:
-    """Add ``--config``, ``--database-engine`` and ``--database-uri``, which are what ``database_of`` takes."""
-    for option in (
-        click.option("--database-uri", metavar="URI", help="postgres://user:password@host:port/database."),
-        click.option("--database-engine", metavar="NAME", help="postgres, if nothing else is configured."),
-        click.option(
-            "-c",
-            "--config",
-            type=click.Path(path_type=Path),
-            metavar="FILE",
-            help="Configuration file (YAML) of the nodes; without it ./config/config.yaml, if there is one.",
-        ),
-    ):
-        command = option(command)
-    return command
-
-
-def database_of(config: Path | None, engine: str | None, uri: str | None) -> DatabaseSettings:
+def _database_of(config: Path | None, given: Mapping[str, str | None]) -> DatabaseSettings:
     """Return the database settings that a node would use, with PostgreSQL as the default engine.
 
     Prints the configuration's warnings. If it has problems, prints them all and exits.
+
+    Args:
+        given: The texts of the flags, by the key of their setting.
     """
-    given = {"database.engine": engine, "database.uri": uri}
     flags = {key: [text] for key, text in given.items() if text is not None}
     configuration = load_configuration(flags=flags, file=config, environment=os.environ)
     # A node defaults to SQLite, but these commands work only on PostgreSQL.
@@ -93,12 +109,12 @@ def migrate() -> None:
 @migrate.command(short_help="Apply migrations.")
 @database_options
 @click.option("--target", type=click.IntRange(0), default=0, help="The last one to apply; 0 means all.")
-def up(config: Path | None, database_engine: str | None, database_uri: str | None, target: int) -> None:
+def up(database: DatabaseSettings, target: int) -> None:
     """Apply migrations that are not applied yet, all of them or none.
 
     Exit code: 0 on success, 1 on error.
     """
-    migrations = migrations_of(database_of(config, database_engine, database_uri))
+    migrations = migrations_of(database)
     _print_steps(_run(lambda: migrations.up(target)), "applied")
 
 
@@ -106,12 +122,11 @@ def up(config: Path | None, database_engine: str | None, database_uri: str | Non
 @database_options
 @click.option("--target", type=click.IntRange(0), default=0, help="The last one to keep; 0 takes one step back.")
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
-def down(config: Path | None, database_engine: str | None, database_uri: str | None, target: int, yes: bool) -> None:
+def down(database: DatabaseSettings, target: int, yes: bool) -> None:
     """Take back migrations, and with them the data in what they made.
 
     Exit code: 0 on success, 1 on error.
     """
-    database = database_of(config, database_engine, database_uri)
     warning = f"Tables of {name_of(database)} are removed with the data of all tenants, and nodes that use them fail."
     confirm(warning, is_confirmed=yes)
     _print_steps(_run(lambda: migrations_of(database).down(target)), "taken back")
@@ -120,12 +135,11 @@ def down(config: Path | None, database_engine: str | None, database_uri: str | N
 @migrate.command(short_help="Revert all migrations, with all data.")
 @database_options
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
-def reset(config: Path | None, database_engine: str | None, database_uri: str | None, yes: bool) -> None:
+def reset(database: DatabaseSettings, yes: bool) -> None:
     """Take back all migrations, and with them all data.
 
     Exit code: 0 on success, 1 on error.
     """
-    database = database_of(config, database_engine, database_uri)
     warning = f"All relationships, attributes, schemas, bundles and tenants are removed from {name_of(database)}."
     confirm(warning, is_confirmed=yes)
     _print_steps(_run(migrations_of(database).reset), "taken back")
@@ -133,12 +147,12 @@ def reset(config: Path | None, database_engine: str | None, database_uri: str | 
 
 @migrate.command(short_help="Show which migrations are applied, and since when.")
 @database_options
-def status(config: Path | None, database_engine: str | None, database_uri: str | None) -> None:
+def status(database: DatabaseSettings) -> None:
     """Show every migration this version knows, and since when it is applied.
 
     Exit code: 0 on success, 1 on error.
     """
-    migrations = migrations_of(database_of(config, database_engine, database_uri))
+    migrations = migrations_of(database)
     say(f"{'APPLIED AT':<25}  MIGRATION")
     for step in _run(migrations.status):
         say(f"{_time_of(step):<25}  {step.file}")
@@ -149,12 +163,12 @@ def status(config: Path | None, database_engine: str | None, database_uri: str |
 @click.option(
     "--timeout", type=click.FloatRange(0), default=600.0, show_default=True, metavar="SECONDS", help="How long at most."
 )
-def wait(config: Path | None, database_engine: str | None, database_uri: str | None, timeout: float) -> None:
+def wait(database: DatabaseSettings, timeout: float) -> None:
     """Wait until somebody else has applied all migrations; apply none. Made for what starts beside a migration.
 
     Exit code: 0 on success, 1 on error.
     """
-    migrations = migrations_of(database_of(config, database_engine, database_uri))
+    migrations = migrations_of(database)
     _run(lambda: migrations.wait(timeout))
     say("all migrations are applied")
 
@@ -209,12 +223,7 @@ def repair() -> None:
 @click.option("--dry-run", type=bool, is_flag=False, flag_value=True, default=False, help="Only tell what is missing.")
 @click.option("--verbose", type=bool, is_flag=False, flag_value=True, default=True, help="Tell of the progress.")
 @click.option("--retries", type=click.IntRange(0), default=3, help="How often to connect again. [default: 3]")
-def datastore(
-    config: Path | None,
-    database_engine: str | None,
-    database_uri: str | None,
-    **given: int,
-) -> None:
+def datastore(database: DatabaseSettings, **given: int) -> None:
     """Bring the server's counter of transactions and its sequences beyond what is stored. No node may write.
 
     Up to ten million missing ids are used up, and the data stays as it is. If more are missing, the stored ids are
@@ -224,9 +233,7 @@ def datastore(
 
     Exit code: 0 on success, 1 on error.
     """
-    work = repair_of(
-        database_of(config, database_engine, database_uri), batch_size=given["batch_size"], retries=given["retries"]
-    )
+    work = repair_of(database, batch_size=given["batch_size"], retries=given["retries"])
     try:
         asyncio.run(_repair(work, is_dry=bool(given["dry_run"]), is_verbose=bool(given["verbose"])))
     except AuthzError as error:

@@ -19,7 +19,7 @@ import asyncpg
 
 from ringward.config.postgres_warnings import foreign_uri
 from ringward.model.errors import ErrorCode, Unavailable
-from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of, translated
+from ringward.storage.postgres.errors import DRIVER_ERRORS, LoginFailed, cause_of, translated
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
@@ -75,11 +75,13 @@ class PermifyDatabase:
         self.place = place_of(self._uri)
         self._runner = asyncio.Runner()
         self._connection: PooledConnection | None = None
+        self._has_logged_in = False
 
     def connect(self) -> None:
         """Connect unless already connected, raising as ``snapshot`` does."""
         if self._connection is None:
             self._connection = self.run(connect_to_foreign(self._uri, "import", UnusableFile))
+            self._has_logged_in = True
 
     @contextmanager
     def snapshot(self) -> Iterator[PermifySnapshot]:
@@ -118,6 +120,10 @@ class PermifyDatabase:
             raise UnusableFile(f"{self.place} is no database of Permify 1.0 or newer: {cause_of(error)}") from error
         except asyncpg.InsufficientPrivilegeError as error:
             raise UnusableFile(f"{self.place}: {cause_of(error)}; grant SELECT on all tables of Permify") from error
+        except LoginFailed as error:
+            # A password that has worked is probably being rotated. One that never has is probably wrong.
+            kind = PermifyUnavailable if error.can_rotate and self._has_logged_in else UnusableFile
+            raise kind(f"the store {self.place} {error.predicate}") from error
         except DRIVER_ERRORS as error:
             ours = translated(error, place=self.place, code=ErrorCode.DATASTORE)
             if isinstance(ours, Unavailable):

@@ -1,0 +1,128 @@
+"""Logs a new connection in with the current password, and names the cause if the server refuses.
+
+No message contains a password. PostgreSQL tells a wrong password from an unknown user only in its own log, so a
+message names both.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from functools import lru_cache
+from itertools import cycle
+
+import asyncpg
+
+from ringward.storage.postgres.errors import LoginFailed, cause_of
+from ringward.storage.postgres.pool.connection import PooledConnection
+from ringward.storage.postgres.pool.password_source import FixedPassword, PasswordSource, password_sources
+from ringward.storage.postgres.pool.passwords import Password, read_passwords
+from ringward.storage.postgres.settings import PostgresSettings, place_of
+
+_log = logging.getLogger(__name__)  # commands use this module too, and structlog would print among their results
+
+Connect = Callable[[Callable[[], str]], Awaitable[PooledConnection]]
+"""Connects with the driver, which calls the given function once for each host that it tries, in their order."""
+
+# PAM, as RDS uses for IAM tokens, and LDAP have the SQLSTATE of any refused login. pgbouncer has one for all errors.
+_WRONG_PASSWORD = re.compile(r"authentication failed|empty password|no such user")
+_NEEDS_NO_PASSWORD = re.compile(r"(certificate|gssapi|ident|peer|sspi|trust\"?) authentication", re.IGNORECASE)
+
+_read_literally: set[PasswordSource] = set()
+"""The passfiles whose literal password worked last. It is tried first, or each login would begin with a refusal."""
+
+
+class _WrongPassword(LoginFailed):
+    """The server refused the password, or needs one."""
+
+
+async def log_in(uri: str, settings: PostgresSettings, connect: Connect) -> PooledConnection:
+    """Connect with the password that is current now.
+
+    Raises LoginFailed, what ``password_sources`` raises, and the driver's errors for anything but a refused login.
+    """
+    source, *unused = password_sources(uri, settings.password_file)
+    for each in unused:
+        # PGPASSWORD may be meant for another address, such as that of the replica.
+        if not (isinstance(source, FixedPassword) and isinstance(each, FixedPassword)):
+            _warn_once(f"the database {place_of(uri)} takes its password from {source.name}, so {each.name} is ignored")
+    by_host, literal = await read_passwords(source, timeout_s=settings.connect_timeout_s)
+    if literal is None:
+        return await _connect_with(by_host, connect)
+
+    # A passfile that was written for an earlier release, such as one with an unescaped colon, has to keep working.
+    if source in _read_literally:
+        try:
+            return await _connect_with([literal], connect)
+        except _WrongPassword:
+            _read_literally.discard(source)
+            return await _connect_with(by_host, connect)
+    try:
+        return await _connect_with(by_host, connect)
+    except _WrongPassword as refusal:
+        try:
+            connection = await _connect_with([literal], connect)
+        except _WrongPassword:
+            raise refusal from refusal.__cause__
+    _read_literally.add(source)
+    return connection
+
+
+async def _connect_with(by_host: Sequence[Password], connect: Connect) -> PooledConnection:
+    remaining = cycle(by_host)
+    sent = by_host[0]
+
+    def next_password() -> str:
+        nonlocal sent
+        sent = next(remaining)
+        return sent.text
+
+    try:
+        connection = await connect(next_password)
+    except asyncpg.PostgresError as error:
+        if refusal := _refusal_of(error, sent):
+            raise refusal from error
+        raise
+    connection.has_rotating_password = sent.can_rotate and bool(sent.text)
+    if sent.warning:
+        _warn_once(sent.warning)
+    return connection
+
+
+def _refusal_of(error: asyncpg.PostgresError, sent: Password) -> LoginFailed | None:
+    """Return the refused login that an error of the server means, or None for any other error."""
+    # With sslmode=prefer the driver tries again without TLS. If the server refuses that too, the first error says why.
+    for each in (error, error.__cause__):
+        if isinstance(each, asyncpg.PostgresError) and _is_wrong_password(each):
+            if sent.text:
+                predicate = f"refuses the user or the password in {sent.origin}"
+            else:
+                predicate = f"refuses the user, since no password is given and {sent.origin}"
+            return _WrongPassword(f"{predicate} ({cause_of(each)})", can_rotate=sent.can_rotate)
+    if not isinstance(error, asyncpg.InvalidAuthorizationSpecificationError):
+        return None
+    cause = cause_of(error)
+    if "pg_hba.conf" in cause:
+        return LoginFailed(f"refuses the user by its pg_hba.conf; add a rule there, or change sslmode ({cause})")
+    if _function_of(error) == "InitializeSessionUserId":
+        return LoginFailed(f"refuses the user; create it as a role with LOGIN ({cause})")
+    return LoginFailed(f"refuses the user ({cause})")
+
+
+def _is_wrong_password(error: asyncpg.PostgresError) -> bool:
+    if isinstance(error, asyncpg.InvalidPasswordError):
+        return True
+    cause = cause_of(error)
+    has_failed = _function_of(error) == "auth_failed" or _WRONG_PASSWORD.search(cause) is not None
+    return has_failed and not _NEEDS_NO_PASSWORD.search(cause)
+
+
+def _function_of(error: asyncpg.PostgresError) -> str | None:
+    """Return the server's function that raised an error, which unlike the message is the same in each language."""
+    return getattr(error, "server_source_function", None)
+
+
+@lru_cache(64)
+def _warn_once(text: str) -> None:
+    _log.warning(text)
