@@ -14,6 +14,8 @@ FILE = Path(__file__).parents[2] / "helm" / "ringward" / "files" / "alerts.yaml"
 GROUPS: list[dict[str, Any]] = yaml.safe_load(FILE.read_text(encoding="utf-8"))["groups"]
 RULES = [rule for group in GROUPS for rule in group["rules"]]
 ALERTS = [rule for rule in RULES if "alert" in rule]
+RECORDED = {rule["record"]: frozenset(rule["record"].split(":")[0].split("_")) for rule in RULES if "record" in rule}
+"""The labels of each recorded series, as its name lists them."""
 GROUP_OF = {rule["alert"]: group["name"] for group in GROUPS for rule in group["rules"] if "alert" in rule}
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.observability.documented import documented_metrics, unknown_values
 from tests.observability.promql import OF_TARGETS, named_labels, selectors, unknown
-from tests.observability.rules import ALERTS, FILE, GROUP_OF, GROUPS, RULES, written
+from tests.observability.rules import ALERTS, FILE, GROUP_OF, GROUPS, RECORDED, RULES, written
 from tests.observability.stories import STORIES
 from tests.observability.stories.story import as_promtool_has_it
 from tests.support.prometheus import promtool
@@ -24,9 +24,7 @@ each_alert = pytest.mark.parametrize("alert", ALERTS, ids=lambda alert: str(aler
 
 def known_metrics() -> dict[str, frozenset[str]]:
     """What nodes export, and what the rules record of it."""
-    metrics = documented_metrics()
-    recorded = [rule for rule in RULES if "record" in rule]
-    return metrics | {rule["record"]: frozenset(rule["record"].split(":")[0].split("_")) for rule in recorded}
+    return documented_metrics() | RECORDED
 
 
 @pytest.mark.extended

@@ -11,7 +11,7 @@ from helm.dashboards.generate import DASHBOARDS
 from tests.observability.files import queries_of
 from tests.observability.promql import selectors, unknown
 from tests.observability.queries import without_variables
-from tests.observability.rules import GROUPS, RULES, written
+from tests.observability.rules import GROUPS, RECORDED, RULES, written
 from tests.observability.scene import Scene, Series, play
 from tests.support.prometheus import promtool
 
@@ -20,6 +20,7 @@ EMPTY_WHEN_WELL = {
     ("Ringward: overview", "Failed, by code"),
     ("Ringward: overview", "Failed by node"),
     ("Ringward: overview", "Failed by zone"),
+    ("Ringward: overview", "Other calls that failed"),  # unknown, since the scene's load only checks and writes
 }
 
 # What a machine that does other things meanwhile may bring near to firing; and writes without end.
@@ -55,11 +56,10 @@ def test_real_nodes_export_all_dashboard_metrics(scene: Scene) -> None:
 
 @pytest.mark.extended
 def test_real_nodes_export_all_rule_metrics(scene: Scene) -> None:
-    recorded = {rule["record"]: frozenset[str]() for rule in RULES if "record" in rule}
     wrong = {
         rule.get("alert") or rule["record"]: found
         for rule in RULES
-        if (found := unknown(rule["expr"], {**scene.exported, **recorded}))
+        if (found := unknown(rule["expr"], {**scene.exported, **RECORDED}))
     }
     assert not wrong
 
