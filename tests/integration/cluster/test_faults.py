@@ -1,12 +1,17 @@
 """Each fault of one table hits a ring under steady load. No answer is wrong, no write is lost, and it recovers.
 
+While calls fail, the verdict is not "healthy" and an alert would fire, and both clear afterwards.
+
 A fault is a function that causes it and ends it. To cover another, add a function and a row to ``FAULTS``.
 """
 
 import asyncio
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
+from statistics import median_low
+from typing import NamedTuple
 
 import asyncpg
 import grpc
@@ -14,12 +19,14 @@ import pytest
 from grpc import StatusCode
 
 from ringward.proto.base.v1.service_pb2 import BundleReadRequest
+from tests.integration.cluster.monitoring import WITH_SHORT_MEMORY, Scraper, Verdicts, following, verify_alerts
 from tests.integration.cluster.steady_load import TIMEOUT_S, SteadyLoad, steady_load
 from tests.support.database_proxy import DatabaseProxy, database_proxy
 from tests.support.fleet import ClusterNode, Fleet, addresses, fleet_of
 from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import PostgresServer, crash_backend, migrate, postgres_server, replica_of, switch_over
+from tests.support.processes import free_port
 
 STALL_S = TIMEOUT_S + 1
 POOL = 20
@@ -35,6 +42,7 @@ class Scene:
     fleet: Fleet
     load: SteadyLoad
     stack: AsyncExitStack
+    metrics_ports: dict[str, int]
 
     async def execute(self, statement):
         await asyncio.to_thread(self.server.execute, statement)
@@ -80,6 +88,16 @@ async def held_lock(scene, *, limit="deadline", distance_s=0.1):
     await scene.load.goes_on(1)
     async with scene.locked("transactions", "SHARE"):
         await scene.load.goes_on(STALL_S)
+    assert scene.load.failures
+
+
+async def missing_standby(scene):
+    """Commits wait for a synchronous standby, so only writes fail."""
+    await scene.execute("ALTER SYSTEM SET synchronous_standby_names = 'absent'")
+    await scene.execute("SELECT pg_reload_conf()")
+    await scene.load.goes_on(STALL_S)
+    await scene.execute("ALTER SYSTEM RESET synchronous_standby_names")
+    await scene.execute("SELECT pg_reload_conf()")
     assert scene.load.failures
 
 
@@ -183,59 +201,134 @@ async def burst(scene):
     scene.load.factor = 1
 
 
-def row(name, fault, tier="", *, hits=None, ring="abc", options=(), has_pooler=False):
-    """hits: the nodes that may become unreachable; calls of the others may only be late, on a busy machine.
+class Sign(NamedTuple):
+    """How a fault shows. findings: the verdict has one of these kinds. alert: a pattern of the alert that fires."""
 
-    By default it hits the database, and any node may give errors that say so.
+    findings: set[str]
+    alert: str
+
+
+WRITES = Sign({"writes_failing"}, "RingwardWritesFailing")
+CHECKS = Sign({"checks_failing"}, "RingwardChecksFailing")
+NODE = Sign({"node_unreachable"}, "RingwardNodeGone")
+ANY_CALLS = Sign(
+    {f"{kind}_{problem}" for kind in ("checks", "writes") for problem in ("failing", "failed_earlier", "refused")},
+    "RingwardWritesFailing|RingwardChecksFailing|RingwardCallsRefused",
+)
+
+
+@dataclass(frozen=True)
+class Fault:
+    """One row of the table.
+
+    Attributes:
+        sign: None if no call needs to fail. If a node fails one all the same, that must show as ``ANY_CALLS``.
+        hits: The nodes that may become unreachable; calls of the others may only be late, on a busy machine. By default
+            it hits the database, and any node may give errors that say so.
     """
-    marks = [getattr(pytest.mark, tier)] if tier else []
-    return pytest.param(fault, hits, ring, options, has_pooler, id=name, marks=marks)
+
+    cause: Callable[[Scene], Awaitable[None]]
+    sign: Sign | None = None
+    hits: str | None = None
+    ring: str = "abc"
+    options: Sequence[str] = ()
+    has_pooler: bool = False
 
 
+def row(name, cause, sign=None, *, tier="slow", **fields):
+    return pytest.param(Fault(cause, sign, **fields), id=name, marks=getattr(pytest.mark, tier))
+
+
+extended_row = partial(row, tier="extended")
 _NO_GROUPS, _COSTLY = ["--database-group-commit=false"], ["--distributed-forward=costly"]
 FAULTS = [
     row("killed backend", killed_backend),
-    row("killed backend behind a pooler", killed_backend, "extended", has_pooler=True),
-    row("held lock", held_lock),
-    row("held lock and not_after", partial(held_lock, limit="not_after"), "slow"),
-    row("held lock and hang-ups", partial(held_lock, limit="hang-up"), "extended"),
-    row("held lock without groups", partial(held_lock, distance_s=0.05), "slow", options=_NO_GROUPS),
-    row("paused database", paused_database, "slow"),
-    row("restarted database", restarted_database, "slow"),
-    row("ended sessions", ended_sessions, "slow"),
-    row("full pool", full_pool, "slow"),
-    row("full server", full_server, "extended"),
-    row("promotion", promotion, "slow"),
-    row("killed node", killed_node, hits="c"),
-    row("paused node", partial(paused_node, name="a"), "slow", hits="a"),
-    row("two nodes and costly forwarding", killed_and_paused_nodes, "extended", hits="bc", options=_COSTLY),
-    row("two of six nodes", killed_and_paused_nodes, "extended", hits="bc", ring="abcdef"),
-    row("partition", partial(partition, sides=("ab", "c"), rings={"a": 2, "b": 2}), "slow", hits=""),
-    row("isolated nodes", partial(partition, sides="abc", rings={}), "extended", hits=""),
-    row("partial partition", partial(partition, sides="ab", rings={"a": 2, "b": 2, "c": 3}), "extended", hits=""),
-    row("burst", burst, "slow"),
+    extended_row("killed backend behind a pooler", killed_backend, has_pooler=True),
+    row("held lock", held_lock, WRITES),
+    row("held lock and not_after", partial(held_lock, limit="not_after"), WRITES),
+    extended_row("held lock and hang-ups", partial(held_lock, limit="hang-up"), WRITES),
+    row("held lock without groups", partial(held_lock, distance_s=0.05), WRITES, options=_NO_GROUPS),
+    row("missing standby", missing_standby, WRITES),
+    row("paused database", paused_database, CHECKS),
+    row("restarted database", restarted_database),
+    row("ended sessions", ended_sessions),
+    row("full pool", full_pool, ANY_CALLS),
+    extended_row("full server", full_server, CHECKS),
+    row("promotion", promotion),
+    row("killed node", killed_node, NODE, hits="c"),
+    row("paused node", partial(paused_node, name="a"), NODE, hits="a"),
+    extended_row("two nodes and costly forwarding", killed_and_paused_nodes, NODE, hits="bc", options=_COSTLY),
+    extended_row("two of six nodes", killed_and_paused_nodes, NODE, hits="bc", ring="abcdef"),
+    row("partition", partial(partition, sides=("ab", "c"), rings={"a": 2, "b": 2}), hits=""),
+    extended_row("isolated nodes", partial(partition, sides="abc", rings={}), hits=""),
+    extended_row("partial partition", partial(partition, sides="ab", rings={"a": 2, "b": 2, "c": 3}), hits=""),
+    row("burst", burst),
 ]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("fault", "hits", "ring", "options", "has_pooler"), FAULTS)
-async def test_answers_stay_exact_and_the_service_recovers(tmp_path, fault, hits, ring, options, has_pooler):
+@asynccontextmanager
+async def scene_of(fault, folder):
+    """Start a database and a ring under load. At the end, verify the answers and the errors that callers got."""
     async with AsyncExitStack() as stack:
         server = stack.enter_context(postgres_server(synchronous_commit="on"))
         server.execute("CREATE ROLE app LOGIN; ALTER DATABASE postgres OWNER TO app")
         migrate(server.uri().replace("postgres@", "app@"))
-        front = stack.enter_context(pooled(server, connections=POOL)) if has_pooler else server
+        front = stack.enter_context(pooled(server, connections=POOL)) if fault.has_pooler else server
         proxy = await stack.enter_async_context(database_proxy(front.uri().replace("postgres@", "app@")))
-        options = (f"--database-uri={proxy.uri}", "--service-watch-enabled", *options)
-        fleet = stack.enter_context(fleet_of([ClusterNode(name, tmp_path, *options) for name in ring]))
-        await fleet.begins_anew(ring)
-        async with steady_load(addresses(fleet, ring)) as load:
+        options = (f"--database-uri={proxy.uri}", "--service-watch-enabled", "--metrics-enabled", *fault.options)
+        ports = {name: free_port() for name in fault.ring}
+        nodes = [
+            ClusterNode(name, folder, *options, f"--metrics-port={port}", program=WITH_SHORT_MEMORY)
+            for name, port in ports.items()
+        ]
+        fleet = stack.enter_context(fleet_of(nodes))
+        await fleet.begins_anew(fault.ring)
+        async with steady_load(addresses(fleet, fault.ring)) as load:
             await load.goes_on(1)
-            await fault(Scene(server, proxy, fleet, load, stack))
-            await load.recovers()
+            yield Scene(server, proxy, fleet, load, stack, ports)
         routing = [(await node.report()).counts.routing for node in fleet.nodes]
         assert any(each.passed_on > each.unanswered or each.near for each in routing)
         assert not fleet.troubles()
     errors = [failure for failure in load.failures if failure.code is not StatusCode.DEADLINE_EXCEEDED]
+    hits = fault.hits
     assert not [failure for failure in errors if (not failure.text if hits is None else failure.node not in hits)]
     assert {failure.code for failure in errors} <= {StatusCode.UNAVAILABLE, StatusCode.RESOURCE_EXHAUSTED}
+
+
+def failures_to_see(fault, load, *, since):
+    """Return the indexes of the failures that must show. A call that was merely late may never have reached a node."""
+    failures = enumerate(load.failures[since:], since)
+    return [index for index, failure in failures if fault.sign or failure.text]
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+async def test_answers_stay_exact_and_the_service_recovers(tmp_path, fault):
+    async with scene_of(fault, tmp_path) as scene:
+        verdicts = Verdicts(scene.load.clients)
+        await verdicts.wait_until_healthy()
+        earlier = len(scene.load.failures)
+        async with following(verdicts):
+            await fault.cause(scene)
+            await scene.load.recovers()
+            failures = failures_to_see(fault, scene.load, since=earlier)
+            findings = await verdicts.wait_until_healthy()
+    if fault.sign or failures:
+        assert findings & (fault.sign or ANY_CALLS).findings, findings
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("fault", FAULTS)
+async def test_an_alert_fires_while_calls_fail_and_clears_afterwards(tmp_path, fault):
+    async with scene_of(fault, tmp_path) as scene:
+        scraper = Scraper(scene.metrics_ports, scene.load)
+        async with following(scraper):
+            before = await scraper.quiet_moment()
+            await fault.cause(scene)
+            await scene.load.recovers()
+            failures = failures_to_see(fault, scene.load, since=before[-1].failures)
+            await Verdicts(scene.load.clients).wait_until_healthy()
+            after = await scraper.quiet_moment()
+    assert failures or not fault.sign
+    during = scraper.moment_of(median_low(failures)) if failures else before
+    alert = (fault.sign or ANY_CALLS).alert if failures else ""
+    await asyncio.to_thread(verify_alerts, tmp_path, before=before, during=during, after=after, alert=alert)
