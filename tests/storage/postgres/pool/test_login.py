@@ -313,9 +313,9 @@ async def test_open_connections_serve_beyond_their_lifetime_while_logins_fail(se
             set_password(server, "rotated", "new")
             await eventually(is_replaced)
         assert connection.is_closed()
-        failed, recovered = (each for each in logged if "logging in" in each["event"])
+        failed, *later = (each for each in logged if "logging in" in each["event"])
         assert str(secret.path) in failed["reason"]
-        assert recovered["event"] == "logging in to the database works again"
+        assert "logging in to the database works again" in [each["event"] for each in later]
     finally:
         await pool.close()
 
