@@ -243,11 +243,11 @@ class _ReplayedCalls:
         pipeline = route.handler.pipeline
         recorder = route.handler.recorder
         # All revisions first: the first reply wakes the transport's thread, which should find the others too.
-        revisions = [pipeline.revision(calls.tenant, arrived) for calls in self.parts]
+        revisions = [(calls, pipeline.revision(calls.tenant, arrived)) for calls in self.parts]
         requests: list[CheckRequest] = []
         by_tenant = []
         # A revision of None replays nothing, since no response is cached for it.
-        for calls, revision in zip(self.parts, revisions, strict=True):
+        for calls, revision in revisions:
             replayed = calls.reply(revision) if recorder is None else self._replay_recorded(calls, revision, recorder)
             if replayed:
                 requests += replayed
