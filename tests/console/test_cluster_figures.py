@@ -28,7 +28,7 @@ async def test_findings_are_shown_as_text_and_colour_only_what_they_name(show, p
     await report(page, failing, node("b:1", [step(1000)] * 12), state="failing", findings=[found])
     await show("cluster")
     await expect(verdict(page)).to_have_text("Failing")
-    lines = [f"Writes {MARKUP}", f"Cause: {MARKUP}", f"What to do: Fix {MARKUP}", "Nodes: a:1"]
+    lines = [f"Writes {MARKUP}", f"Cause: {MARKUP}", f"Advice: Fix {MARKUP}", "Nodes: a:1"]
     await expect(card(page, "Summary").locator("li p")).to_have_text(lines)
     await expect(page.locator(".figures .bad")).to_contain_text(["Failed writes100 %"])
     await expect(page.locator("td .bad")).to_contain_text(["writes failing", "100 %"])

@@ -124,7 +124,9 @@ function Figures({ nodes, findings }: { nodes: ClusterNode[]; findings: ClusterF
         return (
           <div key={name} class={`card ${tone}`}>
             <dt>{name}</dt>
-            <dd class={value === undefined ? "value unknown" : "value"}>{textOf(measure, value)}</dd>
+            <dd class={value === undefined ? "value unknown" : "value"}>
+              {Number.isNaN(value) ? "no calls" : textOf(measure, value)}
+            </dd>
             <dd class="note muted small">
               {value !== undefined && note}
               {value !== undefined && unknown > 0 && <div>{countText(unknown, "node")} unknown</div>}
@@ -175,7 +177,7 @@ function Nodes({ cluster }: { cluster: ClusterState }) {
 
 function Reading({ node, measure, scale, tone }: { node: ClusterNode; measure: Measure; scale: number; tone: Tone }) {
   const value = measure.of(latest([node]));
-  if (value === undefined) return <span class="muted nowrap">unknown</span>;
+  if (value === undefined) return <span class="muted small nowrap">unknown</span>;
   return (
     <div class={`reading ${tone}`}>
       <span class="value">{textOf(measure, value)}</span>
@@ -187,7 +189,7 @@ function Reading({ node, measure, scale, tone }: { node: ClusterNode; measure: M
 /** The process against its limit, and the index against its budget. */
 function Memory({ node, tone }: { node: ClusterNode; tone: Tone }) {
   const { load } = node;
-  if (!load?.intervals?.length) return <span class="muted nowrap">unknown</span>;
+  if (!load?.intervals?.length) return <span class="muted small nowrap">unknown</span>;
   const against = (used?: number | string, limit?: string) =>
     `${bytesText(Number(used))} of ${bytesText(Number(limit))}`;
   const used = memoryOf(load.intervals);

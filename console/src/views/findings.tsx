@@ -76,14 +76,15 @@ function Findings({ findings, nodes }: { findings: ClusterFinding[]; nodes: Clus
     <ul class="findings">
       {findings.map((finding, index) => {
         const { title, tone } = lookOf(finding.severity);
+        const addsNodes = nodes.length > 1 && finding.nodes.some((address) => !finding.text.includes(address));
         return (
           <li key={index}>
             <span class={`severity ${tone || "plain"}`}>{title}</span>
             <div>
               <p class={finding.severity === "note" ? undefined : "strong"}>{finding.text}</p>
               <Detail name="Cause" text={finding.cause} />
-              <Detail name="What to do" text={finding.advice} />
-              <Detail name="Nodes" text={nodes.length > 1 ? namesOf(finding.nodes) : ""} />
+              <Detail name="Advice" text={finding.advice} />
+              <Detail name="Nodes" text={addsNodes ? namesOf(finding.nodes, nodes.length) : ""} />
             </div>
           </li>
         );
@@ -101,7 +102,8 @@ function Detail({ name, text }: { name: string; text: string }) {
   );
 }
 
-function namesOf(addresses: string[]): string {
+function namesOf(addresses: string[], nodeCount: number): string {
+  if (addresses.length === nodeCount) return `all ${nodeCount}`;
   const more = addresses.length > MAX_NAMED ? ` and ${addresses.length - MAX_NAMED} more` : "";
   return addresses.slice(0, MAX_NAMED).join(", ") + more;
 }

@@ -92,7 +92,14 @@ const shareOf = (part: Count, whole: Count, findings: string[]): Share => ({
 /** Invalid requests are left out of the whole, or a flood of them would hide the failures. */
 const VALID: Outcome[] = ["ok", "failed", "refused"];
 
-const failed = (kind: string, finding: string) => shareOf(ended(["failed"], kind), ended(VALID, kind), [finding]);
+/** calls: their name in the kinds of findings. */
+const failed = (kind: string, calls: string) =>
+  shareOf(ended(["failed"], kind), ended(VALID, kind), [`${calls}_failing`, `${calls}_failed_earlier`]);
+
+const REFUSALS = ["checks", "writes", "other_calls"].flatMap((calls) => [
+  `${calls}_refused`,
+  `${calls}_refused_earlier`,
+]);
 
 /** The bound that this share of the calls stayed within. Infinity is beyond the last bound, which is ten seconds. */
 const latency = (share: number): Measure => ({
@@ -118,19 +125,19 @@ export const RECEIVED: Measure = { ...perSecond(callsOf), of: ofCalls((period) =
 export const CHECKS = perSecond((each) => each.checks);
 export const FORWARDED = perSecond((each) => each.forwarded);
 export const FOR_PEERS = perSecond((each) => each.answered_for_peers);
-export const FAILED_CHECKS = failed("check", "checks_failing");
-export const FAILED_WRITES = failed("write", "writes_failing");
-export const FAILED_OTHERS = failed("other", "other_calls_failing");
-export const REFUSED = shareOf(ended(["refused"]), ended(VALID), ["calls_refused"]);
+export const FAILED_CHECKS = failed("check", "checks");
+export const FAILED_WRITES = failed("write", "writes");
+export const FAILED_OTHERS = failed("other", "other_calls");
+export const REFUSED = shareOf(ended(["refused"]), ended(VALID), REFUSALS);
 export const INVALID: Share = { ...shareOf(ended(["invalid"]), ended([...VALID, "invalid"]), []), scale: 1 };
 export const MEDIAN = latency(0.5);
-export const SLOWEST: Measure = { ...latency(0.99), findings: ["slow"] };
-export const CPU: Measure = { ...usage((period) => rates(period, (each) => each.cpu_s)), findings: ["cpu"] };
+export const SLOWEST: Measure = { ...latency(0.99), findings: ["checks_slow"] };
+export const CPU: Measure = { ...usage((period) => rates(period, (each) => each.cpu_s)), findings: ["cpu_high"] };
 export const MEMORY: Measure = {
   ...usage((period) =>
     period.flatMap(({ load, intervals }) => memoryOf(intervals) / Number(load.memory_limit_bytes) || []),
   ),
-  findings: ["memory"],
+  findings: ["memory_high"],
 };
 export const HITS: Measure = {
   of: (period) =>
