@@ -62,6 +62,8 @@ def test_notes_name_each_variable_whose_file_is_not_mounted(tmp_path: Path) -> N
         (decisions(path="/log/a") | volume("/log", {"emptyDir": {}}), None, None),
         (decisions(path="log/a") | volume("/etc/ringward/log", {"emptyDir": {}}), None, None),
         (decisions(path="/log/a") | {"injectedFolders": ["/log"]}, None, None),
+        (decisions(path="/data/log/a") | volume("/data/log", {"emptyDir": {}}), None, None),
+        (decisions(path="/data/a") | SOURCE, None, "/data"),
         (decisions(path="/dev/stdout"), None, None),
         (decisions(path="/tmp/a"), None, None),
         (decisions(sink="postgres"), None, None),
@@ -72,8 +74,8 @@ def test_notes_name_each_variable_whose_file_is_not_mounted(tmp_path: Path) -> N
 def test_the_log_gets_a_volume_only_if_it_needs_one(values: Object, working_folder: str, mounted: str) -> None:
     release = rendered("gossip", **values)
     mounts = {it["name"]: it["mountPath"] for it in release.node["volumeMounts"]}
-    assert (release.node.get("workingDir"), mounts.get("ringward-decisions")) == (working_folder, mounted)
-    assert ({"name": "ringward-decisions", "emptyDir": {}} in release.pod["volumes"]) == bool(mounted)
+    assert (release.node.get("workingDir"), mounts.get("ringward-decision-folder")) == (working_folder, mounted)
+    assert ({"name": "ringward-decision-folder", "emptyDir": {}} in release.pod["volumes"]) == bool(mounted)
 
 
 @pytest.mark.parametrize(

@@ -66,7 +66,7 @@ def test_variables_follow_those_of_the_chart_wherever_ringward_runs(database: Ob
         return [container(node, "ringward"), container(node, "migrated"), container(job, "migrate")]
 
     extra = [{"name": "A", "value": "no"}, {"name": "B", "value": "two\nlines\n"}]
-    sources = [{"secretRef": {"name": "2024"}}]
+    sources = [{"prefix": "PG", "secretRef": {"name": "2024"}}]  # without a prefix, the decision log gets a volume
     expected = [it | {"env": it.get("env", []) + extra, "envFrom": sources} for it in containers()]
     assert containers(extraEnv=extra, envFrom=sources) == expected
 

@@ -31,16 +31,19 @@ so the node gets another. Setting the path instead would make a node warn if env
   {{- if and (hasPrefix "/data/" $absolute) (ne .Values.database.engine "sqlite") -}}
     {{- /* The image declares /data as a volume, which only some container runtimes provide. */ -}}
     {{- $folder = "/data" -}}
+    {{- $workingFolder = "" -}}
   {{- else if or $workingFolder (hasPrefix "/decisions/" $absolute) -}}
     {{- $folder = "/decisions" -}}
   {{- end -}}
+  {{- /* A volume of the user's takes the place of the chart's. */ -}}
+  {{- $provided := .Values.injectedFolders | default list -}}
   {{- range .Values.extraVolumeMounts -}}
-    {{- if eq (clean .mountPath) $folder -}}
+    {{- $provided = append $provided .mountPath -}}
+  {{- end -}}
+  {{- range $provided -}}
+    {{- if hasPrefix (print (clean .) "/") (print ($workingFolder | default $absolute) "/") -}}
       {{- $folder = "" -}}
     {{- end -}}
-  {{- end -}}
-  {{- if has $folder .Values.injectedFolders -}}
-    {{- $folder = "" -}}
   {{- end -}}
   {{- $file = dict "path" $absolute "place" $path.place "workingFolder" $workingFolder "folder" $folder -}}
   {{- $_ := set $file "isEnabled" (and $enabled.isOn $isFile) -}}

@@ -73,7 +73,7 @@ may be in the user's own image or come from a webhook, and earlier releases inst
 {{- end -}}
 {{- range $written -}}
   {{- $mount := include "ringward.mount-of" (list $ .path) | fromJson -}}
-  {{- $isFolder := and (eq .path ($mount.mountPath | default "")) (has $mount.name (list "data" "ringward-decisions" "ringward-tmp")) -}}
+  {{- $isFolder := and (eq .path ($mount.mountPath | default "")) (has $mount.name (list "data" "ringward-decision-folder" "ringward-tmp")) -}}
   {{- $finding := printf "%s: a node cannot write %q, which is not a file in a writable volume; use %s, or mount a volume there with extraVolumes and extraVolumeMounts" .place .path .instead -}}
   {{- if and $mount.isWritable (not $isFolder) -}}
   {{- else if .isCertain -}}
@@ -86,7 +86,7 @@ may be in the user's own image or come from a webhook, and earlier releases inst
   {{- $path := include "ringward.absolute-path" (list $decisions.workingFolder .path) -}}
   {{- $mount := include "ringward.mount-of" (list $ $path) | fromJson -}}
   {{- /* These volumes hold only what the chart or the node puts there. */ -}}
-  {{- $isAbsent := has $mount.name (list "config-with-zone" "ringward-config" "ringward-decisions") -}}
+  {{- $isAbsent := has $mount.name (list "config-with-zone" "ringward-config" "ringward-decision-folder") -}}
   {{- $finding := printf "%s: no volume has %q; mount it with extraVolumes and extraVolumeMounts, and give its absolute path" .place $path -}}
   {{- if and $isAbsent .isRequired -}}
     {{- $problems = append $problems $finding -}}

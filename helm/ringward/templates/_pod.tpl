@@ -44,7 +44,7 @@ volumeMounts:
   - {name: data, mountPath: /data}
   {{- end }}
   {{- with $decisions.folder }}
-  - {name: ringward-decisions, mountPath: {{ . }}}
+  - {name: ringward-decision-folder, mountPath: {{ . }}}
   {{- end }}
   {{- if (.Values.authn.keysSecret).name }}
   - {name: ringward-keys, mountPath: /keys, readOnly: true} {{- /* a folder: Kubernetes does not update a subPath */}}
@@ -103,7 +103,7 @@ the values that has the container's password.
 {{- define "ringward.volumes" -}}
 {{ include "ringward.database-volumes" (list . .Values.database) }}
 {{- if (include "ringward.decision-file" . | fromJson).folder }}
-- name: ringward-decisions
+- name: ringward-decision-folder
   emptyDir: {} {{- /* no sizeLimit, which would evict the pod: the log's rotation bounds it */}}
 {{- end }}
 {{- with .Values.authn.keysSecret }}
