@@ -190,6 +190,7 @@ def _write_images(folder: Path) -> None:
             "entrypoint": ["tini", "--", "ringward"],
             "path": f"{script.parent}:{Path(sys.executable).parent}:/usr/bin",
             "folders": [sys.base_prefix, str(ROOT), sys.prefix, str(home)],
+            "working_folder": "/etc/ringward",
         }
     for source in (
         ROOT,

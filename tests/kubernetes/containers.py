@@ -1,7 +1,8 @@
 """Runs the containers of one pod as local processes.
 
-A pod has a network namespace. A container is a bubblewrap sandbox with the pod's user, its volumes at their mount
-paths, and a read-only root made of this machine's programs. Limits of memory and CPU are not applied.
+A pod has a network namespace. A container is a bubblewrap sandbox with the pod's user and groups, and a read-only root
+made of this machine's programs. Its volumes are at their mount paths, with the owners and modes that the kubelet gives
+them. Limits of memory and CPU are not applied.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -30,6 +32,7 @@ class Image:
     entrypoint: Sequence[str]
     path: str = "/usr/bin"
     folders: Sequence[str] = ()
+    working_folder: str = "/"
 
 
 @dataclass(frozen=True)
@@ -51,6 +54,8 @@ class Sandbox:
 
     def __init__(self, pod: Object, folder: Path, *, address: str, host: str) -> None:
         self._pod, self._folder, self.address = pod, folder, address
+        self._security = pod["spec"].get("securityContext", {})
+        self._read_only: set[str] = set()  # volumes that the kubelet writes, whatever their mounts say
         self._name = f"pod{address.rpartition('.')[2]}"
         (folder / "volumes").mkdir(parents=True)
         search = f"{pod['metadata']['namespace']}.svc.cluster.local svc.cluster.local cluster.local"
@@ -71,29 +76,33 @@ class Sandbox:
         """Remove the network."""
         ip(f"link delete {self._name}", f"netns delete {self._name}")
 
-    def link_volume(self, name: str, target: Path) -> None:
-        """Make a writable volume of a folder, which is created if it is missing."""
+    def link_volume(self, name: str, target: Path, *, mode: int) -> None:
+        """Make a volume of a folder, which is created if it is missing."""
         target.mkdir(parents=True, exist_ok=True)
-        target.chmod(0o777)
+        self._set_access(target, mode, for_group=0o2770)
         (self._folder / "volumes" / name).symlink_to(target)
 
-    def write_volume(self, name: str, files: Mapping[str, bytes]) -> None:
+    def write_volume(self, name: str, files: Mapping[str, bytes], *, mode: int) -> None:
         """Replace the files of a volume atomically, as the kubelet does: they are links through ``..data``."""
         volume = self._folder / "volumes" / name
         volume.mkdir(exist_ok=True)
+        self._read_only.add(name)
+        old_versions = [it for it in volume.glob("..*") if not it.is_symlink()]
         version = Path(tempfile.mkdtemp(prefix="..", dir=volume))
         version.chmod(0o755)
         for file, content in files.items():
             (version / file).write_bytes(content)
+            self._set_access(version / file, mode, for_group=0o440)
         (volume / "..next").symlink_to(version.name)
         (volume / "..next").replace(volume / "..data")
         for file in files:
             if not (volume / file).is_symlink():
                 (volume / file).symlink_to(f"..data/{file}")
+        for old in old_versions:
+            shutil.rmtree(old)
 
     def start(self, spec: Object, image: Image, environment: Mapping[str, str], command: Sequence[str]) -> Container:
         """Run a command in the container of that spec. Its output is added to the container's log."""
-        user = self._pod["spec"].get("securityContext", {}).get("runAsUser", 65534)
         words = [expand(word, environment) for word in command]
         reader, writer = os.pipe()
         with (self._folder / f"{spec['name']}.log").open("ab") as log, os.fdopen(reader) as info:
@@ -102,8 +111,8 @@ class Sandbox:
                     *("nsenter", f"--net=/run/netns/{self._name}", "bwrap", "--info-fd", str(writer)),
                     *("--unshare-pid", "--as-pid-1", "--unshare-uts", "--hostname", self._pod["metadata"]["name"]),
                     *self._mounts(spec, image),
-                    *("--setenv", "PATH", image.path, "--chdir", "/"),
-                    *("/usr/bin/setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups", *words),
+                    *("--setenv", "PATH", image.path, "--chdir", spec.get("workingDir", image.working_folder)),
+                    *("/usr/bin/setpriv", *self._identity(spec), *words),
                 ],
                 env={"PATH": os.environ["PATH"], "HOME": "/data", **environment},
                 stdin=subprocess.DEVNULL,
@@ -114,14 +123,28 @@ class Sandbox:
             os.close(writer)
             return Container(process, json.load(info)["child-pid"])
 
+    def _set_access(self, path: Path, mode: int, *, for_group: int) -> None:
+        """Root owns a volume's files. Only with an fsGroup do they get that group, and further bits for it."""
+        if "fsGroup" in self._security:
+            os.chown(path, 0, self._security["fsGroup"])
+            mode |= for_group
+        path.chmod(mode)
+
+    def _identity(self, spec: Object) -> list[str]:
+        security = self._security | spec.get("securityContext", {})
+        user = security.get("runAsUser", 65534)
+        groups = f"--groups={security['fsGroup']}" if "fsGroup" in security else "--clear-groups"
+        return [f"--reuid={user}", f"--regid={security.get('runAsGroup', user)}", groups]
+
     def _mounts(self, spec: Object, image: Image) -> list[str]:
         mounts = [("--ro-bind-try", path, path) for path in _SYSTEM]
         mounts += [("--ro-bind", str(self._folder / file), f"/etc/{file}") for file in ("hosts", "resolv.conf")]
         for mount in spec.get("volumeMounts", ()):
             source = self._folder / "volumes" / mount["name"] / mount.get("subPath", "")
-            mounts.append(("--ro-bind" if mount.get("readOnly") else "--bind", str(source), mount["mountPath"]))
+            is_read_only = mount.get("readOnly") or mount["name"] in self._read_only
+            mounts.append(("--ro-bind" if is_read_only else "--bind", str(source), mount["mountPath"]))
         mounts += [("--ro-bind", folder, folder) for folder in image.folders]  # last: they may be below /tmp
-        words = ["--proc", "/proc", "--dev", "/dev"]
+        words = ["--proc", "/proc", "--dev", "/dev", "--dir", "/etc", "--dir", image.working_folder]
         for how, source, target in mounts:
             for parent in reversed(Path(target).parents[:-1]):  # left to bubblewrap, only root could enter them
                 words += ["--dir", str(parent)]

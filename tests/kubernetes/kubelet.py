@@ -276,7 +276,7 @@ class _PodWorker:
             if claim or "emptyDir" in volume:
                 if name not in self._volumes:
                     target = self._folder.with_name(f"claim.{claim['claimName']}") if claim else self._folder / name
-                    self._sandbox.link_volume(name, target)
+                    self._sandbox.link_volume(name, target, mode=0o755 if claim else 0o777)
                     self._volumes[name] = {}
                 continue
             try:
@@ -286,7 +286,8 @@ class _PodWorker:
                 (self._folder / "waiting.log").write_text(f"volume {name} waits for {missing}\n")
                 return False
             if files != self._volumes.get(name):
-                self._sandbox.write_volume(name, files)
+                (source,) = (it for field, it in volume.items() if field != "name")
+                self._sandbox.write_volume(name, files, mode=source["defaultMode"])
                 self._volumes[name] = files
         return True
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import http.client
 import json
 import subprocess
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -98,6 +100,12 @@ class Release:
         """``CONTAINER.log``, or ``CONTAINER.exit`` with the exit code once the pod has stopped; empty until then."""
         found = (self.cluster.folder / "pods" / self.namespace).glob(f"{pod['metadata']['name']}.*/{file}")
         return "".join(path.read_text() for path in found)
+
+    def metrics(self, pod: Object) -> str:
+        """What Prometheus would read from a pod."""
+        with closing(http.client.HTTPConnection(pod["status"]["podIP"], 9464, timeout=PATIENCE_S)) as connection:
+            connection.request("GET", "/metrics")
+            return connection.getresponse().read().decode()
 
     def describe(self) -> str:
         """Pods, warnings and the end of each log, for the report of a failed test."""

@@ -1,0 +1,141 @@
+"""A node starts and answers from each example, and with each sink of the decision log, under its pod's restrictions."""
+
+from __future__ import annotations
+
+import base64
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.kubernetes.api import Object
+from tests.kubernetes.cluster import MARKS, until
+from tests.kubernetes.load import Load
+from tests.kubernetes.release import Release
+from tests.support.chart import CHART, EXAMPLES, application_chart, nested, values_file
+from tests.support.releases import RELEASE_0_5, source_of
+
+pytestmark = MARKS
+
+ONE_NODE = {"replicas": 1, "autoscaling__minReplicas": 1, "shutdown__drainSeconds": 3}
+POSTGRES = {"database__uriSecret__name": "ringward", **ONE_NODE}
+
+COLLECTOR = """
+from http.server import BaseHTTPRequestHandler, HTTPServer
+import gzip
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["content-length"]))
+        print(gzip.decompress(body) if self.headers["content-encoding"] == "gzip" else body, flush=True)
+        self.send_response(200)
+        self.send_header("content-type", "application/x-protobuf")
+        self.end_headers()
+HTTPServer(("127.0.0.1", 4318), Handler).serve_forever()
+"""
+
+
+def provide_what_examples_need(release: Release) -> None:
+    """Create the Secrets that the examples name, and a volume for a claim."""
+    secret = json.loads(release.kubectl("get", "secret", "ringward", "--output=json"))["data"]
+    data = {key: base64.b64decode(text).decode() for key, text in secret.items()}
+    data |= {"writer-uri": data["uri"], "reader-uri": data["uri"]}
+    data["keyring.json"] = json.dumps([base64.b64encode(bytes(range(32))).decode()])
+    for name in ("ringward", "ringward-aurora", "ringward-cluster", "ringward-database"):
+        release.put_secret(name, data)
+    claim = {"namespace": release.namespace, "name": "ringward"}
+    volume = {"capacity": {"storage": "8Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"}}
+    metadata = {"name": release.namespace}
+    release.cluster.apply(
+        {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": volume | {"claimRef": claim}}
+    )
+
+
+def start(release: Release, folder: Path, *files: str, **more: Any) -> Object:
+    """Install one node, have it answer an allowed and a denied check, and return its pod."""
+    provide_what_examples_need(release)
+    values: Object = {}
+    for section in (*(yaml.safe_load(values_file(file).read_text()) for file in files), nested(ONE_NODE | more)):
+        values = merged(values, section)
+    postgres = release.cluster.postgres
+    for proxy in (it for it in values.get("extraSidecars", ()) if it["name"] == "cloud-sql-proxy"):
+        proxy["image"] = "example/sql-proxy:1"
+        proxy["args"][-1] = f"{postgres.host}:{postgres.port}"
+        release.connect_as("postgres", owner="postgres", place=f"127.0.0.1:5432/{release.namespace}?sslmode=disable")
+    is_sidecar = "sidecar" in values
+    selector = "app=ringward" if is_sidecar else "app.kubernetes.io/component=node"
+    if is_sidecar:
+        release.deploy(chart=application_chart(folder), ringward=values)
+    else:
+        release.deploy(**values)
+    release.issue_certificates()
+    (pod,) = release.wait_for_pods(1, selector)
+    load = Load(release, is_encrypted="tls" in values, selector=selector)
+    load.write_data()
+    assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)
+    return pod
+
+
+def merged(first: Object, second: Object) -> Object:
+    both = {key: merged(first[key], it) for key, it in second.items() if isinstance(it, dict) and key in first}
+    return first | second | both
+
+
+@pytest.mark.parametrize("example", EXAMPLES)
+def test_a_node_starts_from_each_example(release: Release, example: str, tmp_path: Path) -> None:
+    pod = start(release, tmp_path, *EXAMPLES[example])
+    assert release.output(pod, "ringward.log").count("node started") == 1
+    assert ("\nringward_garbage_collection_enabled 1" in release.metrics(pod)) == (example in ("aurora", "retention"))
+
+
+def test_a_node_starts_from_the_defaults_and_a_database(release: Release, tmp_path: Path) -> None:
+    pod = start(release, tmp_path, **POSTGRES)
+    assert release.output(pod, "ringward.log").count("node started") == 1
+
+
+@pytest.mark.parametrize(
+    ("example", "values", "file"),
+    [
+        ("aurora", {"config__decisions__enabled": True}, "ringward-decision-folder/decisions.jsonl"),
+        ("sidecar", {"config__decisions": {"enabled": True, "path": "a/b"}}, "ringward-decision-folder/a/b"),
+        ("aurora", {"config__decisions": {"enabled": True, "path": "~/log"}}, "ringward-decision-folder/log"),
+        ("aurora", {"envFrom": [{"secretRef": {"name": "variables"}}]}, "ringward-decision-folder/decisions.jsonl"),
+        ("one-node", {"config__decisions": {"enabled": True, "path": "/data/log"}}, "volumes/data/log"),
+        ("aurora", {"config__decisions": {"enabled": True, "path": "/dev/stdout"}}, "ringward.log"),
+    ],
+    ids=["default", "relative", "home", "envFrom", "claim", "stdout"],
+)
+def test_decisions_reach_a_file(release: Release, example: str, values: Object, file: str, tmp_path: Path) -> None:
+    release.put_secret("variables", {"RINGWARD_DECISIONS_ENABLED": "true"})
+    pod = start(release, tmp_path, example, **values)
+    until(lambda: "user:u2" in release.output(pod, file), "the denial is recorded")
+
+
+def test_decisions_reach_postgres(release: Release, tmp_path: Path) -> None:
+    start(release, tmp_path, **POSTGRES, config__decisions={"enabled": True, "sink": "postgres", "durable": True})
+    is_recorded = "DO $$ BEGIN ASSERT EXISTS (SELECT FROM ringward.decisions); END $$"
+    release.cluster.postgres.execute(is_recorded, release.namespace)
+
+
+def test_decisions_reach_a_collector(release: Release, tmp_path: Path) -> None:
+    image = f"ringward:{yaml.safe_load((CHART / 'Chart.yaml').read_text())['appVersion']}"
+    collector = {"name": "collector", "image": image, "command": ["tini", "--", "python", "-c", COLLECTOR]}
+    config = {
+        "decisions": {"enabled": True, "sink": "otlp"},
+        "logger": {"endpoint": "127.0.0.1:4318", "insecure": True},
+    }
+    pod = start(release, tmp_path, **POSTGRES, config=config, extraSidecars=[collector])
+    until(lambda: "user:u2" in release.output(pod, "collector.log"), "the denial has arrived")
+
+
+def test_the_restrictions_stop_a_node_of_chart_0_5_that_logs_decisions(release: Release) -> None:
+    version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
+    old = source_of(RELEASE_0_5) / "helm" / "ringward"
+    values = POSTGRES | {"config__decisions__enabled": True, "image__tag": version}
+    release.deploy(chart=old, **values)
+    (pod,) = until(release.pods, "there is a pod")
+    refusal = "cannot write decisions.jsonl: read-only file system"
+    until(lambda: refusal in release.output(pod, "ringward.log"), "the node has failed")
+    release.deploy("--reuse-values", "--wait")
+    Load(release).write_data()
