@@ -140,7 +140,7 @@ NOW = PanelRow(
             "Calls that failed",
             "Below 0.1 %, which is what the availability objective allows in the long run.",
             "“Failed, by code” below tells how; UNAVAILABLE is most often the database, DEADLINE_EXCEEDED overload. "
-            "If the numbers beside it are 0, callers send invalid requests, or set too short deadlines.",
+            "If the numbers beside it are 0, callers' deadlines are too short.",
             share=_share(FAULTS, CALLS),
             source=_ANY_NODE,
         ),
