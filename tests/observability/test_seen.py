@@ -30,6 +30,8 @@ OF_BUSY_MACHINES = {
     "RingwardEventLoopLag",
     "RingwardStoreSlow",
     "RingwardReplicaUnused",
+    "RingwardOverloaded",  # calls wait for 100 ms
+    "RingwardClusterLimitApart",  # Redis misses its timeout of 50 ms
 }
 
 
