@@ -329,6 +329,11 @@ async def test_an_alert_fires_while_calls_fail_and_clears_afterwards(tmp_path, f
             await Verdicts(scene.load.clients).wait_until_healthy()
             after = await scraper.quiet_moment()
     assert failures or not fault.sign
-    during = scraper.moment_of(median_low(failures)) if failures else before
+    if not failures:
+        during = before
+    elif fault.hits:
+        during = scraper.moment_of(failures[0])  # calls still fail after a node is back, until their channel reconnects
+    else:
+        during = scraper.moment_of(median_low(failures))
     alert = (fault.sign or ANY_CALLS).alert if failures else ""
     await asyncio.to_thread(verify_alerts, tmp_path, before=before, during=during, after=after, alert=alert)
