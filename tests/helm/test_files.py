@@ -81,18 +81,12 @@ def test_the_log_gets_a_volume_only_if_it_needs_one(values: Object, working_fold
 @pytest.mark.parametrize(
     ("file", "values", "said"),
     [
-        ("gossip", decisions(path="/var/log/a"), 'config.decisions.path: a node cannot write "/var/log/a"'),
-        ("sidecar", decisions(path="/var/log/a"), 'cannot write "/var/log/a"'),
-        ("gossip", decisions(path="../a"), 'cannot write "/a"'),
         ("gossip", decisions(path=""), 'cannot write "/decisions"'),
         ("gossip", decisions(path="/etc/ringward/a"), "use /decisions/decisions.jsonl"),
-        ("gossip", decisions(path="/logs/a") | volume("/log", {"emptyDir": {}}), "cannot write"),
         ("gossip", decisions(path="/log/a") | volume("/log", {"emptyDir": {}}, readOnly=True), "cannot write"),
         ("gossip", decisions(path="/tmp/a/b") | volume("/tmp/a", {"secret": {"secretName": "a"}}), "cannot write"),
         ("gossip", decisions() | volume("/etc/ringward/ca", {"configMap": {"name": "a"}}), "cannot write"),
-        ("gossip", decisions() | variables(RINGWARD_DECISIONS_PATH="/a"), "RINGWARD_DECISIONS_PATH in extraEnv: a"),
         ("gossip", decisions(path="/dev/stdout", durable=True), "decisions.durable needs a regular file"),
-        ("one-node", variables(RINGWARD_DATABASE_URI="sqlite:///var/a.db"), 'cannot write "/var/a.db"'),
         ("gossip", address("sslrootcert=ca.crt"), 'option sslrootcert: no volume has "/etc/ringward/ca.crt"'),
     ],
 )
@@ -100,6 +94,22 @@ def test_a_file_that_would_stop_the_node_is_refused(file: str, values: Object, s
     with pytest.raises(Refused) as refused:
         rendered(file, **values)
     assert said in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("file", "values", "said"),
+    [
+        ("gossip", decisions(path="/var/log/a"), 'config.decisions.path: a node cannot write "/var/log/a"'),
+        ("sidecar", decisions(path="/var/log/a"), 'cannot write "/var/log/a"'),
+        ("gossip", decisions(path="../a"), 'cannot write "/a"'),
+        ("gossip", decisions(path="/logs/a") | volume("/log", {"emptyDir": {}}), "cannot write"),
+        ("gossip", decisions() | variables(RINGWARD_DECISIONS_PATH="/a"), "RINGWARD_DECISIONS_PATH in extraEnv: a"),
+        ("one-node", variables(RINGWARD_DATABASE_URI="sqlite:///var/a.db"), 'cannot write "/var/a.db"'),
+    ],
+)
+def test_a_written_file_outside_all_mounts_gets_a_warning(file: str, values: Object, said: str, tmp_path: Path) -> None:
+    """A webhook may mount its folder, and such values installed with earlier releases."""
+    assert said in notes_of(file, tmp_path, **values)
 
 
 @pytest.mark.parametrize(

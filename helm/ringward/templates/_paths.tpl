@@ -47,7 +47,7 @@ absolute path. It has these further fields:
 {{/*
 The files that a node will miss, as a JSON object with the lists `problems` and `warnings`.
 
-A problem is a file without which the node cannot start. A file outside all mounts that is only read gets a warning: it
+A problem is a file without which the node cannot start. A file outside all mounts only gets a warning: it
 may be in the user's own image or come from a webhook, and earlier releases installed with it.
 */}}
 {{- define "ringward.file-findings" -}}
@@ -76,6 +76,8 @@ may be in the user's own image or come from a webhook, and earlier releases inst
   {{- $isFolder := and (eq .path ($mount.mountPath | default "")) (has $mount.name (list "data" "ringward-decision-folder" "ringward-tmp")) -}}
   {{- $finding := printf "%s: a node cannot write %q, which is not a file in a writable volume; use %s, or mount a volume there with extraVolumes and extraVolumeMounts" .place .path .instead -}}
   {{- if and $mount.isWritable (not $isFolder) -}}
+  {{- else if not $mount -}}
+    {{- $warnings = append $warnings (print $finding ". If a webhook mounts one, list its folder in injectedFolders") -}}
   {{- else if .isCertain -}}
     {{- $problems = append $problems $finding -}}
   {{- else -}}
