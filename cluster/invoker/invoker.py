@@ -29,13 +29,16 @@ from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, Sn
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
 from ringward.engine.decisions import Decision
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question
-from ringward.model.current_call import EXACT, StalenessBound, wants_reasons
+from ringward.model.current_call import EXACT, StalenessBound, time_left_s, wants_reasons
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.model.turns import as_check, give_way
 from ringward.telemetry.spans import current_span, set_attribute
 
 CHEAP_STEPS = 100
 """The number of search steps that cost about as much as forwarding a check to an owner that has it cached."""
+
+_RUSHED_S = 0.02
+"""An owner gets half of a caller's time. If less than this is left after that, even a healthy owner may be too late."""
 
 CACHE = "ringward.cache"
 """The span attribute that says where a check's answer came from.
@@ -228,12 +231,15 @@ class Invoker:
         assert router is not None, "only a node in a ring has peers"
 
         async def answer_instead() -> CheckResults:
+            left_s = time_left_s()
             # When a peer fails, all calls to it end at once. Yield, so that they don't block the event loop together.
             await give_way()
             results = await completed(here())
             # A bad request fails on any node, so it does not count against the owner.
             if not any(isinstance(each.outcome, REQUEST_ERRORS) for each in results.answers):
                 router.counts.unanswered += 1
+                if left_s is not None and left_s < _RUSHED_S:
+                    router.unanswered_rushed += 1
             return results
 
         router.counts.passed_on += 1

@@ -211,6 +211,16 @@ class PostgresStorage:
         return self._reads.replica
 
     @property
+    def unacknowledged_commits(self) -> int:
+        """How many commits have had no answer for over a second."""
+        return self._pools.writer.unacknowledged_commits
+
+    @property
+    def do_logins_fail(self) -> bool:
+        """Whether the latest login to the writer with a rotating password failed."""
+        return self._pools.writer.do_logins_fail
+
+    @property
     def counts(self) -> StoreCounts:
         """The counts at this moment."""
         return StoreCounts(

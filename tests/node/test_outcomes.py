@@ -42,8 +42,8 @@ async def counts_become(client, expected):
 
 
 def wait_for_callers(monkeypatch, wait_s):
-    for kind in call_outcomes.KINDS:
-        monkeypatch.setitem(call_outcomes.MIN_WAIT_S, kind, wait_s)
+    monkeypatch.setattr(call_outcomes, "MIN_WAIT_S", wait_s)
+    monkeypatch.setattr(call_outcomes, "MIN_DURATION_S", NEVER_S)
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)

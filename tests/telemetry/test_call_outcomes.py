@@ -22,10 +22,15 @@ RPCS = {
     for method in service.methods
 }
 CHECK, WRITE, WATCH = "base.v1.Permission/Check", "ringward.v1.Changes/Apply", "base.v1.Watch/Watch"
+GIVEN_UP = pytest.mark.parametrize("error", [None, errors.DeadlineExceeded("too late")], ids=["hang-up", "deadline"])
 
 
-def outcome(rpc, error, taken_s=0.001):
-    return Context().run(outcome_of, rpc, code_of(error).name if error else "CANCELLED", error, taken_s)
+def outcome(rpc, error, taken_s=0.001, *, waits_s=(), **more):
+    context, call = Context(), CurrentCall(None, None)
+    context.run(set_call, call)
+    for phase, waited_s in dict(waits_s).items():
+        call.add_wait(phase, waited_s)
+    return context.run(outcome_of, rpc, code_of(error).name if error else "CANCELLED", error, taken_s, **more)
 
 
 def test_writes_are_the_rpcs_that_change_what_is_stored():
@@ -78,10 +83,31 @@ def test_the_class_of_an_error_decides_however_long_the_call_took(error, expecte
     assert [outcome(WRITE, error, taken_s) for taken_s in (0.001, 60)] == [expected] * 2
 
 
-@pytest.mark.parametrize("error", [None, errors.DeadlineExceeded("not_after has passed")], ids=["hang-up", "deadline"])
+@GIVEN_UP
 @pytest.mark.parametrize("rpc", [CHECK, WRITE])
-def test_a_call_that_was_given_up_has_failed_only_after_a_real_wait(rpc, error):
-    assert [outcome(rpc, error, taken_s) for taken_s in (0.01, 0.098, 3)] == ["invalid", "failed", "failed"]
+@pytest.mark.parametrize(
+    ("taken_s", "waits_s", "expected"),
+    [
+        (0.01, {"store": 0.01}, "invalid"),
+        (0.049, {"store": 0.01, "lock": 0.037}, "failed"),
+        (0.5, {"queue": 0.001}, "invalid"),  # as for a huge request that had to be parsed
+        (0.98, {}, "failed"),
+    ],
+)
+def test_a_call_that_was_given_up_has_failed_only_after_a_real_wait(rpc, error, taken_s, waits_s, expected):
+    assert outcome(rpc, error, taken_s, waits_s=waits_s) == expected
+
+
+@GIVEN_UP
+def test_other_calls_have_failed_only_after_about_a_second(error):
+    found = [outcome("base.v1.Schema/Read", error, each, waits_s={"store": each}) for each in (0.5, 0.98)]
+    assert found == ["invalid", "failed"]
+
+
+@GIVEN_UP
+def test_while_commits_hang_every_write_that_was_given_up_has_failed(error):
+    assert [outcome(rpc, error, do_commits_hang=True) for rpc in (WRITE, CHECK)] == ["failed", "invalid"]
+    assert outcome(WRITE, errors.InvalidRequest("no tuple"), do_commits_hang=True) == "invalid"
 
 
 def test_a_watch_fails_by_its_store_but_not_by_a_shutdown():
@@ -99,6 +125,6 @@ def test_the_cause_says_what_a_call_waited_for_and_quotes_no_bug():
         return [each.cause for each in log.latest.values()]
 
     assert Context().run(causes) == [
-        "the caller gave up after 3.0 s, while the call waited for a lock in the database",
+        "the caller gave up after 3.00 s, while the call waited for a lock in the database",
         "internal error (KeyError); the node's log has the traceback",
     ]

@@ -58,6 +58,9 @@ class Router:
     Args:
         me: The address of this node.
         forwards_all: Whether to forward even the checks that are cheap to answer here.
+
+    Attributes:
+        unanswered_rushed: How many of ``counts.unanswered`` had a deadline that even a healthy peer could miss.
     """
 
     def __init__(
@@ -75,6 +78,7 @@ class Router:
         self.handover = handover
         self.peers = peers
         self.counts = RoutingCounts()
+        self.unanswered_rushed = 0
         self._me = me
         self._heads = heads
         self._indexes = indexes

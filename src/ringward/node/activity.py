@@ -45,6 +45,7 @@ class PeerTraffic(NamedTuple):
     forwarded: int = 0
     unanswered: int = 0
     answered_for_peers: int = 0
+    unanswered_rushed: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,6 +156,7 @@ def _between(before: CounterReading, after: CounterReading) -> LoadInterval:
         slow_invalid_calls=after.slow_invalid_calls - before.slow_invalid_calls,
         forwarded=after.traffic.forwarded - before.traffic.forwarded,
         unanswered=after.traffic.unanswered - before.traffic.unanswered,
+        unanswered_rushed=after.traffic.unanswered_rushed - before.traffic.unanswered_rushed,
         answered_for_peers=after.traffic.answered_for_peers - before.traffic.answered_for_peers,
         cache_lookups=after.cache_lookups - before.cache_lookups,
         cache_hits=after.cache_hits - before.cache_hits,

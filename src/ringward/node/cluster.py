@@ -357,7 +357,12 @@ class Cluster:
     def traffic(self) -> PeerTraffic:
         """Return the counts of calls to and from peers since the start."""
         routing = self.router.counts
-        return PeerTraffic(routing.passed_on + self.forwarder.reads, routing.unanswered, self._service.answered)
+        return PeerTraffic(
+            forwarded=routing.passed_on + self.forwarder.reads,
+            unanswered=routing.unanswered,
+            answered_for_peers=self._service.answered,
+            unanswered_rushed=self.router.unanswered_rushed,
+        )
 
     def __repr__(self) -> str:
         return f"<Cluster as {self.address}, {self._state.value}, {self.member_tracker!r}>"

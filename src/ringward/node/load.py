@@ -41,6 +41,7 @@ class LoadReporter:
     Args:
         calls: None if calls are not measured.
         traffic: Returns the counts of calls to and from peers.
+        unacknowledged_commits: Returns how many commits hang now.
     """
 
     def __init__(
@@ -49,7 +50,10 @@ class LoadReporter:
         health: Health,
         calls: CallMetrics | None,
         traffic: Callable[[], PeerTraffic] = PeerTraffic,
+        *,
+        unacknowledged_commits: Callable[[], int] = lambda: 0,
     ) -> None:
+        self._unacknowledged_commits = unacknowledged_commits
         self._checks = checks
         self._health = health
         self._calls = calls
@@ -96,6 +100,7 @@ class LoadReporter:
             busiest_tenants=busiest_in(steps, is_wanted=is_wanted, now_s=now.at_s) if steps else None,
             latest_calls=self._latest_calls(now.at_s, with_causes=scope.is_all),
             warning=self._health.warning,
+            unacknowledged_commits=self._unacknowledged_commits(),
         )
         for name, loaded in heapq.nlargest(_MAX_TENANTS, held, key=lambda each: each[1].size_bytes):
             is_loading = indexes.is_loading(name)

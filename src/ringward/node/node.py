@@ -57,7 +57,7 @@ from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.operating import measurements_of, measuring, operations_served, profiles_served
 from ringward.node.overview.description import describe_single_node
 from ringward.node.settings import NodeSettings
-from ringward.node.stores import opened_storage, storage_place, warning_about
+from ringward.node.stores import opened_storage, storage_place, unacknowledged_commits, warning_about
 from ringward.node.transports import Transports
 from ringward.storage.base import Storage
 from ringward.telemetry.call_metrics import BulkCounts
@@ -153,8 +153,17 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         check_stack = CheckStack.over(storage, settings, is_placed_here=is_placed_here, is_traced=tracer is not None)
         drained = asyncio.Event()
         calls = measured.calls if measured else None
+        count_commits = partial(unacknowledged_commits, storage, settings.database)
+        if calls:
+            calls.outcomes.unacknowledged_commits = count_commits
         # The reporter and the cluster need each other, so the lambda looks ``cluster`` up only when it is called.
-        load = LoadReporter(check_stack, health, calls, lambda: cluster.traffic() if cluster else PeerTraffic())
+        load = LoadReporter(
+            check_stack,
+            health,
+            calls,
+            lambda: cluster.traffic() if cluster else PeerTraffic(),
+            unacknowledged_commits=count_commits,
+        )
         cluster: Cluster | None = (
             Cluster(view, check_stack, load=load, reach=health.reach, stop=drained.set, tracer=tracer) if view else None
         )

@@ -22,6 +22,7 @@ from ringward.storage.sqlite.store import SqliteStorage
 
 if TYPE_CHECKING:
     from ringward.storage.postgres.read.replica import ReplicaReader
+    from ringward.storage.postgres.store import PostgresStorage
 
 log = structlog.get_logger(__name__)
 
@@ -53,17 +54,36 @@ async def opened_storage(settings: DatabaseSettings) -> AsyncIterator[Storage]:
 
 def replica_of(storage: Storage, settings: DatabaseSettings) -> ReplicaReader | None:
     """Return the replica that an open store reads from, or None if there is none."""
+    postgres = _as_postgres(storage, settings)
+    return postgres.replica if postgres else None
+
+
+def warning_about(storage: Storage, settings: DatabaseSettings) -> str:
+    """Return a warning for operators about a store that works but needs attention; empty if there is none.
+
+    It names no file and no user, since readiness probes and scoped keys get it.
+    """
+    postgres = _as_postgres(storage, settings)
+    warnings = []
+    if postgres and postgres.replica and postgres.replica.trouble:
+        warnings.append("the replica is not used, since it does not follow the writer")
+    if postgres and postgres.do_logins_fail:
+        warnings.append("new logins to the database fail; the node's log has the reason")
+    return "; ".join(warnings)
+
+
+def unacknowledged_commits(storage: Storage, settings: DatabaseSettings) -> int:
+    """Return how many commits the database has not acknowledged for over a second."""
+    postgres = _as_postgres(storage, settings)
+    return postgres.unacknowledged_commits if postgres else 0
+
+
+def _as_postgres(storage: Storage, settings: DatabaseSettings) -> PostgresStorage | None:
     if settings.engine is not DatabaseEngine.POSTGRES:
         return None
     from ringward.storage.postgres.store import PostgresStorage  # noqa: PLC0415 - loaded by now
 
-    return storage.replica if isinstance(storage, PostgresStorage) else None
-
-
-def warning_about(storage: Storage, settings: DatabaseSettings) -> str:
-    """Return a warning for operators about a store that works but needs attention; empty if there is none."""
-    replica = replica_of(storage, settings)
-    return "the replica is not used, since it does not follow the writer" if replica and replica.trouble else ""
+    return storage if isinstance(storage, PostgresStorage) else None
 
 
 async def _open(settings: DatabaseSettings) -> Storage:

@@ -2,15 +2,15 @@
 
 A gRPC status does not say whose fault an error is. RESOURCE_EXHAUSTED ends both a call to an overloaded node and a
 request that is too large, and CANCELLED ends both a call that hung and one whose caller left at once. So the outcome
-comes from the class of the error, and from how long the caller has waited.
+comes from the class of the error, and from how long the call has waited for the service.
 """
 
 from __future__ import annotations
 
 import time
 from collections import Counter
+from collections.abc import Callable
 from contextvars import ContextVar
-from math import inf
 from typing import Literal, NamedTuple
 
 from ringward.model import errors
@@ -23,11 +23,17 @@ CallOutcome = Literal["ok", "failed", "refused", "invalid"]
 KINDS: tuple[CallKind, ...] = ("check", "write", "other")
 OUTCOMES: tuple[CallOutcome, ...] = ("ok", "failed", "refused", "invalid")
 
-MIN_WAIT_S: dict[CallKind, float] = {"check": 0.09, "write": 0.09, "other": 0.9}
-"""A call whose caller gave up has failed if it took this long. Otherwise the caller was too impatient.
+MIN_WAIT_S = 0.045
+"""A check or write whose caller gave up has failed if it waited this long for its turn, the store or a peer.
 
-The values are just below the shortest deadlines in common use, since part of a deadline passes on the network.
+The time spent on its own request does not count. The value is just below the shortest deadline in common use, since
+part of a deadline passes on the network.
 """
+
+MIN_DURATION_S = 0.9
+"""Any call whose caller gave up has failed if it took this long."""
+
+HANGING_COMMITS = "the database does not acknowledge commits; a synchronous standby is probably missing"
 
 SLOW_S = 1.0
 """A check or lookup that takes longer is slow. It is a bound of the histogram of durations."""
@@ -80,7 +86,7 @@ _MAX_CAUSE_CHARACTERS = 400
 _outcome_of_leaving: ContextVar[CallOutcome | None] = ContextVar("outcome_of_leaving", default=None)
 
 set_outcome_of_leaving = _outcome_of_leaving.set
-"""Set the outcome of the current call in case its caller gives up; None to decide by the call's duration.
+"""Set the outcome of the current call in case its caller gives up; None to decide by the call's times.
 
 The duration says nothing while the caller sets the pace, by sending a body or by reading a stream.
 """
@@ -99,8 +105,14 @@ def kind_of(rpc: str) -> CallKind | None:
     return "write" if rpc in _WRITE_RPCS else "other"
 
 
-def outcome_of(rpc: str, code: str, error: Exception | None, taken_s: float) -> CallOutcome:
-    """Return the outcome of the current call, given the name of its gRPC status, its error and its duration."""
+def outcome_of(
+    rpc: str, code: str, error: Exception | None, taken_s: float, *, do_commits_hang: bool = False
+) -> CallOutcome:
+    """Return the outcome of the current call, given the name of its gRPC status, its error and its duration.
+
+    Args:
+        do_commits_hang: Whether the database leaves commits unacknowledged, so that no deadline would be long enough.
+    """
     if code == "OK":
         return "ok"
     if code == "RESOURCE_EXHAUSTED":
@@ -111,8 +123,8 @@ def outcome_of(rpc: str, code: str, error: Exception | None, taken_s: float) -> 
     if isinstance(error, (*_CALLERS_ERRORS, errors.LimitExceeded)):
         return "invalid"
     if _is_given_up(code, error):
-        min_wait_s = inf if rpc in _LONG_RPCS else MIN_WAIT_S[kind_of(rpc) or "other"]
-        return _outcome_of_leaving.get() or ("failed" if taken_s >= min_wait_s else "invalid")
+        has_failed = (do_commits_hang and rpc in _WRITE_RPCS) or _was_patient(rpc, taken_s)
+        return _outcome_of_leaving.get() or ("failed" if has_failed else "invalid")
     # The node ends such a stream when it stops, or when the stream is too old. Errors of the store have a code.
     if rpc in OPEN_ENDED_RPCS and isinstance(error, errors.Unavailable) and error.code is None:
         return "ok"
@@ -138,22 +150,25 @@ class OutcomeLog:
         counts: By kind and outcome.
         latest: The latest failed and refused call of each kind, and the latest successful write.
         slow_invalid_checks: How many invalid checks and lookups took longer than ``SLOW_S``.
+        unacknowledged_commits: Returns how many commits hang now; to be set once the store is open.
     """
 
     def __init__(self) -> None:
         self.counts: Counter[tuple[CallKind, CallOutcome]] = Counter()
         self.latest: dict[tuple[CallKind, CallOutcome], LatestOutcome] = {}
         self.slow_invalid_checks = 0
+        self.unacknowledged_commits: Callable[[], int] = lambda: 0
 
     def add(self, rpc: str, code: str, error: Exception | None, taken_s: float) -> CallOutcome:
         """Count the current call, or an item of it, and return its outcome; see ``outcome_of``."""
-        outcome = outcome_of(rpc, code, error, taken_s)
         kind = kind_of(rpc)
+        do_commits_hang = kind == "write" and _is_given_up(code, error) and self.unacknowledged_commits() > 0
+        outcome = outcome_of(rpc, code, error, taken_s, do_commits_hang=do_commits_hang)
         if kind is None:
             return outcome
         self.counts[kind, outcome] += 1
         if outcome in ("failed", "refused"):
-            cause = _cause_of(code, error, taken_s)[:_MAX_CAUSE_CHARACTERS]
+            cause = HANGING_COMMITS if do_commits_hang else _cause_of(code, error, taken_s)[:_MAX_CAUSE_CHARACTERS]
             self.latest[kind, outcome] = LatestOutcome(time.monotonic(), cause)
         elif (kind, outcome) == ("check", "invalid") and taken_s > SLOW_S:
             self.slow_invalid_checks += 1
@@ -169,6 +184,15 @@ def _is_given_up(code: str, error: Exception | None) -> bool:
     return code == "CANCELLED" or isinstance(error, errors.DeadlineExceeded)
 
 
+def _was_patient(rpc: str, taken_s: float) -> bool:
+    """Return whether the caller of the current call gave the service enough time before it gave up."""
+    if taken_s >= MIN_DURATION_S:
+        return rpc not in _LONG_RPCS
+    call = current_call()
+    waited_s = sum(call.waits_s().values()) if call else 0.0
+    return kind_of(rpc) in ("check", "write") and waited_s >= MIN_WAIT_S
+
+
 def _cause_of(code: str, error: Exception | None, taken_s: float) -> str:
     if _is_given_up(code, error):
         call = current_call()
@@ -176,7 +200,7 @@ def _cause_of(code: str, error: Exception | None, taken_s: float) -> str:
         longest = max(waits_s, key=waits_s.__getitem__, default=None)
         is_known = longest is not None and waits_s[longest] >= taken_s / 2
         place = f", while the call waited for {_WAITED_FOR[longest]}" if longest and is_known else ""
-        return f"the caller gave up after {taken_s:.1f} s{place}"
+        return f"the caller gave up after {taken_s:.2f} s{place}"
     if isinstance(error, errors.AuthzError):
         return str(error)
     if error is None:

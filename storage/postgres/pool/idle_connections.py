@@ -92,6 +92,11 @@ class IdleConnections:
         """How many connections were opened so far."""
         return self._opener.opened
 
+    @property
+    def do_logins_fail(self) -> bool:
+        """Whether the latest login with a rotating password failed."""
+        return bool(self._login_failure)
+
     def for_monitoring(self) -> IdleConnections:
         """Return a separate set of ``MONITORING`` sessions at the same address, which are kept only briefly."""
         settings = replace(self._settings, min_connections=0, max_connections=4, idle_s=5.0)
@@ -120,9 +125,9 @@ class IdleConnections:
         self.in_use.discard(connection)
         now_s = self._loop.time()
         is_too_old = now_s >= connection.replace_at
-        if is_too_old and self._may_be_irreplaceable(connection):
+        if (is_too_old or self._login_failure) and self._may_be_irreplaceable(connection):
             is_too_old = False
-            # Even if no caller waits: only an attempt shows whether the connection can be replaced.
+            # Even if no caller waits: only an attempt shows whether logins work, and the connection can be replaced.
             if not self._attempts and now_s >= self._next_login_at:
                 self._next_login_at = now_s + _LOGINS_APART_S
                 self._start_attempt()

@@ -15,6 +15,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
+from time import monotonic
 from typing import Self, TypeVar
 
 import asyncpg
@@ -35,6 +36,7 @@ T = TypeVar("T")
 
 _CLEANUP_S = 2.0  # for the server to confirm that a statement is cancelled and its transaction undone
 _PROBE_COMMIT_S = 5  # keepalive during an unanswered COMMIT; a server that waits for its standby still answers probes
+_HANGING_COMMIT_S = 1.0
 _RETRY_AFTER_S = 1.0
 _LATER_S = 1.0  # how long after our own time limit the server ends a statement
 _IDLE_MS = 10_000  # the server would keep the transaction of a node that has disappeared, and its locks, for hours
@@ -208,6 +210,18 @@ class Pool:
             waited_s=self._waited_s,
             refused=self._refused,
         )
+
+    @property
+    def unacknowledged_commits(self) -> int:
+        """How many commits have had no answer for over a second, whether or not their callers still wait."""
+        sent_by = monotonic() - _HANGING_COMMIT_S
+        pending = (each.pending for each in self._connections.in_use if each.commit is not None)
+        return sum(since_s <= sent_by for _, since_s in filter(None, pending))
+
+    @property
+    def do_logins_fail(self) -> bool:
+        """Whether the latest login with a rotating password failed."""
+        return self._connections.do_logins_fail
 
     def mark_read_only(self) -> None:
         """Record that the last statement found the server read-only, so that its name is resolved again."""

@@ -12,7 +12,7 @@ from ringward.node import activity
 from ringward.node.overview.call_findings import call_findings
 from ringward.node.overview.wording import duration, names_of
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding, ClusterNode, ClusterVerdict, NodeLoad
-from ringward.telemetry.call_outcomes import SLOW_S
+from ringward.telemetry.call_outcomes import HANGING_COMMITS, SLOW_S
 
 MAX_SLOW_SHARE = 0.01
 MIN_HIGH_USAGE = 0.9
@@ -31,6 +31,7 @@ def verdict_of(nodes: Sequence[ClusterNode], *, with_causes: bool) -> ClusterVer
     findings = [
         *_of_missing_nodes(nodes),
         *_of_health(reporting),
+        *_of_commits(reporting),
         *call_findings(nodes),
         *_of_load(reporting),
         *_of_unknowns(reporting),
@@ -91,6 +92,18 @@ def _of_health(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
         yield from _about(found, severity="degraded", kind="node_warning", text=warning)
 
 
+def _of_commits(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
+    if addresses := [node.address for node in nodes if node.load.unacknowledged_commits]:
+        yield ClusterFinding(
+            severity="failing",
+            kind="commits_unacknowledged",
+            text=f"{names_of(addresses)}: commits have been waiting for the database for over a second.",
+            cause=HANGING_COMMITS,
+            advice="If a synchronous standby is missing, bring it back or remove it from synchronous_standby_names.",
+            nodes=addresses,
+        )
+
+
 def _of_load(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
     yield from _about(
         [node for node in nodes if _is_slow(node.load)],
@@ -114,7 +127,7 @@ def _of_load(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
         advice="Raise the limit, or lower service.permission.index.max_size.",
     )
     yield from _about(
-        [node for node in nodes if any(each.unanswered for each in node.load.intervals[-activity.RECENT_STEPS :])],
+        [node for node in nodes if _has_silent_owner(node.load)],
         severity="degraded",
         kind="owner_silent",
         text="forwarded checks got no answer from their owner, and were answered here",
@@ -129,6 +142,10 @@ def _is_slow(load: NodeLoad) -> bool:
     recent = load.intervals[-activity.RECENT_STEPS :]
     slow = sum(each.calls[-1] - each.calls[bucket] - each.slow_invalid_calls for each in recent)
     return slow > MAX_SLOW_SHARE * sum(each.calls[-1] for each in recent)
+
+
+def _has_silent_owner(load: NodeLoad) -> bool:
+    return any(each.unanswered > each.unanswered_rushed for each in load.intervals[-activity.RECENT_STEPS :])
 
 
 def _is_cpu_high(load: NodeLoad) -> bool:

@@ -118,6 +118,16 @@ async def test_without_an_answer_from_the_owner_this_node_answers(
     assert (node.local.cache.counts.asked, node.routed.counts.unanswered) == (1, 1)
 
 
+@pytest.mark.parametrize(("left_s", "rushed"), [(0.003, 1), (3600, 0), (None, 0)])
+async def test_a_missing_answer_is_also_counted_as_rushed_if_the_deadline_is_near(
+    node: TwoStacks, version: str, left_s: float | None, rushed: int
+) -> None:
+    node.fails = NoAnswer("too late")
+    with time_limited(left_s):
+        await may_view(node, node.user_of(PEER), version=version)
+    assert (node.routed.counts.unanswered, node.routed.unanswered_rushed) == (1, rushed)
+
+
 async def test_an_error_about_the_request_reaches_the_caller(node: TwoStacks, version: str) -> None:
     question = Question(EntityRef("doc", "plan"), "fly", SubjectRef("user", node.user_of(PEER)))
     (answer,) = (await node.invoker.check(CheckRequest("t1", (question,), 20, "", version))).answers
