@@ -8,9 +8,11 @@ from urllib.parse import urlsplit
 import aiohttp
 import grpc
 import pytest
+from google.protobuf.json_format import MessageToDict
 
 from ringward.api.checks.batches import Batch
 from ringward.api.settings import LimitSettings, WatchSettings
+from ringward.model.current_call import CurrentCall
 from ringward.node.settings import GrpcTransport
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
@@ -96,6 +98,32 @@ async def test_a_hang_up_counts_by_how_long_the_caller_waited(transport, wait_s,
         await hangs.wait()
         call.cancel()
         await counts_become(client, {("check", outcome): 1})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("transport", [GrpcTransport.AUTO, GrpcTransport.GRPCIO, "rest"])
+async def test_a_tiny_deadline_is_invalid_even_if_a_busy_node_notices_it_late(transport, monkeypatch):
+    async def hang(*_, **__):
+        await asyncio.sleep(NEVER_S)
+
+    async def is_counted():
+        if transport == "rest":
+            body = MessageToDict(check_request(QUESTION), preserving_proto_field_name=True)
+            url = f"{node.rest_url}/v1/tenants/t1/permissions/check"
+            async with aiohttp.request("POST", url, json=body, headers={"Grpc-Timeout": "20m"}) as response:
+                assert response.status == 504
+        else:
+            with suppress(grpc.aio.AioRpcError):
+                await client.within(0.02).can(QUESTION)
+        return bool(await counted(client))
+
+    wait_for_callers(monkeypatch, NEVER_S)
+    monkeypatch.setattr(CurrentCall, "waits_s", lambda _: {"head": NEVER_S})
+    monkeypatch.setattr(Batch, "read_head", hang)
+    async with AsyncExitStack() as stack:
+        node, client = await opened(stack, grpc_transport=GrpcTransport.AUTO if transport == "rest" else transport)
+        await eventually(is_counted)
+        assert list(await counted(client)) == [("check", "invalid")]
 
 
 async def test_a_client_that_never_sends_its_body_is_at_fault(monkeypatch):

@@ -11,6 +11,7 @@ import secrets
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from itertools import count
+from math import inf
 from time import perf_counter
 from typing import Literal, NamedTuple, Protocol
 
@@ -56,10 +57,12 @@ class CurrentCall:
         caller: Empty until it is known.
         peer: The node that the call was last forwarded to.
         phase: What the call is waiting for now, if anything.
+        timeout_s: How long its caller allowed it to take. Set only when it ends early; infinite if unknown.
     """
 
     traceparent = tracestate = tenant = caller = peer = ""
     phase: Phase | None = None
+    timeout_s = inf
     _since_s = 0.0
     _waited_s: dict[Phase, float] | None = None
 
@@ -155,6 +158,12 @@ def note_queue_wait(waited_s: float) -> None:
         return
     if (call := _call.get()) is not None:
         call.add_wait("queue", waited_s)
+
+
+def note_timeout(timeout_s: float) -> None:
+    """Record how long the caller allowed the current call to take."""
+    if (call := _call.get()) is not None:
+        call.timeout_s = timeout_s
 
 
 class waiting_for:  # noqa: N801 - used like a function

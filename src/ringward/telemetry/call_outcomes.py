@@ -189,7 +189,8 @@ def _was_patient(rpc: str, taken_s: float) -> bool:
     if taken_s >= MIN_DURATION_S:
         return rpc not in _LONG_RPCS
     call = current_call()
-    waited_s = sum(call.waits_s().values()) if call else 0.0
+    # A busy node notices a deadline late, when the caller has long stopped waiting.
+    waited_s = min(sum(call.waits_s().values()), call.timeout_s) if call else 0.0
     return kind_of(rpc) in ("check", "write") and waited_s >= MIN_WAIT_S
 
 

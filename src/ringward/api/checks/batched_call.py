@@ -17,6 +17,7 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
@@ -28,14 +29,15 @@ from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.limits.admission import AdmissionControl, usable_tenant
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED, Flow, FlowKey, flow_key
+from ringward.api.limits.time_limits import parse_timeout
 from ringward.api.observation.observation import CallHead, CallRecord, GroupRecord, RpcRecords
 from ringward.api.observation.traces import describe
 from ringward.cluster.invoker.results import Checked, CheckResults, PeerCall, PendingResult
 from ringward.cluster.invoker.state.state import PeerTerms
 from ringward.model.caller import Caller, Role, set_caller
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import EXACT, note_origin, note_queue_wait, time_limited
-from ringward.model.errors import AuthzError, LimitExceeded, Unavailable
+from ringward.model.current_call import EXACT, note_origin, note_queue_wait, note_timeout, time_limited
+from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, Unavailable
 from ringward.telemetry.spans import current_span
 from ringward.transport.calls import Metadata
 
@@ -269,6 +271,9 @@ class ClientCheck(BatchedCall):
         if not self._is_open:
             return
         self._stop()
+        if header := self._head.header("grpc-timeout"):
+            with suppress(InvalidRequest):  # the native transport has its own parser, which may accept more
+                self._context.run(note_timeout, parse_timeout(header))
         # Overload control counts a call with a deadline of 0 as abandoned; see OverloadControl.leave.
         self._deadline_s = 0.0
         if error is None:

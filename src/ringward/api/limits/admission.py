@@ -26,7 +26,7 @@ from ringward.api.limits.request_memory import RequestBudget
 from ringward.api.observation.observation import CallHead
 from ringward.api.settings import LimitSettings
 from ringward.model.caller import Caller, Role, set_caller
-from ringward.model.current_call import EXACT, StalenessBound, note_origin, note_queue_wait
+from ringward.model.current_call import EXACT, StalenessBound, note_origin, note_queue_wait, note_timeout
 from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.proto.served import SERVICE_FILES
 
@@ -200,6 +200,8 @@ class Admission:
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         self._concurrency_limit.release()
+        if error is not None:
+            note_timeout(self._deadline_s - self._began_s)
         if self._flow is not None:
             is_given_up = isinstance(error, asyncio.CancelledError)
             self._control.overload.leave(self._flow, self._began_s, 0.0 if is_given_up else self._deadline_s)
