@@ -134,14 +134,14 @@ async def test_a_check_is_counted_on_the_owner_that_was_named(database, size, mo
         command = ["cluster", "status", f"--address={me}"]
         text = (await asyncio.to_thread(CliRunner().invoke, main, command)).stdout
         listed = json.loads((await asyncio.to_thread(CliRunner().invoke, main, [*command, "--output=json"])).stdout)
-    assert [line.split()[2:5] for line in text.split("\n\n")[-2].splitlines()[1:]] == [
+    assert [line.split()[2:5] for line in text.split("\n\n")[-3].splitlines()[1:]] == [
         ["13", "1", "0"],
         *[["?"] * 3] * (size - 1),
     ]
     assert [node["last_minute"]["errors"] for node in listed] == [{"NOT_FOUND": 1}, *[None] * (size - 1)]
     # The nodes without a console count no calls. The forwarded checks count once, on the node that was called.
     assert "calls_unknown" in [finding["kind"] for finding in listed[0]["verdict"]["findings"]]
-    assert text.startswith(f"Verdict: {listed[0]['verdict']['state']} (by {me} from the last ")
+    assert text.split("\n\n")[-1].startswith(f"Verdict: {listed[0]['verdict']['state']} (by {me} from the last ")
     assert "serving; the errors are the callers' own" in text
     [tenant] = listed[0]["cluster_busiest_tenants"]["tenants"]
     assert (tenant["tenant_id"], tenant["calls"], tenant["errors"]) == ("t1", 1 + 2 * 12 + 1, 1)

@@ -192,8 +192,7 @@ def test_status_reports_cache_and_peer_statistics_per_node(shared: Nodes) -> Non
     assert [peer["address"] for peer in asked["peers"]] == sorted(node["address"] for node in others)
     assert all(peer["breaker"] == "closed" and peer["in_flight"] == 0 for peer in asked["peers"])
     assert asked["events"]["joined"] >= 2
-    verdict, working, asking, *_ = shared.told("status").split("\n\n")
-    assert verdict.startswith("Verdict: ")
+    working, _, asking = shared.told("status").partition("\n\n")
     assert working.split()[:2] == ["NODE", "STATE"]
     assert len(working.splitlines()) == 4
     assert "BREAKER" in asking.splitlines()[0]
@@ -245,8 +244,7 @@ def test_paused_node_is_shown_as_not_answering(database: str, tmp_path: Path) ->
         assert paused.peer in members[paused.peer]["silence"]
         for command in ("members", "status"):
             table, _, silences = nodes.told(command).partition("NO ANSWER")
-            counters = table.split("\n\n")[command == "status"]  # after the verdict
-            (line,) = [line for line in counters.splitlines() if line.startswith(f"{paused.peer} ")]
+            (line,) = [line for line in table.split("\n\n")[0].splitlines() if line.startswith(f"{paused.peer} ")]
             assert "no answer" in line
             assert "has not answered within" in silences
 

@@ -177,7 +177,7 @@ def owner(
 
 @cluster.command(cls=ClusterCommand, short_help="Show whether the cluster is well, and the counts of each node.")
 def status(output: str, **given: Any) -> None:
-    """Show the verdict on the cluster with its reasons, and then each node's cache, peers and calls.
+    """Show each node's cache, peers and calls, and then the verdict on the cluster with its reasons.
 
     Tenants that do not fit in a node's index are listed with their held and missing entity types. The last two
     tables cover the last minute: each node's calls, errors, CPU and memory, and the busiest tenants. The other
@@ -190,9 +190,10 @@ def status(output: str, **given: Any) -> None:
     if output == "json":
         say_json(status_json(found, at))
         return
-    print_status_verdict(found, at)
-    say()
     _print(*status_tables(found))
+    say()
+    # Last, so that it stays on the screen, and scripts find the tables where they were.
+    print_status_verdict(found, at)
 
 
 @cluster.command(cls=ClusterCommand, changes=True, short_help="Have a node leave the cluster and stop.")

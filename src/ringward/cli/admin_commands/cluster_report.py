@@ -243,8 +243,8 @@ def _added(counts: Iterable[Mapping[str, int]]) -> Mapping[str, int]:
 def _minute_table(found: NodeResults) -> TextTable:
     """Return a table of each node's last minute, in red if the node is unhealthy or failed or refused calls."""
     heading = (
-        *("NODE", "LAST", "CALLS", "ERRORS", "REFUSED", "WRITES", "FAILED WRITES", "FORWARDED", "FOR PEERS"),
-        *("CPU", "MIB", "LIMIT", "HEALTH"),
+        *("NODE", "LAST", "CALLS", "ERRORS", "REFUSED", "FORWARDED", "FOR PEERS", "CPU", "MIB", "LIMIT"),
+        *("WRITES", "FAILED WRITES", "HEALTH"),
     )
     rows = []
     red_rows = set()
@@ -256,12 +256,13 @@ def _minute_table(found: NodeResults) -> TextTable:
             failed = (None if each is None else sum(each.values()) for each in (minute.errors, minute.refusals))
             writes = minute.outcomes["write"] if minute.outcomes else None
             written = (sum(writes.values()), writes["failed"] + writes["refused"]) if writes else (None, None)
-            counts = (minute.calls, *failed, *written, minute.forwarded, minute.answered_for_peers)
+            counts = (minute.calls, *failed, minute.forwarded, minute.answered_for_peers)
             cells = [
                 f"{minute.length_s:.0f}s",
                 *(_UNKNOWN if count is None else str(count) for count in counts),
                 _percent(minute.cpu_ratio),
                 *(_mib(size) if size else _UNKNOWN for size in (minute.memory_bytes, minute.memory_limit_bytes)),
+                *(_UNKNOWN if count is None else str(count) for count in written),
             ]
         trouble = _trouble_of(one, _called_node(found))
         if trouble or health not in ("serving", _UNKNOWN):
