@@ -54,7 +54,7 @@ async def opened_storage(settings: DatabaseSettings) -> AsyncIterator[Storage]:
 
 def replica_of(storage: Storage, settings: DatabaseSettings) -> ReplicaReader | None:
     """Return the replica that an open store reads from, or None if there is none."""
-    postgres = _as_postgres(storage, settings)
+    postgres = as_postgres(storage, settings)
     return postgres.replica if postgres else None
 
 
@@ -63,7 +63,7 @@ def warning_about(storage: Storage, settings: DatabaseSettings) -> str:
 
     It names no file and no user, since readiness probes and scoped keys get it.
     """
-    postgres = _as_postgres(storage, settings)
+    postgres = as_postgres(storage, settings)
     warnings = []
     if postgres and postgres.replica and postgres.replica.trouble:
         warnings.append("the replica is not used, since it does not follow the writer")
@@ -74,11 +74,12 @@ def warning_about(storage: Storage, settings: DatabaseSettings) -> str:
 
 def unacknowledged_commits(storage: Storage, settings: DatabaseSettings) -> int:
     """Return how many commits the database has not acknowledged for over a second."""
-    postgres = _as_postgres(storage, settings)
+    postgres = as_postgres(storage, settings)
     return postgres.unacknowledged_commits if postgres else 0
 
 
-def _as_postgres(storage: Storage, settings: DatabaseSettings) -> PostgresStorage | None:
+def as_postgres(storage: Storage, settings: DatabaseSettings) -> PostgresStorage | None:
+    """Return the store if it is PostgreSQL, or else None without importing the driver."""
     if settings.engine is not DatabaseEngine.POSTGRES:
         return None
     from ringward.storage.postgres.store import PostgresStorage  # noqa: PLC0415 - loaded by now

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health, NodeStatus
@@ -17,15 +17,13 @@ from ringward.node.metrics.cluster import declare_cluster
 from ringward.node.metrics.measurements import Measurements, ReadLag
 from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.metrics.store import declare_collection, declare_postgres, declare_sizes, declare_store
-from ringward.node.settings import DatabaseEngine, NodeSettings
+from ringward.node.settings import NodeSettings
+from ringward.node.stores import as_postgres
 from ringward.node.transports import chosen
 from ringward.storage.base import Storage
 from ringward.telemetry.histogram import Histogram
 from ringward.telemetry.log_writer import LogWriter
 from ringward.telemetry.metrics import Metrics, Numbers
-
-if TYPE_CHECKING:
-    from ringward.storage.postgres.store import PostgresStorage
 
 
 def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSettings) -> None:
@@ -43,7 +41,7 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
     # A node that measures only for its console has no reader for the sizes.
     if settings.operations is not None or settings.telemetry.metrics is not None:
         declare_sizes(metrics, parts.collections.tables)
-    if store := _postgres(parts.storage, settings):
+    if store := as_postgres(parts.storage, settings.database):
         declare_postgres(metrics, store, lambda: measured.replica_lag_s)
     declare_watching(metrics, parts.tails)
     declare_health(metrics, parts.health)
@@ -60,16 +58,8 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
 
 def lag_of(storage: Storage, settings: NodeSettings) -> ReadLag | None:
     """Return the function that reads the replica's lag, or None if the store is not PostgreSQL."""
-    store = _postgres(storage, settings)
+    store = as_postgres(storage, settings.database)
     return store.replica_lag_s if store else None
-
-
-def _postgres(storage: Storage, settings: NodeSettings) -> PostgresStorage | None:
-    if settings.database.engine is not DatabaseEngine.POSTGRES:
-        return None
-    from ringward.storage.postgres.store import PostgresStorage  # noqa: PLC0415 - loaded by now
-
-    return storage if isinstance(storage, PostgresStorage) else None
 
 
 def _lines_lost() -> int:
