@@ -5,12 +5,14 @@ They name the RPCs to leave out, and not those to count, so that a new RPC is co
 
 from __future__ import annotations
 
+from ringward.telemetry.call_outcomes import OPEN_ENDED_RPCS
+
 OF_CLIENTS = 'rpc!~"grpc[.].+"'
 """Leaves out health probes and reflection."""
 
 _SELECTED = f'<nodes>, rpc=~"$rpc", {OF_CLIENTS}'
 # These streams last until their caller or their node stops, so neither their duration nor their end means anything.
-_WITHOUT_ENDLESS = 'rpc!~"base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"'
+_WITHOUT_ENDLESS = f'rpc!~"{"|".join(sorted(OPEN_ENDED_RPCS))}"'
 _FAULT_CODES = "INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"
 
 CALLS = f"ringward_requests_total{{{_SELECTED}}}"
