@@ -106,7 +106,9 @@ def three_nodes(uri: str, home: Path, *more: str) -> Iterator[Nodes]:
 def shared(databases: Databases, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     """Nodes whose number stays as it is, with a document and some checks behind them."""
     name = databases.new()
-    with three_nodes(databases.server.uri(name), tmp_path_factory.mktemp("home")) as nodes:
+    # A node that is still loading a tenant hands its questions to another, so a repeated one could miss its cache.
+    no_index = "--service-permission-index-max-size=0"
+    with three_nodes(databases.server.uri(name), tmp_path_factory.mktemp("home"), no_index) as nodes:
         nodes.settle()
         asyncio.run(_use(nodes))
         yield nodes
