@@ -13,8 +13,10 @@ from ringward.proto.ringward.v1 import (
     insight_pb2,
     inspect_pb2,
     lookup_pb2,
+    past_pb2,
     playground_pb2,
     relationships_pb2,
+    undo_pb2,
 )
 
 SERVICE_FILES = (
@@ -30,4 +32,6 @@ SERVICE_FILES = (
     inspect_pb2.DESCRIPTOR,
     erasure_pb2.DESCRIPTOR,
     playground_pb2.DESCRIPTOR,
+    past_pb2.DESCRIPTOR,
+    undo_pb2.DESCRIPTOR,
 )

@@ -52,6 +52,7 @@ _REQUIRED = cast("_ExtensionFieldDescriptor[OneofOptions, bool]", validate_pb2.r
 UNDERSTOOD = frozenset(
     {
         "message.required",
+        "message.skip",
         "string.pattern",
         "string.max_bytes",
         "string.ignore_empty",
@@ -235,7 +236,7 @@ def _part_lines(field: FieldDescriptor, rules: FieldRules, functions: Mapping[De
         held = held.fields_by_name["value"].message_type
     if held is None:
         return
-    validate = functions.get(held)
+    validate = None if rules.message.skip else functions.get(held)
     place = _place(field)
     if field.is_repeated:
         if validate:

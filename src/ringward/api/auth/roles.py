@@ -84,6 +84,9 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Insight/Replay": _INSIGHT,
     "/ringward.v1.Insight/CompareSchema": _INSIGHT,
     "/ringward.v1.Insight/History": _INSIGHT,
+    "/ringward.v1.Past/Ask": _INSIGHT,  # the handler also requires the role of the question's own call
+    "/ringward.v1.Undo/Plan": _INSIGHT,  # the handlers also require write-data
+    "/ringward.v1.Undo/Apply": _INSIGHT,
     "/ringward.v1.Inspect/DescribeCluster": Requirement(Role.INSIGHT, ""),  # names only the caller's tenants
     "/ringward.v1.Inspect/FindOwner": _INSIGHT,
     "/ringward.v1.Inspect/ValidateSchema": _READ,

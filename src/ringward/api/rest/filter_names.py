@@ -101,6 +101,13 @@ _TIMES = (
     RestrictingField("relationships.ends_at", "ends?at|until|expiresat"),
 )
 _ERASURES = (RestrictingField("dry_run"), RestrictingField("keep_bans"), RestrictingField("node_count", "nodes"))
+_UNDOS = (
+    RestrictingField("request_id"),
+    RestrictingField("caller", "author|actor"),
+    RestrictingField("since", _SINCE),
+    RestrictingField("until", _UNTIL),
+    RestrictingField("", f"dryrun|{_ANY_FILTER}"),
+)
 _TENANTS = RestrictingField("", f"{_PREFIX}|filter|search|tenantsearch")
 
 RESTRICTIONS: Mapping[str, tuple[RestrictingField, ...]] = {
@@ -164,5 +171,8 @@ RESTRICTIONS: Mapping[str, tuple[RestrictingField, ...]] = {
     ),
     "/ringward.v1.Erasure/Erase": _ERASURES,
     "/ringward.v1.Erasure/EraseSubject": _ERASURES,
+    "/ringward.v1.Past/Ask": (RestrictingField("time", "asof|at"), RestrictingField("snap_token", _SNAPSHOT)),
+    "/ringward.v1.Undo/Plan": _UNDOS,
+    "/ringward.v1.Undo/Apply": _UNDOS,
 }
 """By the full name of an RPC. Within an RPC, the first restriction that matches counts."""
