@@ -58,6 +58,7 @@ class NodeAccess:
         server_name: The name in the node's certificate, if it is not the host.
         timeout_s: The timeout of each call, except for streams.
         reason: Recorded in the history with every change.
+        request_id: Sent as ``x-request-id`` with every call. If it is empty, the node gives each call an id of its own.
     """
 
     address: str = DEFAULT_ADDRESS
@@ -70,6 +71,7 @@ class NodeAccess:
     server_name: str = ""
     timeout_s: float = 30.0
     reason: str = ""
+    request_id: str = ""
 
 
 def channel_options(access: NodeAccess) -> Options:
@@ -229,6 +231,7 @@ class _ConnectionBase:
         headers = {
             "authorization": token and f"Bearer {token}",
             "ringward-change-reason": reason and quote(reason.strip(), safe=" ", errors="surrogateescape"),
+            "x-request-id": self.access.request_id,
         }
         return tuple((name, value) for name, value in headers.items() if value)
 

@@ -9,7 +9,8 @@ target.py chooses the node and the tenant, and transport_variables.py reads the 
 Commands: data.py and apply.py (data), questions.py (check, lookup, filter), explain.py, decisions.py, history.py,
 erase.py, tenant.py, and contexts.py (context).
 
-Printing: output.py formats results as text or JSON, and warnings.py warns of likely mistakes in data and filters.
+Printing: output.py formats results as text or JSON, warnings.py warns of likely mistakes in data and filters, and
+undo_id.py prints the command that undoes a change.
 
 Start at command.py, then read tenant.py, the simplest command.
 """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, nullcontext
 from pathlib import Path
@@ -37,6 +38,7 @@ FAILED = 2
 ALL_OR_NOTHING = "is either complete or has not happened"
 
 _FILE = click.Path(path_type=Path, dir_okay=False)
+_FLAGS_KEY = "ringward.connection_flags"
 
 
 class ClientCommand(click.Command):
@@ -47,7 +49,7 @@ class ClientCommand(click.Command):
 
     Args:
         takes_tenant: False for a command that is not about a single tenant, and so has no --tenant.
-        writes: Whether the command takes --reason.
+        writes: Whether the command takes --reason, and sends one new request id with all its calls.
         changes: Whether the command changes data; defaults to ``writes``. A string names the parameter that decides it,
             such as ``"repair"``. If a variable contradicts the context, such a command fails unless it has --dry-run,
             while the others only warn.
@@ -62,6 +64,7 @@ class ClientCommand(click.Command):
         **kwargs: Any,
     ) -> None:
         super().__init__(*args, **kwargs)
+        self._writes = writes
         self._changes = writes if changes is None else changes
         if writes:
             explanation = "Why this is changed; recorded in the history."
@@ -74,6 +77,9 @@ class ClientCommand(click.Command):
         rest = super().parse_args(ctx, list(args))
         if not ctx.resilient_parsing:
             warn_of_dropped_values(ctx, args)
+            # The parameters hold the content of a TLS file, so parse again for its name.
+            typed, _, _ = self.make_parser(ctx).parse_args(list(args))
+            ctx.meta[_FLAGS_KEY] = {name: typed[name] for name in _OPTION_NAMES if is_given(ctx, name)}
         return rest
 
     def invoke(self, ctx: click.Context) -> Any:
@@ -89,6 +95,8 @@ class ClientCommand(click.Command):
         flags = given_flags(ctx)
         _fill_options(ctx, {**saved, **tls_from_variables(saved, flags=flags), **timeout_from_variable(flags=flags)})
         given = {name: ctx.params.pop(name) for name in (*_OPTION_NAMES, "reason") if name in ctx.params}
+        if self._writes:
+            given["request_id"] = f"cli-{secrets.token_hex(8)}"
         try:
             with connected(_access_of(given)) as node:
                 ctx.params["node"] = node
@@ -97,8 +105,19 @@ class ClientCommand(click.Command):
             give_up(str(error), code=FAILED)
 
 
+def connection_flags() -> Mapping[str, str | bool]:
+    """Return the connection options on the running command's line, as they were typed, by parameter name."""
+    flags: Mapping[str, str | bool] = click.get_current_context().meta[_FLAGS_KEY]
+    return flags
+
+
+def flag_for_node(name: str) -> str:
+    """Return the flag that takes the name of a second node: --context or --address."""
+    return "--context" if ":" not in name or name in load_contexts().named else "--address"
+
+
 @contextmanager
-def connected_to(name: str, *, reason: str = "", tenant: str = "") -> Iterator[NodeClient]:
+def connected_to(name: str, *, reason: str = "", request_id: str = "", tenant: str = "") -> Iterator[NodeClient]:
     """Connect to a second node, and yield its client.
 
     The flags and variables for the command's own node, such as its token, do not apply to this one.
@@ -106,21 +125,21 @@ def connected_to(name: str, *, reason: str = "", tenant: str = "") -> Iterator[N
     Args:
         name: A saved context, or ``HOST:PORT``.
         reason: Recorded in the history with each change.
+        request_id: Sent with each call.
         tenant: Overrides the tenant of the saved context.
     """
-    is_saved = ":" not in name or name in load_contexts().named
+    flag = flag_for_node(name)
     options = _options()
     # Keep RINGWARD_TOKEN from being sent to the second node.
     for option in options:
         option.envvar = None
     # Parse a made-up command line, so that defaults and callbacks apply as for the command's own node.
-    words = ["--context" if is_saved else "--address", name]
-    context = click.Command(name, params=options).make_context(name, words)
-    saved = load_contexts().options_of(name) if is_saved else {}
+    context = click.Command(name, params=options).make_context(name, [flag, name])
+    saved = load_contexts().options_of(name) if flag == "--context" else {}
     if tenant and saved.get("tenant", tenant) != tenant:
         warn(f"the tenant {saved['tenant']!r} of the context {name!r} is ignored: both nodes are called for {tenant!r}")
     _fill_options(context, {**saved, "tenant": tenant} if tenant else saved)
-    with connected(_access_of({**context.params, "reason": reason})) as node:
+    with connected(_access_of({**context.params, "reason": reason, "request_id": request_id})) as node:
         yield node
 
 
@@ -275,4 +294,5 @@ def _access_of(given: dict[str, Any]) -> NodeAccess:
         server_name=given["tls_name"],
         timeout_s=given["timeout"],
         reason=given.get("reason", ""),
+        request_id=given.get("request_id", ""),
     )
