@@ -6,7 +6,8 @@ of Ringward is missing, as in Permify, most reads fall back to ``base.v1``.
 An *item* is a relationship or an attribute. A *pattern* is an item with parts left out, such as ``document:1#owner``.
 
     calls    connection.py (the client), retries.py (retries calls while a node restarts)
-    reads    pages.py (schemas and paged lists), feed.py (follows a tenant's changes)
+    reads    pages.py (schemas and paged lists), feed.py (follows a tenant's changes), past.py (a client that
+             reads a past moment)
     writes   change_request.py (builds requests of the Changes service)
     text     data_text.py (parses items and patterns), schema_text.py and cel_text.py (print a compiled schema),
              schema_diff.py (compares two versions)

@@ -14,15 +14,9 @@ import grpc
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DURATION, MOMENT, TextForm, parse_texts
 from ringward.cli.node_commands.apply import apply
+from ringward.cli.node_commands.as_of import as_of_option, state_fields
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, connected_to, long_running
-from ringward.cli.node_commands.output import (
-    list_output_option,
-    output_option,
-    print_each,
-    print_list,
-    print_one,
-    replacement_field,
-)
+from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list, print_one
 from ringward.cli.node_commands.warnings import (
     deleted_warnings,
     unmatched_wildcards,
@@ -134,6 +128,7 @@ def write(
 @_prefix_option
 @_relations_option
 @_at_option
+@as_of_option
 @list_output_option
 def read(
     node: NodeClient,
@@ -164,6 +159,7 @@ def read(
 @_prefix_option
 @_relations_option
 @_at_option
+@as_of_option
 @output_option
 def count_matching(
     node: NodeClient,
@@ -186,7 +182,7 @@ def count_matching(
     if not found.count:
         warn_of_wildcards(pattern, id_prefix)
     value = {"count": found.count, "snap_token": found.snap_token}
-    print_one(value | replacement_field(node.deviations.is_token_replaced), str(found.count), output)
+    print_one(value | state_fields(node), str(found.count), output)
 
 
 @data.command("token", cls=ClientCommand, short_help="Print the snap token of the present state.")
@@ -374,9 +370,7 @@ def _print_stored(
             if item is None:
                 unmatched.append(pattern)
 
-    count = print_list(
-        items(), text=str, value=_value_of, output=output, is_replaced=lambda: node.deviations.is_token_replaced
-    )
+    count = print_list(items(), text=str, value=_value_of, output=output, state=partial(state_fields, node))
     warn_of_wildcards(*unmatched, *(() if count else narrowing))
 
 

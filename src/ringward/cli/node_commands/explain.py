@@ -12,6 +12,7 @@ import click
 
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TextForm
+from ringward.cli.node_commands.as_of import as_of_option, state_fields
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.node_commands.questions import DENIED, ask_first_known, context_of, context_options, parse_question
@@ -38,7 +39,7 @@ _STYLES = (
 _EPILOG = """\b
 Examples:
   ringward explain user:ann view document:plan
-  ringward explain document:plan#view@user:ann --at 2026-12-01T09:00Z
+  ringward explain document:plan#view@user:ann --as-of 2026-12-01T09:00Z
   ringward explain user:ann view document:plan --without document:plan#blocked@user:ann
 
 Exit code: 0 allowed, 1 denied, 2 not answered."""
@@ -59,6 +60,7 @@ def _moment(text: str) -> datetime | str:
 @click.argument("question", nargs=-1, required=True, metavar="SUBJECT PERMISSION ENTITY")
 @click.option("--paths", type=click.Choice([*_PATHS]), default="shortest", show_default=True, help="How much to tell.")
 @click.option("--at", type=TextForm(_moment, "moment"), metavar="TIME|TOKEN", help="Explain it at this moment.")
+@as_of_option
 @click.option(
     "--without",
     multiple=True,
@@ -83,7 +85,7 @@ def explain(node: NodeClient, question: Sequence[str], output: str, **given: Any
     request = _request(node.tenant, **given)
     answer = ask_first_known(questions, partial(_ask, node, request))
     if output != "text":
-        print_one(to_object(answer), "", output)
+        print_one(to_object(answer) | state_fields(node), "", output)
     else:
         say_explanation(answer.text)
     if answer.can != base_pb2.CHECK_RESULT_ALLOWED:

@@ -81,20 +81,21 @@ def print_list(
     text: Callable[[_T], str],
     value: Callable[[_T], object],
     output: str,
-    is_replaced: Callable[[], bool],
+    state: Callable[[], dict[str, Any]],
 ) -> int:
-    """Print a list that was read at a snap token, like ``print_each`` but also in the format ``json-object``.
+    """Print a list that was read at one state, like ``print_each`` but also in the format ``json-object``.
 
     Args:
-        is_replaced: Returns whether the node read the newest state instead of the one that the snap token names. It is
-            called after the last item.
+        state: Returns the JSON fields that say which state was read. It is called after the last item.
     """
     if output != "json-object":
         return print_each(items, text=text, value=value, output=output)
     items = _started(items)
     click.echo('{"results": ', nl=False)
     count = print_each(items, text=text, value=value, output="json")
-    click.echo(f', "{_REPLACED}": {_json(is_replaced())}}}')  # last, since a later page may replace the token
+    # These fields come last, since a later page may replace the token.
+    fields = _json({_REPLACED: False} | state())
+    click.echo(f", {printable_json(fields).removeprefix('{')}")
     return count
 
 

@@ -13,14 +13,9 @@ import grpc
 from google.protobuf.json_format import MessageToDict
 
 from ringward.cli.arguments import TextForm, parse_texts
+from ringward.cli.node_commands.as_of import as_of_option, state_fields
 from ringward.cli.node_commands.command import ClientCommand
-from ringward.cli.node_commands.output import (
-    list_output_option,
-    output_option,
-    print_each,
-    print_list,
-    replacement_field,
-)
+from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list
 from ringward.cli.node_commands.warnings import warn_of_wildcards
 from ringward.cli.terminal import warn
 from ringward.convert import checked_context_to_proto, context_to_proto
@@ -47,6 +42,7 @@ Examples:
   ringward check document:plan#view@user:ann
   ringward check user:ann view document:plan
   ringward check document:plan#view@user:ann --with group:staff#member@user:ann --data '{"hour": 9}'
+  ringward check document:plan#view@user:ann --as-of 2026-12-01T09:00Z
   ringward check - < questions.txt
 
 Exit code: 0 all are allowed, 1 one is denied, 2 one was not answered."""
@@ -115,6 +111,7 @@ def _question_options(command: _F) -> _F:
 @click.command(cls=ClientCommand, epilog=_CHECK_EPILOG, short_help="Ask whether a subject may do something.")
 @click.argument("texts", nargs=-1, required=True, metavar="QUESTION...")
 @_question_options
+@as_of_option
 @output_option
 def check(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> None:
     """Ask whether a subject has a permission on an entity.
@@ -134,11 +131,7 @@ def check(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> 
     print_each(
         answers(),
         text=lambda answer: f"{answer[0]}  {answer[1]}",
-        value=lambda answer: {
-            "question": str(answer[0]),
-            "result": answer[1],
-            **replacement_field(node.deviations.is_token_replaced),
-        },
+        value=lambda answer: {"question": str(answer[0]), "result": answer[1], **state_fields(node)},
         output=output,
     )
     if not all(results):
@@ -148,6 +141,7 @@ def check(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> 
 @click.command(cls=ClientCommand, epilog=_LOOKUP_EPILOG, short_help="List entities, subjects or permissions.")
 @click.argument("texts", nargs=-1, required=True, metavar="QUESTION")
 @_question_options
+@as_of_option
 @list_output_option
 def lookup(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> None:
     """List on which entities a subject has a permission, which subjects have it, or which permissions a subject has.
@@ -163,7 +157,7 @@ def lookup(node: NodeClient, texts: Sequence[str], output: str, **given: Any) ->
         found = _run_lookup(_Asker.of(node, given), texts)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
-    if not print_list(found, text=str, value=str, output=output, is_replaced=lambda: node.deviations.is_token_replaced):
+    if not print_list(found, text=str, value=str, output=output, state=partial(state_fields, node)):
         warn_of_wildcards(*texts)
 
 
@@ -198,7 +192,7 @@ def list_filter(node: NodeClient, texts: Sequence[str], columns: Sequence[str], 
     is_replaced = node.deviations.is_token_replaced
     if given["snap_token"] not in ("", response.snap_token) and not is_replaced:
         warn("a filter always shows the newest state; --at only makes sure that it is not older than the token")
-    value = MessageToDict(response, always_print_fields_with_no_presence=True) | replacement_field(is_replaced)
+    value = MessageToDict(response, always_print_fields_with_no_presence=True) | state_fields(node)
     print_each([value], text=lambda _: _condition_text(response.condition), value=dict, output=output)
 
 
