@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+import re
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -26,7 +27,7 @@ from ringward.sdk.connection import (
     is_token_replaced,
     keepalive_options,
 )
-from ringward.sdk.errors import CallFailed
+from ringward.sdk.errors import CallFailed, Unavailable
 from ringward.sdk.steps import Call, Pause, Receive
 
 __all__ = [
@@ -52,6 +53,10 @@ _SLOW_KEEPALIVE = {
     "grpc.http2.ping_timeout_ms": 20_000,
     "grpc.http2.max_pings_without_data": 0,
 }
+
+_DATA_WRITES = ("/base.v1.Data/Write", "/base.v1.Data/Delete", "/base.v1.Data/RunBundle", "/ringward.v1.Changes/")
+# Only gRPC's text tells a call that was never sent from one that was cut off.
+_is_unsent = re.compile("failed to connect to all addresses|DNS resolution failed|errors resolving").search
 
 _M = TypeVar("_M", bound=Message)
 
@@ -111,6 +116,8 @@ class NodeClient(_WaitingConnection):
     Attributes:
         tenant: The tenant that requests are for.
         deviations: How answers have differed from what was asked. Each kind is logged once.
+        on_write: Called after each write or deletion of data that was or may have been applied, on the thread that made
+            it. It gets the client, the call and the response, which is None if the outcome is unknown.
     """
 
     def __init__(self, channels: Channels, access: NodeAccess, *, busy_wait_s: float) -> None:
@@ -118,6 +125,7 @@ class NodeClient(_WaitingConnection):
         self.tenant = access.tenant
         self.address = access.address
         self.deviations = Deviations()
+        self.on_write: Callable[[NodeClient, Call, Any], None] | None = None
         # A second connection, with keepalive pings, for the streams of Ringward's own services; see ``stream``.
         self._with_keepalive = _WaitingConnection(
             Channels(access, keepalive_options()), access, busy_wait_s=busy_wait_s
@@ -125,11 +133,11 @@ class NodeClient(_WaitingConnection):
 
     def acting_for(self, token: str, tenant: str) -> NodeClient:
         """Return a client that shares this connection, with another token and tenant."""
-        access = replace(self.access, token=token, tenant=tenant)
-        client = NodeClient(self.channels, access, busy_wait_s=self._busy_wait_s)
-        client._with_keepalive.channels = self._with_keepalive.channels
-        client.deviations = self.deviations
-        return client
+        return self._sharing_channels(replace(self.access, token=token, tenant=tenant))
+
+    def with_request_id(self, request_id: str) -> NodeClient:
+        """Return a client that shares this connection, with another request id."""
+        return self._sharing_channels(replace(self.access, tenant=self.tenant, request_id=request_id))
 
     def without_timeout(self) -> NodeClient:
         """Return a client whose calls wait as long as the node answers pings.
@@ -137,10 +145,20 @@ class NodeClient(_WaitingConnection):
         It has its own connection, which the caller must close.
         """
         channels = Channels(self.access, list(_SLOW_KEEPALIVE.items()))
-        access = replace(self.access, tenant=self.tenant, timeout_s=math.inf)
-        client = NodeClient(channels, access, busy_wait_s=self._busy_wait_s)
-        client.deviations = self.deviations
-        return client
+        return self._derived(channels, replace(self.access, tenant=self.tenant, timeout_s=math.inf))
+
+    def perform(self, step: Call | Pause | Receive, sleep: Callable[[float], object] = time.sleep) -> Any:
+        """Perform a step, and tell ``on_write`` if it may have changed data."""
+        if not (self.on_write and isinstance(step, Call) and step.method.startswith(_DATA_WRITES)):
+            return super().perform(step, sleep)
+        try:
+            response = super().perform(step, sleep)
+        except (CallFailed, KeyboardInterrupt) as error:
+            if isinstance(error, KeyboardInterrupt) or _is_outcome_unknown(error):
+                self.on_write(self, step, None)
+            raise
+        self.on_write(self, step, response)
+        return response
 
     def call(self, method: str, request: Message, response: type[_M]) -> _M:
         """Call a method such as ``/base.v1.Permission/Check``, and return its response or raise CallFailed."""
@@ -168,17 +186,28 @@ class NodeClient(_WaitingConnection):
         self._with_keepalive.close()
         super().close()
 
-    def is_ringward(self) -> bool:
+    def is_ringward(self, *, timeout_s: float | None = None) -> bool:
         """Return whether the node is Ringward rather than Permify, or raise CallFailed."""
         # Ask for a service that does not exist: Permify reports any service as healthy.
         request = health_pb2.HealthCheckRequest(service="ringward.none")
         try:
-            self.call("/grpc.health.v1.Health/Check", request, health_pb2.HealthCheckResponse)
+            self.perform(Call("/grpc.health.v1.Health/Check", request, health_pb2.HealthCheckResponse, timeout_s))
         except CallFailed as error:
             if error.code is not grpc.StatusCode.NOT_FOUND:
                 raise
             return True
         return False
+
+    def _sharing_channels(self, access: NodeAccess) -> NodeClient:
+        client = self._derived(self.channels, access)
+        client._with_keepalive.channels = self._with_keepalive.channels  # noqa: SLF001 - of the same class
+        return client
+
+    def _derived(self, channels: Channels, access: NodeAccess) -> NodeClient:
+        client = NodeClient(channels, access, busy_wait_s=self._busy_wait_s)
+        client.deviations = self.deviations
+        client.on_write = self.on_write
+        return client
 
     def _wants_headers(self, call: Call) -> bool:  # noqa: ARG002 - any answer may be stale
         return True
@@ -213,3 +242,11 @@ def connected(access: NodeAccess, *, waits_if_busy: bool = True) -> Iterator[Nod
         yield node
     finally:
         node.close()
+
+
+def _is_outcome_unknown(error: CallFailed) -> bool:
+    """Return whether a write that failed may have been applied all the same."""
+    if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:
+        return True
+    # Any other failure that has a reason comes from the server, which then has written nothing.
+    return isinstance(error, Unavailable) and not error.reason and not _is_unsent(str(error))

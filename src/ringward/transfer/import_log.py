@@ -1,4 +1,4 @@
-"""Saves the position of an import and its rejected rows, so that it can be resumed."""
+"""Saves the position of an import, its rejected rows and its request id, so that it can be resumed."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import TextIO
 
+from ringward.model.current_call import usable_id
 from ringward.text.documents import UnusableFile
 from ringward.text.escapes import as_text_cell
 from ringward.text.limits import parse_json
@@ -153,12 +154,61 @@ class ImportLog:
             raise UnusableFile(f"{self.rejected_file}: cannot change it: {error.strerror}") from error
 
 
+class SavedRequestId:
+    """Keeps the request id of an unfinished import, so that all its runs have the same one in the history.
+
+    It has a file beside that of the progress, since release 0.5.0 discards progress that has an unknown key.
+
+    Args:
+        subject: Identifies the import, as for ``ImportLog``.
+        version: The version of the source. An id that was saved for another version is discarded.
+        tenant: The tenant that gets the rows; empty if there are several.
+
+    Attributes:
+        is_kept: Whether ``choose`` has returned the id of an earlier run.
+    """
+
+    def __init__(self, subject: Sequence[object], version: object, *, tenant: str = "") -> None:
+        self.is_kept = False
+        self._tenant = tenant
+        self._file = state_file(subject).with_suffix(".id")
+        self._version = json.dumps(version, default=str)
+
+    def choose(self, new_id: str, *, from_start: bool) -> str:
+        """Return the id of an unfinished earlier run; without one, or if ``from_start``, save and return the new id."""
+        earlier_id = "" if from_start else self._load()
+        self.is_kept = bool(earlier_id)
+        if not earlier_id:
+            save_state(self._file, {"request_id": new_id, "tenant": self._tenant, "version": self._version})
+        return earlier_id or new_id
+
+    def finish(self) -> None:
+        """Delete the id of a finished import, so that another run gets a new one."""
+        with suppress(OSError):
+            self._file.unlink()
+
+    def _load(self) -> str:
+        with suppress(OSError, ValueError, KeyError, TypeError):
+            saved = parse_json(self._file.read_text("utf-8"))
+            if saved["version"] == self._version:
+                return usable_id(str(saved["request_id"]))
+        return ""
+
+
+def forget_import(request_id: str, tenant: str) -> None:
+    """Discard the progress and the id of an unfinished import that was undone, so that its next run skips no rows."""
+    for file in _state_folder().glob("*.id"):
+        with suppress(OSError, ValueError, KeyError, TypeError):
+            saved = parse_json(file.read_text("utf-8"))
+            if saved["request_id"] == request_id and saved["tenant"] in (tenant, ""):
+                file.with_suffix(".json").unlink(missing_ok=True)
+                file.unlink()
+
+
 def state_file(subject: Sequence[object]) -> Path:
-    """Return the path of an import's state file, by the XDG Base Directory Specification."""
+    """Return the path of an import's state file."""
     digest = sha256(json.dumps(subject, default=str).encode()).hexdigest()[:20]
-    home = os.environ.get("XDG_STATE_HOME", "")
-    folder = Path(home) if home.startswith("/") else Path(os.environ.get("HOME") or Path.home()) / ".local" / "state"
-    return folder / "ringward" / "imports" / f"{digest}.json"
+    return _state_folder() / f"{digest}.json"
 
 
 def save_state(file: Path, state: Mapping[str, object]) -> None:
@@ -168,3 +218,10 @@ def save_state(file: Path, state: Mapping[str, object]) -> None:
         written = file.with_suffix(".new")
         written.write_text(json.dumps(state), "utf-8")
         written.replace(file)
+
+
+def _state_folder() -> Path:
+    """Return the folder of the state files, by the XDG Base Directory Specification."""
+    home = os.environ.get("XDG_STATE_HOME", "")
+    folder = Path(home) if home.startswith("/") else Path(os.environ.get("HOME") or Path.home()) / ".local" / "state"
+    return folder / "ringward" / "imports"

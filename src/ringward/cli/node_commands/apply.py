@@ -11,6 +11,7 @@ import grpc
 from ringward.cli.arguments import TextForm, parse_texts
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_one
+from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.node_commands.warnings import (
     deleted_warnings,
     unmatched_wildcards,
@@ -64,6 +65,7 @@ def apply(
         raise click.UsageError("nothing to apply; give --require, --forbid, --delete or --write")
     # Probe before the change: afterwards, a deleted pattern matches nothing in any case.
     warn_of_wildcards(*unmatched_wildcards(node, [*require, *forbid, *delete]))
+    say_undo_on_write(node)
     try:
         calling: AbstractContextManager[NodeClient]
         # Only a deletion by pattern can take minutes, so other changes keep the default timeout.

@@ -17,6 +17,7 @@ from ringward.cli.node_commands.apply import apply
 from ringward.cli.node_commands.as_of import as_of_option, state_fields
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, connected_to, long_running
 from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list, print_one
+from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.node_commands.warnings import (
     deleted_warnings,
     unmatched_wildcards,
@@ -116,6 +117,7 @@ def write(
     stored = list(parse_texts(parse_item, texts))
     if (period := _period_of(start, end, duration)) != ALWAYS:
         stored = [_timed(item, period) for item in stored]
+    say_undo_on_write(node)
     token = write_items(node, node.tenant, stored)
     times = f" {period}".rstrip()
     for warning in written_warnings(node, stored):
@@ -226,6 +228,7 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
     unmatched = unmatched_wildcards(node, patterns)
     parts = [patterns[start : start + _PATTERNS_PER_CALL] for start in range(0, len(patterns), _PATTERNS_PER_CALL)]
     unit = "the deletion" if len(parts) == 1 else f"the deletion of each batch of {_PATTERNS_PER_CALL} patterns"
+    say_undo_on_write(node)
     try:
         with long_running(node, "deleting", if_cancelled=f"{unit} {ALL_OR_NOTHING}") as client:
             responses = [client.call(DELETE, delete_request(node.tenant, part), ApplyResponse) for part in parts]
@@ -399,7 +402,10 @@ def _copy(node: NodeClient, other: str, *, snap_token: str, show: Callable[[Feed
     """
     # Treat SIGTERM like Ctrl-C, so that the token to resume from is printed.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with connected_to(other, reason=node.access.reason, tenant=node.tenant) as target:
+    with connected_to(
+        other, reason=node.access.reason, request_id=node.access.request_id, tenant=node.tenant
+    ) as target:
+        say_undo_on_write(target, second_node=other)
         copier = ChangeCopier(node, target)
         snap_token = snap_token or current_snap_token(node)
         try:

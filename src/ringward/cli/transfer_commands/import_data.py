@@ -15,6 +15,7 @@ from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.arguments import DOCUMENT_PATH, TextForm
 from ringward.cli.import_report import rejected_path, report_rows, warn_of_ignored_input
 from ringward.cli.node_commands.command import FAILED, ClientCommand, tenant_in_folder
+from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, warn
 from ringward.cli.transfer_commands.memory import collect_garbage_rarely
@@ -36,12 +37,13 @@ from ringward.transfer.backup.catalog import read_latest_version, read_versions
 from ringward.transfer.backup.export_file import ExportFile, is_export
 from ringward.transfer.backup.folder import read_folder
 from ringward.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
+from ringward.transfer.backup.schema_versions import VersionRules
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.files.columns import KindOf
 from ringward.transfer.files.reading import FileOptions, RowFilter
 from ringward.transfer.files.time_columns import parse_date_format, parse_zone
-from ringward.transfer.import_log import ImportLog
+from ringward.transfer.import_log import ImportLog, SavedRequestId
 from ringward.transfer.importing import import_rows
 from ringward.transfer.opening import open_source
 from ringward.transfer.orphans import report_orphans
@@ -138,6 +140,7 @@ def import_file(
     From Permify's database come all tenants, or the one that --tenant names, with schemas and bundles.
     """
     collect_garbage_rarely()
+    say_undo_on_write(node)
     if is_postgres_address(place) or _POSTGRES_PREFIX.match(place):
         from ringward.cli.transfer_commands.import_permify import MirrorOptions, import_permify  # noqa: PLC0415 - takes long
 
@@ -169,10 +172,14 @@ def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
         raise click.UsageError("--rejected is for a single file; in a folder, rejected rows go beside each file")
     try:
         folder = read_folder(place, only=tenant_in_folder(node))
+        version = [_size_and_mtime(TextFile(file)) for file in folder.files.values()]
         if not given["dry_run"]:
             remove_example_tenant(node, folder)
     except UnusableFile as error:
         give_up(*error.problems, code=FAILED)
+    # A resumed run passes over the finished tenants too, so the folder keeps its id until all are finished.
+    saved_id = SavedRequestId((_absolute_place(place), node.address, list(folder.files), given["dry_run"]), version)
+    node = node.with_request_id(saved_id.choose(node.access.request_id, from_start=given["from_start"]))
     codes: dict[str, int] = {}
     for tenant, file in folder.files.items():
         say(f"tenant {tenant!r}", is_error=True)
@@ -185,6 +192,8 @@ def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
                 raise
             say(f"error: {error}", style="red", is_error=True)
             codes[tenant] = FAILED
+    if FAILED not in codes.values():
+        saved_id.finish()
     if codes:
         give_up(f"not completely restored: {', '.join(codes)}", code=max(codes.values()))
 
@@ -210,24 +219,23 @@ def _import_one(
             from_start = from_start or not can_resume(node, source.state)
             versions = restore_definitions(node, source.state, choice=given["schema"], is_dry_run=dry_run)
             rules = versions
-            writer = BatchWriter(node, versions.version_for)
             target.schema = versions.latest
         else:
             target.prepare(source, given["schema"], is_dry_run=dry_run)
             source.use_schema(target.schema, target.versions())
             rules = RowRules(target.schema)
-            writer = BatchWriter(node)
         # The progress is saved under a digest of this text. Keep the class's former name in it, so that an import that
         # an earlier release left unfinished is resumed.
         options_text = str(options).replace("FileOptions", "ReadOptions", 1)
         # A run resumes only the progress of an import that is the same in all of these.
         subject = (_absolute_place(place), node.address, node.tenant, options_text, rejected.absolute(), dry_run)
-        log = ImportLog(subject, [_size_and_mtime(each) for each in files], rejected)
+        version = [_size_and_mtime(each) for each in files]
+        log = ImportLog(subject, version, rejected)
+        saved_id = SavedRequestId(subject, version, tenant=node.tenant)
         # A stream cannot be resumed: nothing shows that it has the same content as last time.
-        if from_start or dry_run or any(each.path is None for each in files):
-            log.begin_anew()
-        elif log.resume():
-            say(f"going on behind line {log.progress.position}; --from-start begins anew", is_error=True)
+        is_piped = any(each.path is None for each in files)
+        client = _resume(node, log, saved_id, from_start=from_start or dry_run or is_piped)
+        writer = BatchWriter(client, rules.version_for) if isinstance(rules, VersionRules) else BatchWriter(client)
         done = "would be written" if dry_run else "written"
         with progress_shown(lambda: log.progress.written, done=done, share=source.share_read) as on_progress:
             import_rows(source, rules, NoWriter() if dry_run else writer, log, calls=calls, on_progress=on_progress)
@@ -239,11 +247,24 @@ def _import_one(
         for warning in warnings:
             warn(warning)
     log.finish()
+    saved_id.finish()
     report_rows(log, target.schema, done=done)
     if log.progress.rejected:
         raise click.exceptions.Exit(REJECTED)
     if options.filters and 0 < log.progress.read == log.progress.skipped:
         give_up("every row was skipped; check the columns and values of --where", code=FAILED)
+
+
+def _resume(node: NodeClient, log: ImportLog, saved_id: SavedRequestId, *, from_start: bool) -> NodeClient:
+    """Load the progress of an unfinished run, or begin anew, and return a client with the import's request id."""
+    if from_start:
+        log.begin_anew()
+    elif log.resume():
+        say(f"going on behind line {log.progress.position}; --from-start begins anew", is_error=True)
+    request_id = saved_id.choose(node.access.request_id, from_start=from_start)
+    if log.progress.written and not saved_id.is_kept:
+        warn("the earlier run saved no request id, so an undo takes back only the rows of this run")
+    return node.with_request_id(request_id)
 
 
 def _open_checked(

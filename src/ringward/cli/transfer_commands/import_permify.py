@@ -18,6 +18,7 @@ from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.retries import PAUSES_S, TRANSIENT
 from ringward.text.documents import UnusableFile
 from ringward.transfer.comparing import SetComparison
+from ringward.transfer.import_log import SavedRequestId
 from ringward.transfer.permify.database import PermifyDatabase, PermifySnapshot, PermifyUnavailable
 from ringward.transfer.permify.mirror import Mirror, MirrorOptions, TenantReport
 
@@ -47,6 +48,9 @@ def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, fo
         with closing(PermifyDatabase(address)) as database:
             # Connect outside the retry loop, so that a wrong address fails at once.
             database.connect()
+            subject = (database.place, node.address, options.tenant, options.is_dry_run)
+            saved_id = SavedRequestId(subject, version=1, tenant=options.tenant)
+            node = node.with_request_id(saved_id.choose(node.access.request_id, from_start=from_start))
             mirror = Mirror(node, database.place, options, progress=progress_shown)
             retrier = _Retrier(database)
             if not options.is_dry_run:
@@ -61,6 +65,8 @@ def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, fo
         give_up(*error.problems, code=FAILED)
     except PermifyUnavailable as error:
         give_up(str(error), code=FAILED)
+    if not any(report.failure for report in reports):
+        saved_id.finish()
     _conclude(mirror, reports)
 
 

@@ -13,6 +13,7 @@ import click
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
+from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.terminal import give_up, say
 from ringward.cli.transfer_commands.memory import collect_garbage_rarely
 from ringward.model.errors import AuthzError
@@ -103,6 +104,7 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
         settle_s=given["settle"],
         reason=node.access.reason or "reconciliation",
     )
+    say_undo_on_write(node)
     stored = StoredRows(Scope(node.address, node.tenant, DEPTH, node.access.timeout_s), node.run, writes_wildcards=True)
     # A placeholder for errors that occur before the reconciler has its own report.
     report = ReconcileReport()
