@@ -56,6 +56,7 @@ _COMMANDS = {
     "shadow": "ringward.cli.shadow_commands.shadow:shadow",
     "decisions": "ringward.cli.node_commands.decisions:decisions",
     "history": "ringward.cli.node_commands.history:history",
+    "undo": "ringward.cli.node_commands.undo:undo",
     "erase": "ringward.cli.node_commands.erase:erase",
     "tenant": "ringward.cli.node_commands.tenant:tenant",
     "key": "ringward.cli.admin_commands.keys:key",

@@ -8,7 +8,7 @@ An *item* is a relationship or an attribute. A *pattern* is an item with parts l
     calls    connection.py (the client), retries.py (retries calls while a node restarts)
     reads    pages.py (schemas and paged lists), feed.py (follows a tenant's changes), past.py (a client that
              reads a past moment)
-    writes   change_request.py (builds requests of the Changes service)
+    writes   change_request.py (builds requests of the Changes service), undo.py (plans and applies an undo)
     text     data_text.py (parses items and patterns), schema_text.py and cel_text.py (print a compiled schema),
              schema_diff.py (compares two versions)
 

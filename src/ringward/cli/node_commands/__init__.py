@@ -7,10 +7,10 @@ Connecting: command.py has ``ClientCommand``, which adds the options and connect
 target.py chooses the node and the tenant, and transport_variables.py reads the variables for TLS and the timeout.
 
 Commands: data.py and apply.py (data), questions.py (check, lookup, filter), explain.py, decisions.py, history.py,
-erase.py, tenant.py, and contexts.py (context). as_of.py gives those that read the option --as-of.
+undo.py, erase.py, tenant.py, and contexts.py (context). as_of.py adds --as-of to the commands that ask or read.
 
 Printing: output.py formats results as text or JSON, warnings.py warns of likely mistakes in data and filters, and
-undo_id.py prints the command that undoes a change.
+undo_id.py prints the command that undoes a change. undo_text.py formats the plan and the result of an undo.
 
 Start at command.py, then read tenant.py, the simplest command.
 """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import wraps
 from typing import Any
 
@@ -57,8 +57,8 @@ def _parse_moment(text: str) -> datetime | str:
         return time
     # Unlike TIME, this takes days.
     with suppress(click.BadParameter, OverflowError):
-        time = datetime.now(UTC) - DURATION(text)
-        return time
+        ago: timedelta = DURATION(text)
+        return datetime.now(UTC) - ago
     with suppress(InvalidRequest):
         decode_snap_token(text)
         return text

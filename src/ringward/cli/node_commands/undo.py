@@ -1,0 +1,158 @@
+"""``ringward undo``: shows a plan to take back the changes of some calls, asks, and applies it."""
+
+from __future__ import annotations
+
+import sys
+from datetime import datetime
+from typing import Any
+
+import click
+import grpc
+
+from ringward.api.rest.json_form import to_object
+from ringward.cli.arguments import TIME, TextForm
+from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, long_running
+from ringward.cli.node_commands.output import output_option, print_one
+from ringward.cli.node_commands.undo_id import say_undo_command
+from ringward.cli.node_commands.undo_text import (
+    CAVEAT,
+    differences,
+    has_work,
+    other_changes_note,
+    plan_text,
+    result_text,
+)
+from ringward.cli.terminal import give_up, warn
+from ringward.model.errors import InvalidRequest
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.undo import apply_undo, plan_undo
+from ringward.proto.ringward.v1 import undo_pb2 as pb
+from ringward.sdk.errors import Unavailable
+from ringward.text.escapes import one_line, printable
+
+_EPILOG = """\b
+Examples:
+  ringward undo --request-id cli-5f0c2a9be1d34c77 --dry-run
+  ringward undo --request-id cli-5f0c2a9be1d34c77 --reason INC-204
+  ringward undo --caller sync-job --since 2026-12-01T09:00Z --until 2026-12-01T09:15Z
+
+Exit code: 0 if no row is left, 1 if one is (also in a dry run) or you decline, 2 on error or if no change matches."""
+
+_NOT_UNDONE = 1
+
+
+def _selector(text: str) -> str:
+    # The node takes an empty field for "any", so an unset shell variable would select more changes.
+    if not text:
+        raise InvalidRequest("it is empty; give a value, or leave the option out")
+    try:
+        text.encode()
+    except UnicodeEncodeError as error:
+        raise InvalidRequest(f"expected UTF-8, got {text!r}") from error
+    return text
+
+
+_SELECTOR = TextForm(_selector, "text")
+
+
+@click.command(cls=ClientCommand, writes=True, epilog=_EPILOG, short_help="Take back changes of data.")
+@click.option("--request-id", type=_SELECTOR, metavar="ID", help="Changes by the calls with this x-request-id.")
+@click.option("--caller", type=_SELECTOR, metavar="NAME", help="Changes by this key or token subject.")
+@click.option("--since", type=TIME, metavar="TIME|DURATION", help="Changes from then on; 1h is an hour ago.")
+@click.option("--until", type=TIME, metavar="TIME|DURATION", help="Changes up to then; 0s is now.")
+@click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
+@click.option("--yes", is_flag=True, help="Do not ask. Without it, nothing is changed where no terminal answers.")
+@output_option
+def undo(node: NodeClient, *, dry_run: bool, yes: bool, output: str, **given: Any) -> None:
+    """Take back the changes that some calls made to relationships and attributes, in one transaction.
+
+    Give --request-id, or --caller with --since and --until; `ringward history` shows them. A change must match all that
+    are given. The command shows its plan, and then asks. A row that anyone has changed since is left, and listed.
+
+    It needs the roles insight and write-data.
+    """
+    selection = _selection(node.tenant, **given)
+    with long_running(node, "planning", if_cancelled="nothing was changed") as client:
+        plan = plan_undo(client, selection)
+    may_apply = has_work(plan.summary) and not dry_run
+    will_ask = may_apply and not yes and sys.stdin is not None and sys.stdin.isatty()
+    _show_plan(node, plan, output=output, will_ask=will_ask)
+    is_confirmed = _ask(node) if will_ask else yes
+
+    if may_apply and is_confirmed:
+        result = _apply(node, selection, plan.summary)
+        _show_result(node, result, plan, output=output)
+        raise click.exceptions.Exit(_NOT_UNDONE if result.summary.left else 0)
+    if output != "text":
+        print_one(_value_of(node, plan, is_applied=False), "", output)
+    if not may_apply:
+        raise click.exceptions.Exit(_NOT_UNDONE if plan.summary.left else 0)
+    if not will_ask:
+        give_up("nothing was changed, since there is no terminal to ask at; add --yes to apply the plan", code=FAILED)
+    click.echo("Nothing was changed.", err=True)
+    raise click.exceptions.Exit(_NOT_UNDONE)
+
+
+def _selection(
+    tenant: str, *, request_id: str | None, caller: str | None, since: datetime | None, until: datetime | None
+) -> pb.UndoRequest:
+    if not request_id and not (caller and since and until):
+        raise click.UsageError("give --request-id, or --caller with both --since and --until")
+    if since and until and since > until:
+        raise click.UsageError(f"--since {since.isoformat()} is later than --until {until.isoformat()}")
+    return pb.UndoRequest(tenant_id=tenant, request_id=request_id, caller=caller, since=since, until=until)
+
+
+def _show_plan(node: NodeClient, plan: pb.UndoResponse, *, output: str, will_ask: bool) -> None:
+    """Print the plan for people.
+
+    With JSON output it goes to the error stream, and shrinks to its warnings unless someone has to agree to it.
+    """
+    if output == "text" or will_ask:
+        click.echo(printable(plan_text(plan, address=node.address, tenant=node.tenant)), err=output != "text")
+        return
+    if plan.summary.other_changes:
+        warn(other_changes_note(plan.summary))
+    if has_work(plan.summary):
+        warn(CAVEAT)
+
+
+def _ask(node: NodeClient) -> bool:
+    return click.confirm(printable(one_line(f"Apply this plan to tenant {node.tenant!r} at {node.address}?")), err=True)
+
+
+def _apply(node: NodeClient, selection: pb.UndoRequest, plan: pb.UndoSummary) -> pb.UndoResponse:
+    """Apply a plan; if the outcome is unknown, say how to find it out."""
+    try:
+        with long_running(node, "undoing", if_cancelled="") as client:
+            return apply_undo(client, selection, plan)
+    except (KeyboardInterrupt, CallFailed) as error:
+        if isinstance(error, KeyboardInterrupt | Unavailable) or error.code is grpc.StatusCode.UNKNOWN:
+            warn(
+                f"the undo {ALL_OR_NOTHING}. It is complete if `ringward history --request-id {node.access.request_id}`"
+                f" lists changes in tenant {node.tenant!r}. Otherwise repeat it; that never changes a row twice"
+            )
+        raise
+
+
+def _show_result(node: NodeClient, result: pb.UndoResponse, plan: pb.UndoResponse, *, output: str) -> None:
+    try:
+        if output == "text":
+            click.echo(printable(result_text(result, plan)))
+            return
+        value = _value_of(node, result, is_applied=True)
+        # Only a plan names the bans, and the reader of the JSON sees no plan.
+        bans = {row.key: row.lifts_ban for row in plan.rows if row.lifts_ban}
+        for row in value["rows"]:
+            if row["action"] in {"UNDO_ACTION_RESTORE", "UNDO_ACTION_REMOVE"}:
+                row["lifts_ban"] = bans.get(row["key"], "")
+        value["not_as_planned"] = [row.key for row in differences(result, plan)]
+        print_one(value, "", output)
+    finally:
+        # The undo is committed, so print its id even if standard output fails.
+        if has_work(result.summary):
+            say_undo_command(node)
+
+
+def _value_of(node: NodeClient, response: pb.UndoResponse, *, is_applied: bool) -> dict[str, Any]:
+    return {"address": node.address, "tenant": node.tenant, "applied": is_applied, **to_object(response)}
