@@ -1,5 +1,7 @@
 """Runs commands up to the point where they would connect."""
 
+from dataclasses import replace
+
 import click
 import pytest
 from click.testing import CliRunner
@@ -7,6 +9,7 @@ from click.testing import CliRunner
 from ringward.cli.admin_commands import cluster, health
 from ringward.cli.main import main
 from ringward.cli.node_commands import command
+from ringward.node_access.connection import NodeAccess
 
 PROD, STAGING = "localhost:1", "localhost:2"
 CONNECTED = 42
@@ -18,7 +21,8 @@ def attempt(monkeypatch):
     seen = []
 
     def record(access, *_):
-        seen.append(access)
+        # The request id differs from run to run.
+        seen.append(replace(access, request_id="") if isinstance(access, NodeAccess) else access)
         raise click.exceptions.Exit(CONNECTED)
 
     for module, name in ((command, "connected"), (health, "_state_of"), (cluster, "cluster_admin_of")):

@@ -22,7 +22,7 @@ PLAIN_BAN = "doc:1#banned@user:* names one user with the id *, not every user"
 @pytest.fixture
 def public(ringward):
     assert not ringward("schema", "write", "-", stdin=SCHEMA).stderr
-    assert not ringward("data", "write", "doc:1#viewer@user:*", "doc:2#viewer@user:ann").stderr
+    assert "warning" not in ringward("data", "write", "doc:1#viewer@user:*", "doc:2#viewer@user:ann").stderr
     return ringward
 
 

@@ -3,14 +3,17 @@ from __future__ import annotations
 import csv
 import json
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from ringward.transfer.permify.mirror import Mirror
 from tests.support.commands import Run
 from tests.support.permify import DEFINITIONS, LIVE_BEFORE_2025, PermifyStore
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases
 from tests.support.processes import free_ports
+from tests.support.undo_lines import changes_under, printed_id, undo_commands
 
 OWNERS = ["document:1#owner@user:ann", "document:1#owner@team:a", "document:1#owner@team:a#member"]
 
@@ -303,3 +306,20 @@ def test_a_read_only_user_is_sufficient(
 def test_options_for_files_are_refused(run: Run, address: str, permify_uri: str) -> None:
     for words in (("--columns", "a,b"), ("--row", "a:{b}#c@d:{e}"), ("--dry-run", "--follow")):
         assert run("import", permify_uri, "--address", address, *words).exit_code == 2
+
+
+@pytest.mark.slow
+def test_a_resumed_import_keeps_its_request_id_and_a_later_one_has_another(
+    run: Run, address: str, permify: PermifyStore, permify_uri: str, tenant: str
+) -> None:
+    words = ("import", permify_uri, "--address", address)
+    permify.write(tenant, *OWNERS)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Mirror, "verify", Mock(side_effect=KeyboardInterrupt))
+        [command] = undo_commands(run(*words).stderr)
+    permify.delete(tenant, OWNERS[0])
+    assert undo_commands(run(*words).stderr) == [command]
+    assert (command[4], changes_under(run, command)) == (tenant, 4)
+    assert "to undo" not in run(*words).stderr
+    permify.delete(tenant, OWNERS[1])
+    assert printed_id(run(*words).stderr) != command[2]

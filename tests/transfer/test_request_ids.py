@@ -1,0 +1,136 @@
+"""A whole import has one request id, which it prints."""
+
+import sqlite3
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+
+from ringward.transfer import importing
+from ringward.transfer.import_log import forget_import
+from ringward.transfer.writing import BatchWriter
+from tests.support.commands import SCHEMA
+from tests.support.patience import PATIENCE_S
+from tests.support.programs import node, started
+from tests.support.releases import RELEASE_0_5, program_of
+from tests.support.undo_lines import changes_under, printed_id, undo_commands
+
+ROWS = [f"document:{number}#owner@user:ann" for number in range(6)]
+
+
+@pytest.fixture
+def table(tmp_path, monkeypatch):
+    """A file that takes three calls."""
+    monkeypatch.setattr(importing, "BATCH_SIZE", 2)
+    file = tmp_path / "table.csv"
+    file.write_text("entity,relation,subject\n" + "".join(f"document:{n},owner,user:ann\n" for n in range(6)))
+    return str(file)
+
+
+@contextmanager
+def interrupted(*, after):
+    """Lets an import make so many writes, and interrupts it before it has recorded the last."""
+    write = BatchWriter.write
+    batches = []
+
+    def counted(writer, items):
+        batches.append(items)
+        if len(batches) <= after:
+            refused = write(writer, items)
+        if len(batches) >= after:
+            raise KeyboardInterrupt
+        return refused
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(BatchWriter, "write", counted)
+        yield
+
+
+def test_all_calls_have_one_id_and_the_next_import_another(run, ringward, table):
+    [command] = undo_commands(ringward("import", table).stderr)
+    assert changes_under(run, command) == 6
+    assert printed_id(ringward("import", table).stderr) != command[2]
+
+
+def test_an_import_that_writes_nothing_prints_no_id(ringward, table):
+    assert "to undo" not in ringward("import", table, "--dry-run").stderr
+    Path(table).write_text("entity,relation,subject\ndocument:1,ownr,user:ann\n")
+    assert "to undo" not in ringward("import", table, code=1).stderr
+
+
+@pytest.mark.parametrize("writes", [1, 2])
+def test_a_resumed_import_keeps_its_id(run, ringward, table, writes):
+    with interrupted(after=writes):
+        [command] = undo_commands(ringward("import", table, "--calls", "1", code=130).stderr)
+    assert undo_commands(ringward("import", table).stderr) == [command]
+    assert changes_under(run, command) == 6
+
+
+@pytest.mark.parametrize("change", ["from start", "other rows", "undone"])
+def test_an_import_that_begins_anew_has_a_new_id(ringward, table, change):
+    with interrupted(after=2):
+        [command] = undo_commands(ringward("import", table, "--calls", "1", code=130).stderr)
+    if change == "other rows":
+        Path(table).write_text("entity,relation,subject\ndocument:9,owner,user:ann\n")
+    if change == "undone":
+        forget_import(command[2], command[4])
+    again = ringward("import", table, *(["--from-start"] if change == "from start" else []))
+    assert printed_id(again.stderr) != command[2]
+    assert "going on" not in again.stderr
+
+
+def test_the_undo_of_another_id_or_tenant_leaves_the_progress(ringward, table):
+    with interrupted(after=2):
+        [command] = undo_commands(ringward("import", table, "--calls", "1", code=130).stderr)
+    forget_import("cli-0", command[4])
+    forget_import(command[2], "other")
+    assert "going on behind line 3" in ringward("import", table).stderr
+
+
+def test_progress_without_an_id_is_resumed_with_a_warning(ringward, table):
+    with interrupted(after=2):
+        ringward("import", table, "--calls", "1", code=130)
+    [saved] = Path.home().rglob("*.id")
+    saved.write_text("[")
+    resumed = ringward("import", table).stderr
+    assert "going on behind line 3" in resumed
+    assert "an undo takes back only the rows of this run" in resumed
+
+
+@pytest.mark.extended
+def test_release_0_5_resumes_an_import_of_this_release(ringward, table):
+    with interrupted(after=2):
+        [command] = undo_commands(ringward("import", table, "--calls", "1", code=130).stderr)
+    with started("import", table, *command[3:], home=Path.home(), code=program_of(RELEASE_0_5)) as process:
+        _, errors = process.communicate(timeout=PATIENCE_S)
+    assert (process.returncode, "going on behind line 3" in errors) == (0, True), errors
+
+
+@pytest.mark.slow
+def test_a_resumed_folder_has_one_id_in_all_tenants(run, tmp_path):
+    folder = str(tmp_path / "backup")
+    with node(tmp_path) as (_, source), node(tmp_path) as (_, target):
+        for tenant in "abc":
+            run("schema", "write", "-", "--address", source, "--tenant", tenant, stdin=SCHEMA)
+            run("data", "write", *ROWS, "--address", source, "--tenant", tenant)
+        assert run("export", folder, "--all-tenants", "--address", source).exit_code == 0
+        with interrupted(after=2):
+            first = undo_commands(run("import", folder, "--address", target).stderr)
+        commands = undo_commands(run("import", folder, "--address", target).stderr)
+        assert commands[:2] == first
+        assert [(words[2], words[4]) for words in commands] == [(first[0][2], tenant) for tenant in "abc"]
+        assert [changes_under(run, words) for words in commands] == [6, 6, 6]
+        assert first[0][2] not in run("import", folder, "--address", target).stderr
+
+
+def test_a_repair_prints_its_id_only_if_it_writes(run, ringward, tmp_path):
+    database = str(tmp_path / "app.db")
+    with closing(sqlite3.connect(database)) as connection:
+        connection.executescript("CREATE TABLE docs (id); INSERT INTO docs VALUES (0), (1), (7);")
+    ringward("data", "write", *ROWS[:3])
+    query = ("--query", "SELECT id FROM docs", "--row", "document:{id}#owner@user:ann", "--settle", "0")
+    assert "to undo" not in ringward("reconcile", database, *query, code=1).stderr
+    repair = ("reconcile", database, *query, "--repair", "--allow-mass-deletion")
+    [command] = undo_commands(ringward(*repair).stderr)
+    assert changes_under(run, command) == 2
+    assert "to undo" not in ringward(*repair).stderr
