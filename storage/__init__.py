@@ -15,7 +15,7 @@ The other modules are what both stores share:
 
     writing         write_queue.py and write_set.py (group commit), atomic.py, changes.py, schedule.py
     reading         lists.py, paging.py, key_scans.py, timed_scan.py, commit_changes.py (the change feed)
-    the history     history.py, erasure.py, and scans.py, on which retention and erasure run
+    the history     history/, with retention, erasure and undo
     formats         tables.py, encoding.py, bundles.py, tokens.py (continuation tokens)
 
 statement_batcher.py combines concurrent reads into one statement, and traced.py records reads as spans.

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import datetime
 from enum import Enum
 from math import inf
 from typing import NamedTuple, Protocol
@@ -26,9 +26,10 @@ from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.erasure import Erasure
 from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
-from ringward.model.periods import Period, Relationship
+from ringward.model.periods import Period, Relationship, text_of_time
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.model.undo import RowUndo, Undo
 from ringward.storage.atomic import Precondition
 from ringward.storage.key_scans import KeyScanner
 from ringward.storage.reads import DataFilter, Page, PageRequest, SnapshotReader, TupleFilter
@@ -234,13 +235,26 @@ class StoredSince(NamedTuple):
 class TimeReader(Protocol):
     """Relates times to snapshots.
 
+    A transaction counts from when it has its locks; a large one, which may take long, from right before its commit.
     Garbage collection removes the times of old transactions, except for one transaction per hour.
     """
 
     async def snapshot_at(self, time: datetime) -> Snapshot:
         """Return the state at a time; for a future time the newest.
 
-        Raises SnapshotExpired, with the oldest time that can be read, for one from before the horizon.
+        Raises SnapshotExpired for one from before the horizon.
+        """
+
+    async def oldest_time(self, tenant: str) -> datetime | None:
+        """Return the earliest time at which a tenant can be read; None if no state is gone.
+
+        States are gone after garbage collection, the tenant's deletion, and an erasure that removed rows.
+        """
+
+    async def is_due(self, tenant: str, snapshot: Snapshot, time: int) -> bool:
+        """Return whether a snapshot lacks a start or an end up to a Unix time.
+
+        Raises SnapshotExpired as a ``SnapshotReader`` does.
         """
 
     async def time_of(self, snapshot: Snapshot) -> datetime | None:
@@ -258,18 +272,9 @@ class TimeReader(Protocol):
         """
 
 
-def state_expired(time: datetime, oldest: datetime | None) -> SnapshotExpired:
-    """Return the error for a time whose state has been collected.
-
-    Args:
-        oldest: The oldest time that can still be read, if known.
-    """
-    text = f"the state of {_text_of(time)} has been collected"
-    return SnapshotExpired(f"{text}; the oldest is that of {_text_of(oldest)}" if oldest else text)
-
-
-def _text_of(time: datetime) -> str:
-    return time.astimezone(UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
+def state_expired(time: datetime) -> SnapshotExpired:
+    """Return the error for a time whose state has been collected."""
+    return SnapshotExpired(f"the state of {text_of_time(time)} has been collected")
 
 
 # --- starts and ends ---
@@ -320,6 +325,18 @@ class SchemaRecord:
             raise Conflict(f"schema version {self.version!r} exists with another text", ErrorCode.UNIQUE_CONSTRAINT)
 
 
+class StoredVersion(NamedTuple):
+    """When a schema version was stored in this database, which for a restored one is later than its ``created_at``.
+
+    Attributes:
+        is_in_history: Whether the history has its entry. If not, the time is that of its creation.
+    """
+
+    version: str
+    time: datetime
+    is_in_history: bool
+
+
 class SchemaStore(Protocol):
     """Stores schema versions, which never change once written."""
 
@@ -346,12 +363,8 @@ class SchemaStore(Protocol):
         Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token.
         """
 
-    async def version_at(self, tenant: str, time: datetime) -> str:
-        """Return the version that was the latest at a time; empty if there was none.
-
-        Fractions of a second count, except for versions that were restored with their times or written by an earlier
-        release.
-        """
+    async def stored_times(self, tenant: str) -> Sequence[StoredVersion]:
+        """Return when each version was stored, the oldest first."""
 
 
 async def schema_versions(store: SchemaStore, tenant: str) -> AsyncIterator[SchemaRecord]:
@@ -456,6 +469,13 @@ class BundleStore(Protocol):
 # --- the history ---
 
 
+class AppliedUndo(NamedTuple):
+    """The snapshot that includes an undo, and what was done with each row."""
+
+    snapshot: Snapshot
+    rows: Sequence[RowUndo]
+
+
 class HistoryStore(Protocol):
     """Keeps an entry for each item that a transaction changed.
 
@@ -473,10 +493,25 @@ class HistoryStore(Protocol):
     async def remove(self, retention_s: float) -> int:
         """Remove the entries of all tenants that are older than ``retention_s``; return how many were removed.
 
-        These entries are kept at any age: deletions of tenants, all entries of a relationship that still holds or is
-        pending, and the writes of an attribute's present value. Once that relationship or value is deleted, its old
-        entries may stay for another day, or for ``retention_s`` if that is shorter.
+        These entries are kept at any age: schema versions, deletions of tenants, all entries of a relationship that
+        still holds or is pending, and the writes of an attribute's present value. Once that relationship or value is
+        deleted, its old entries may stay for another day, or for ``retention_s`` if that is shorter.
         """
+
+    async def complete_since(self) -> datetime | None:
+        """Return the time before which ``remove`` may have removed entries, on any node; None if it never has."""
+
+    async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
+        """Count the erasure of a subject as unfinished, until ``Storage.erase`` succeeds or the tenant is deleted.
+
+        This is a commit without changes, which waits for a running undo.
+        """
+
+    async def unfinished_erasures(self, tenant: str) -> Sequence[EntityRef]:
+        """Return the subjects whose erasure is running or was interrupted."""
+
+    async def plan_undo(self, tenant: str, undo: Undo) -> Sequence[RowUndo]:
+        """Return what ``Storage.undo`` would do now, without changing anything."""
 
 
 # --- the store as a whole ---
@@ -536,6 +571,12 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
         """Return the newest state, which includes every write that was acknowledged before the call.
 
         Raises Unavailable if the server does not accept writes, since another server may.
+        """
+
+    async def undo(self, tenant: str, undo: Undo, *, schema: RequiredSchema, author: Author) -> AppliedUndo:
+        """Decide about each row of an undo and apply the result, in one transaction without a time limit.
+
+        No other write of the tenant comes between the decisions and the commit. Raises as ``apply``.
         """
 
     async def collect_garbage(self, window_s: float) -> CollectionReport:

@@ -117,6 +117,13 @@ class QueuedWrite:
         """
         return self.is_awaited and time.time() < self.not_after and time.monotonic() < self.deadline_s
 
+    def may_take_long(self, deleted: int) -> bool:
+        """Return whether the write is large, given how many rows its filters have deleted.
+
+        A broad filter may search for long even if it deletes little.
+        """
+        return max(deleted, self.rows) > MAX_GROUP_ROWS or any(map(is_broad, self.change.deletes))
+
     def end(self, outcome: AppliedChange | BaseException) -> None:
         """Give the caller its result or error, if it still waits."""
         if self.outcome is None or self.outcome.done():

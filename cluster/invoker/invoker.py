@@ -28,6 +28,7 @@ from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, SnapshotResolver
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
 from ringward.engine.decisions import Decision
+from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question
 from ringward.model.current_call import EXACT, StalenessBound, time_left_s, wants_reasons
 from ringward.model.tuples import EntityRef, SubjectRef
@@ -302,14 +303,10 @@ class Invoker:
         Returns:
             The request that was built, with its questions in order of declaration, and its results.
         """
-        definition = at.plan.schema.definition(request.entity.type)
-        names = (*definition.permissions, *(definition.relations if request.with_relations else ()))
-        questions = tuple(Question(request.entity, name, request.subject) for name in names)
-        # In this RPC, the API's contract does not count the questions themselves as a level of depth.
-        together = CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)
+        together = checks_of_all(request, at.plan)
         here = partial(self._answer, together, at)
         holder = None
-        if questions:
+        if together.questions:
             holder = self.holder_of(request.tenant, request.subject, request.context)
         if holder:
             sent = replace(together, snap_token=request.snap_token, schema_version=request.schema_version)
@@ -324,3 +321,12 @@ class Invoker:
     def holder_of(self, tenant: str, about: SubjectRef | EntityRef, context: Context) -> str | None:
         """See ``Router.holder_of``."""
         return self._router.holder_of(tenant, about, context) if self._router else None
+
+
+def checks_of_all(request: PermissionsRequest, plan: Plan) -> CheckRequest:
+    """Return the checks that ``Invoker.permissions`` makes, or raise NotFound for an unknown type."""
+    definition = plan.schema.definition(request.entity.type)
+    names = (*definition.permissions, *(definition.relations if request.with_relations else ()))
+    questions = tuple(Question(request.entity, name, request.subject) for name in names)
+    # In this RPC, the API's contract does not count the questions themselves as a level of depth.
+    return CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)

@@ -26,7 +26,7 @@ from ringward.storage.base import (
     TimeReader,
 )
 from ringward.storage.encoding import attribute_of
-from ringward.storage.erasure import SubjectEraser
+from ringward.storage.history.erasure import SubjectEraser
 from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
 from ringward.storage.postgres.admin.readiness import ensure_ready, open_connection
 from ringward.storage.postgres.horizon import HORIZON
@@ -128,6 +128,7 @@ class PostgresStorage:
         self.count_changes = versions.count_changes
         self.apply = committer.queue.apply
         self.apply_due = committer.apply_due
+        self.undo = committer.undo
         self.has_times = schedule.has_times
         self.measure_tables = partial(measure_tables, pools.writer)
 

@@ -13,7 +13,7 @@ In memory they share one, and a read may wait for the write in progress, about 1
     writes        commits.py → writer.py (the thread and the transaction) → changes.py (the statements)
     reads         versions.py, entities.py, lists.py, pages.py, key_scans.py, timed_scan.py, times.py and feed.py,
                   all through reader.py
-    other tables  catalog.py (schemas, tenants, bundles), schedule.py, history.py, scans.py
+    other tables  catalog.py (schemas, tenants, bundles), schedule.py, history.py, scans.py, undo.py
 
 Start at store.py, which connects the parts.
 """

@@ -14,16 +14,19 @@ from sqlite3 import Connection
 from ringward.model.errors import Conflict, ErrorCode, NotFound
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.xid import new_xids, time_of_xid
-from ringward.storage.base import Bundle, SchemaRecord, Tenant
+from ringward.storage.base import Bundle, SchemaRecord, StoredVersion, Tenant
 from ringward.storage.bundles import decode_bundle, encode_bundle
+from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions, time_of
+from ringward.storage.history.erasure import IS_MARK
+from ringward.storage.history.scans import Sql
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.commits import LATEST_SCHEMA, SqliteCommitter
-from ringward.storage.sqlite.layout import LIVE, microseconds
+from ringward.storage.sqlite.layout import LIVE, for_sqlite, microseconds
 from ringward.storage.sqlite.pages import rows_in_turns
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
 from ringward.storage.tokens import bad_token, lower_bound_of, page_of
 
-_LATEST_AT = "SELECT version FROM schemas WHERE tenant = ? AND created_at_s <= ? ORDER BY sequence DESC LIMIT 1"
+_CREATION_TIMES = "SELECT version, created_at_s FROM schemas WHERE tenant = ? ORDER BY sequence"
 _ONE = "SELECT version, text, created_at_s FROM schemas WHERE tenant = ? AND version = ?"
 _SEQUENCE = "SELECT sequence FROM schemas WHERE tenant = ? AND version = ?"
 _NEWEST_FIRST = """
@@ -105,9 +108,14 @@ class SqliteSchemas:
         rows = await rows_in_turns(turn, limit=page.size + 1)
         return page_of(rows, page.size, make=lambda row: _record(row[1:]), start=itemgetter(1))
 
-    async def version_at(self, tenant: str, time: datetime) -> str:
+    async def stored_times(self, tenant: str) -> Sequence[StoredVersion]:
         """See SchemaStore."""
-        return _version_in(self._reader.rows(_LATEST_AT, (tenant, time.timestamp())))
+        created = self._reader.rows(_CREATION_TIMES, (tenant,))
+        recorded = self._reader.rows(*for_sqlite(Sql(SCHEMA_ENTRIES, (tenant,))))
+        return stored_versions(
+            {version: datetime.fromtimestamp(time_s, UTC) for version, time_s in created},
+            {version: time_of(time_us) for version, time_us in recorded},
+        )
 
     def latest_version(self, tenant: str) -> str:
         """Return the id of the latest version; empty if there is none.
@@ -185,6 +193,7 @@ class SqliteTenants:
                 removed += connection.execute(f"DELETE FROM {table} WHERE tenant = ?", (tenant_id,)).rowcount  # noqa: S608 - names are constants
             if not removed:
                 raise NotFound(f"there is no tenant {tenant_id!r}", ErrorCode.NOT_FOUND)
+            connection.execute(f"DELETE FROM history WHERE tenant = ? AND {IS_MARK}", (tenant_id,))  # noqa: S608 - a constant
             connection.execute("INSERT INTO deletions_of_tenants VALUES (?, ?)", (number, tenant_id))
 
         await self._committer.commit(tenant_id, work, author)

@@ -11,20 +11,24 @@ from typing import TypeVar
 from ringward.model.errors import AuthzError
 from ringward.model.history import SCHEDULE_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
+from ringward.model.undo import RowUndo, Undo
 from ringward.storage.atomic import deletions_of
-from ringward.storage.base import AppliedChange, RequiredSchema
-from ringward.storage.history import stored_author
+from ringward.storage.base import AppliedChange, AppliedUndo, RequiredSchema
+from ringward.storage.history.entries import stored_author
+from ringward.storage.history.undo import changeset_of, parts_of
 from ringward.storage.schedule import NothingDue, TransitionsDue
 from ringward.storage.sqlite import changes
 from ringward.storage.sqlite.feed import SqliteCommitNotifier
 from ringward.storage.sqlite.layout import microseconds
 from ringward.storage.sqlite.reader import CommitRange
+from ringward.storage.sqlite.undo import decide_undo
 from ringward.storage.sqlite.writer import SqliteWriter
 from ringward.storage.write_queue import QueuedWrite, WriteGroup
 
 T = TypeVar("T")
 
 LATEST_SCHEMA = "SELECT version FROM schemas WHERE tenant = ? ORDER BY sequence DESC LIMIT 1"
+_DATE_AGAIN = "UPDATE commits SET created_at_us = ? WHERE number = ?"
 
 
 class SqliteCommitter:
@@ -57,6 +61,22 @@ class SqliteCommitter:
         with suppress(NothingDue):
             while True:
                 await self.commit(tenant, work, SCHEDULE_AUTHOR)
+
+    async def undo(self, tenant: str, undo: Undo, *, schema: RequiredSchema, author: Author) -> AppliedUndo:
+        """See Storage."""
+        parts = await parts_of(undo)
+        rows: list[RowUndo] = []
+
+        def work(connection: Connection, number: int) -> None:
+            _ensure_schema(connection, tenant, schema)
+            time = self.clock()
+            rows[:] = decide_undo(connection, tenant, undo, parts, time)
+            changes.apply_changesets(
+                connection, tenant=tenant, number=number, changesets=[changeset_of(rows)], time=time
+            )
+            self._date_again(connection, number)
+
+        return AppliedUndo(await self.commit(tenant, work, author), rows)
 
     async def commit(self, tenant: str, work: Callable[[Connection, int], object], author: Author) -> Snapshot:
         """Run ``work`` as the next commit, and return the snapshot that includes it.
@@ -123,6 +143,8 @@ class SqliteCommitter:
                 deleted = changes.apply_changesets(
                     connection, tenant=tenant, number=number, changesets=change.writes, time=time, deletions=deletions
                 )
+            if write.may_take_long(deleted):
+                self._date_again(connection, number)
             results[write] = AppliedChange(self._commit_range.snapshot_at(number), deleted)
         group.seal(list(results))
         return list(results.values())
@@ -139,6 +161,10 @@ class SqliteCommitter:
         epoch = self._commit_range.epochs.current
         now_us = microseconds(self.clock())
         changes.record_commit(connection, number=number, epoch=epoch, tenant=tenant, now_us=now_us)
+
+    def _date_again(self, connection: Connection, number: int) -> None:
+        """Date a long commit by the end of its work, since checks did not see its changes before."""
+        connection.execute(_DATE_AGAIN, (microseconds(self.clock()), number))
 
     def _publish(self, tenant: str, number: int) -> None:
         self._commit_range.publish_head(number)

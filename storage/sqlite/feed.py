@@ -4,7 +4,7 @@ Changes are read from the rows themselves, each of which knows the commit that c
 Commits after a snapshot that can still be read have all their rows: a row is removed only after the horizon has reached
 the commit that expired it, and then no snapshot before that commit can be read. The exception is a deleted tenant: its
 rows are removed at once, and changes before the deletion are lost. So snapshots from before it are rejected as if they
-were behind the horizon. An erasure is recorded as such a deletion (``storage/erasure.py``).
+were behind the horizon. An erasure is recorded as such a deletion (``storage/history/erasure.py``).
 """
 # ruff: noqa: S608 - names in statements are constants
 

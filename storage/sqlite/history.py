@@ -7,19 +7,27 @@ from datetime import datetime
 from typing import Any
 
 from ringward.model.history import HistoryEntry, HistoryFilter
+from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
-from ringward.storage.history import (
+from ringward.model.undo import RowUndo, Undo
+from ringward.storage.history.entries import microseconds_of, time_of
+from ringward.storage.history.erasure import add_mark, read_unfinished
+from ringward.storage.history.pages import read_history
+from ringward.storage.history.retention import (
     IS_REMOVABLE,
+    WATERMARK_TENANT,
     RetentionProgress,
-    microseconds_of,
-    read_history,
-    time_of,
+    raise_watermark,
+    read_watermark,
     windows_between,
 )
+from ringward.storage.history.scans import SqlRunner
+from ringward.storage.history.undo import parts_of
 from ringward.storage.reads import Page, PageRequest
-from ringward.storage.scans import SqlRunner
 from ringward.storage.sqlite.layout import microseconds
 from ringward.storage.sqlite.reader import Reader
+from ringward.storage.sqlite.undo import decide_undo
+from ringward.storage.sqlite.writer import SqliteWriter
 
 _NEXT_TENANT = "SELECT tenant, changed_at FROM history WHERE tenant > ? ORDER BY tenant, changed_at LIMIT 1"
 _HAS_ENTRY = "SELECT 1 FROM history WHERE tenant = ? AND changed_at >= ? AND changed_at < ? LIMIT 1"
@@ -35,9 +43,10 @@ class SqliteHistory:
     window_rows = 1000  # about a millisecond
     max_rows = 200
 
-    def __init__(self, reader: Reader, runner: SqlRunner, clock: Callable[[], float]) -> None:
+    def __init__(self, reader: Reader, writer: SqliteWriter, runner: SqlRunner, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._reader = reader
+        self._writer = writer
         self._runner = runner
         self._progress = RetentionProgress()
 
@@ -60,12 +69,37 @@ class SqliteHistory:
         end_us = microseconds(self._clock() - retention_s)
         start_us = self._progress.start_of_pass(end_us, retention_s)
         removed = 0
+        is_marked = False
         tenant = ""
         while rows := self._reader.rows(_NEXT_TENANT, (tenant,)):
             ((tenant, oldest_us),) = rows
-            if oldest_us < end_us and self._reader.rows(_HAS_ENTRY, (tenant, start_us, end_us)):
+            is_old = oldest_us < end_us and tenant != WATERMARK_TENANT
+            if is_old and self._reader.rows(_HAS_ENTRY, (tenant, start_us, end_us)):
+                if not is_marked:
+                    await raise_watermark(self._runner, end_us)
+                    is_marked = True
                 async for window in windows_between(self._runner, tenant, start_us, end_us):
                     removed += await self._runner.execute(window.after(_REMOVE))
             await give_way()
         self._progress.finish_pass(start_us, end_us)
         return removed
+
+    async def complete_since(self) -> datetime | None:
+        """See HistoryStore."""
+        return await read_watermark(self._runner)
+
+    async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
+        """See HistoryStore."""
+        await add_mark(self._runner, tenant, subject)
+
+    async def unfinished_erasures(self, tenant: str) -> Sequence[EntityRef]:
+        """See HistoryStore."""
+        return await read_unfinished(self._runner, tenant)
+
+    async def plan_undo(self, tenant: str, undo: Undo) -> Sequence[RowUndo]:
+        """See HistoryStore.
+
+        It runs on the writer thread, since one entity's entries can be too many to read on the event loop.
+        """
+        parts = await parts_of(undo)
+        return await self._writer.run(lambda connection: decide_undo(connection, tenant, undo, parts, self._clock()))

@@ -17,6 +17,7 @@ from collections.abc import Iterator, Mapping
 
 from ringward.model.errors import ErrorCode, StorageFailed
 from ringward.model.history import ItemKind
+from ringward.storage.history.scans import Sql
 from ringward.storage.tables import TUPLES
 
 LIVE = 2**63 - 1
@@ -263,3 +264,8 @@ def _pragma(connection: sqlite3.Connection, name: str) -> int:
 def microseconds(seconds: float) -> int:
     """Return a Unix time as the tables store it."""
     return int(seconds * 1_000_000)
+
+
+def for_sqlite(statement: Sql) -> Sql:
+    """Return a statement with the table names and parameters of SQLite."""
+    return Sql(statement.text.replace("ringward.", "").replace("$", "?"), statement.arguments)

@@ -1,4 +1,4 @@
-"""Runs the statements of ``storage/scans.py``."""
+"""Runs the statements of ``storage/history/scans.py``."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from typing import Any
 
 from ringward.model.history import Author
 from ringward.model.turns import give_way
-from ringward.storage.scans import Sql
+from ringward.storage.history.scans import Sql
 from ringward.storage.sqlite.commits import SqliteCommitter
+from ringward.storage.sqlite.layout import for_sqlite
 from ringward.storage.sqlite.reader import Reader
 from ringward.storage.sqlite.writer import SqliteWriter
 
@@ -34,22 +35,22 @@ class SqliteRunner:
     async def fetch(self, statement: Sql) -> Sequence[Sequence[Any]]:
         """See SqlRunner; it lets the event loop run first."""
         await give_way()
-        return self._reader.rows(*_for_sqlite(statement))
+        return self._reader.rows(*for_sqlite(statement))
 
-    async def execute(self, statement: Sql) -> int:
+    async def execute(self, *statements: Sql) -> int:
         """See SqlRunner."""
-        return await self._writer.run(lambda connection: connection.execute(*_for_sqlite(statement)).rowcount)
+        return sum(await self._writer.run(lambda connection: _execute(connection, statements)))
 
     async def commit(self, tenant: str, statements: Sequence[Sql], author: Author) -> Sequence[int]:
         """See SqlRunner."""
         counts: list[int] = []
 
         def work(connection: Connection, _number: int) -> None:
-            counts[:] = [connection.execute(*_for_sqlite(statement)).rowcount for statement in statements]
+            counts[:] = _execute(connection, statements)
 
         await self._committer.commit(tenant, work, author)
         return counts
 
 
-def _for_sqlite(statement: Sql) -> Sql:
-    return Sql(statement.text.replace("ringward.", "").replace("$", "?"), statement.arguments)
+def _execute(connection: Connection, statements: Sequence[Sql]) -> Sequence[int]:
+    return [connection.execute(*for_sqlite(statement)).rowcount for statement in statements]

@@ -28,7 +28,7 @@ from ringward.storage.base import (
     TimeReader,
 )
 from ringward.storage.encoding import attribute_of
-from ringward.storage.erasure import SubjectEraser
+from ringward.storage.history.erasure import SubjectEraser
 from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, IdRange, Listing, Page, PageRequest, TupleFilter
 from ringward.storage.sqlite import changes, pages
@@ -102,7 +102,7 @@ class SqliteStorage:
         self.schemas: SchemaStore = self._schemas
         self.tenants: TenantStore = SqliteTenants(reader, commit_range, committer)
         self.bundles: BundleStore = SqliteBundles(reader, committer)
-        self.history: HistoryStore = SqliteHistory(reader, self._runner, clock)
+        self.history: HistoryStore = SqliteHistory(reader, self._writer, self._runner, clock)
 
         self.read_head = versions.read_head
         self.count_versions = versions.count
@@ -112,6 +112,7 @@ class SqliteStorage:
         self.count_changes = versions.count_changes
         self.apply = self.write_queue.apply
         self.apply_due = committer.apply_due
+        self.undo = committer.undo
         self.has_times = schedule.has_times
         self.scan_timed = SqliteTimedScanner(reader, commit_range, feed).scan
 

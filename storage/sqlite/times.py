@@ -11,8 +11,9 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
 from ringward.storage.base import StoredSince, state_expired
+from ringward.storage.schedule import PENDING
 from ringward.storage.sqlite.feed import SqliteChangeReader
-from ringward.storage.sqlite.layout import CREATED, ROWS_PER_COMMIT
+from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import CommitRange, Execute, Reader
 from ringward.storage.tables import TUPLES
 
@@ -20,6 +21,16 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 _NEXT_COMMIT = "SELECT number, created_at_us FROM commits WHERE number >= ? ORDER BY number LIMIT 1"
 _NEXT_HOUR = "SELECT number, created_at_us FROM hours_of_commits WHERE number >= ? ORDER BY number LIMIT 1"
+_LAST_DELETION = "SELECT max(number) FROM deletions_of_tenants WHERE tenant = ?"
+
+# Parameters: tenant, commit, time. Live rows are found by ``due_at``, which the others have lost.
+_IS_DUE = f"""
+SELECT 1 FROM schedule INDEXED BY schedule_by_tenant_time WHERE tenant = ?1 AND due_at <= ?3 AND {CREATED} <= ?2
+UNION ALL SELECT 1 FROM schedule INDEXED BY schedule_by_tenant_expiry
+WHERE tenant = ?1 AND expired > ?2 AND expired < {LIVE} AND {CREATED} <= ?2
+    AND CASE state WHEN '{PENDING}' THEN starts_at ELSE ends_at END <= ?3
+LIMIT 1
+"""  # noqa: S608 - constants
 
 _CREATION = f"SELECT {CREATED} FROM {{table}} WHERE tenant = ? AND {{key}} AND expired > ? AND id < ?"  # noqa: S608
 _OF_TUPLE = _CREATION.format(table="tuples", key=" AND ".join(f"{column} = ?" for column in TUPLES.columns))
@@ -53,15 +64,26 @@ class SqliteTimeReader:
             else:
                 high = middle
         # The search never tests the horizon itself, which may be too young as well.
-        if low == self._commit_range.horizon:
-            self._ensure_kept(low, time, time_us)
+        if low == self._commit_range.horizon and (oldest := self._time_of_number(low)) and oldest > time:
+            raise state_expired(time)
         return self._commit_range.snapshot_at(low)
+
+    async def oldest_time(self, tenant: str) -> datetime | None:
+        """See TimeReader."""
+        ((deletion,),) = self._reader.rows(_LAST_DELETION, (tenant,))
+        return self._time_of_number(max(self._commit_range.horizon, deletion or 0))
+
+    async def is_due(self, tenant: str, snapshot: Snapshot, time: int) -> bool:
+        """See TimeReader; raises as ``CommitRange.number_of``."""
+        number = self._commit_range.number_of(snapshot)
+        found = self._reader.rows(_IS_DUE, (tenant, number, time))
+        self._commit_range.ensure_readable(number)
+        await self._feed.ensure_kept(tenant, snapshot)
+        return bool(found)
 
     async def time_of(self, snapshot: Snapshot) -> datetime | None:
         """See TimeReader; raises as ``CommitRange.number_of``."""
-        number = self._commit_range.number_of(snapshot)
-        rows = self._reader.rows(_NEXT_COMMIT, (number,)) if number else ()
-        return _time_of(rows[0][1]) if rows else None
+        return self._time_of_number(self._commit_range.number_of(snapshot))
 
     async def stored_since(
         self, tenant: str, snapshot: Snapshot, facts: Sequence[RelationTuple | Attribute]
@@ -78,13 +100,10 @@ class SqliteTimeReader:
         await self._feed.ensure_kept(tenant, snapshot)
         return found
 
-    def _ensure_kept(self, horizon: int, time: datetime, time_us: int) -> None:
-        """Raise SnapshotExpired if the horizon itself is younger than a time."""
-        rows = self._reader.rows(_NEXT_COMMIT, (horizon,)) if horizon else ()
-        if rows:
-            _, created_at_us = rows[0]
-            if created_at_us > time_us:
-                raise state_expired(time, _time_of(created_at_us))
+    def _time_of_number(self, number: int) -> datetime | None:
+        """Return when a commit from the horizon on was made; None for 0."""
+        rows = self._reader.rows(_NEXT_COMMIT, (number,)) if number else ()
+        return _time_of(rows[0][1]) if rows else None
 
 
 def _times_of(

@@ -10,7 +10,7 @@ import pytest
 from ringward.model.errors import Conflict, InvalidRequest, NotFound
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.model.periods import Period
-from ringward.storage import history
+from ringward.storage.history import pages
 from ringward.storage.base import Bundle, Changeset, RequiredSchema, SchemaRecord, Tenant
 from ringward.storage.postgres.write.history import PostgresHistory
 from ringward.storage.reads import PageRequest, TupleFilter
@@ -89,7 +89,7 @@ async def test_concurrent_writes_keep_their_authors(store):
 
 @pytest.mark.parametrize(("size", "window"), [(100, 1000), (1, 1000), (2, 1), (100, 2)])
 async def test_filters_select_the_same_whatever_the_pages_and_scan_limits(store, monkeypatch, size, window):
-    monkeypatch.setattr(history, "_MAX_SCANNED_ROWS", 2 * window)
+    monkeypatch.setattr(pages, "_MAX_SCANNED_ROWS", 2 * window)
     for table in (PostgresHistory, SqliteHistory):
         monkeypatch.setattr(table, "window_rows", window)
         monkeypatch.setattr(table, "max_rows", window)

@@ -7,8 +7,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from ringward.model.errors import SnapshotExpired
-from ringward.storage.base import Changeset, Storage, StoredSince
-from ringward.storage.reads import TupleFilter
+from ringward.model.history import HistoryFilter
+from ringward.storage.base import Changeset, SchemaRecord, Storage, StoredSince
+from ringward.storage.reads import PageRequest, TupleFilter
 from tests.support.store_examples import attributes, head_of, is_same_state, tuples, tuples_at
 from tests.support.writes import delete_from, write_to
 
@@ -55,10 +56,9 @@ async def test_a_time_whose_state_was_collected_is_refused(store: Storage) -> No
     await write_to(store, "t1", [Changeset(tuples("doc:2#viewer@user:1"))])
     await store.collect_garbage(0)
     for time in (before, between):
-        with pytest.raises(
-            SnapshotExpired, match=f"the state of {time:%Y-%m-%d}T.*Z has been collected; the oldest is"
-        ):
+        with pytest.raises(SnapshotExpired, match=f"the state of {time:%Y-%m-%d}T.*Z has been collected"):
             await store.times.snapshot_at(time)
+    assert len(await tuples_at(store, await store.times.snapshot_at(await store.times.oldest_time("t1")))) == 2
     await write_to(store, "t1", [Changeset(tuples("doc:3#viewer@user:1"))])
     assert len(await tuples_at(store, await store.times.snapshot_at(now()))) == 3
 
@@ -140,9 +140,29 @@ async def _since(store: Storage, snapshot, facts) -> list[StoredSince]:
     return list(found)
 
 
-async def test_schema_version_at_tells_apart_versions_of_one_second(store: Storage) -> None:
-    written = [(await store.schemas.write("t1", f"text {number}"), now()) for number in range(4)]
-    for version, time in written:
-        assert await store.schemas.version_at("t1", time) == version
-    assert await store.schemas.version_at("t1", now() - timedelta(days=1)) == ""
-    assert await store.schemas.version_at("other", now()) == ""
+async def test_stored_times_tell_apart_versions_of_one_second(store: Storage) -> None:
+    written = [(now(), await store.schemas.write("t1", f"text {number}"), now()) for number in range(4)]
+    stored = await store.schemas.stored_times("t1")
+    for (before, version, after), found in zip(written, stored, strict=True):
+        assert found.version == version
+        assert before <= found.time <= after
+    assert await store.schemas.stored_times("other") == []
+
+
+async def test_a_restored_version_counts_from_its_restore_even_after_the_retention(store: Storage) -> None:
+    before = now()
+    await store.schemas.restore("t1", [SchemaRecord("v1", "text", datetime(2020, 1, 1, tzinfo=UTC))])
+    await store.history.remove(0)
+    (found,) = await store.schemas.stored_times("t1")
+    assert found.is_in_history
+    assert before <= found.time <= now()
+
+
+@pytest.mark.slow
+async def test_a_large_delete_counts_from_its_end(store: Storage) -> None:
+    await write_to(store, "t1", [Changeset(tuples(*(f"doc:{number}#viewer@user:1" for number in range(1500))))])
+    deleted = await delete_from(store, "t1", TupleFilter())
+    (entry,) = (await store.history.read("t1", HistoryFilter(), PageRequest(1))).items
+    assert entry.is_deletion
+    assert len(await tuples_at(store, await store.times.snapshot_at(entry.time))) == 1500
+    assert await tuples_at(store, await store.times.snapshot_at(await store.times.time_of(deleted))) == []

@@ -1,6 +1,6 @@
 """Explains and audits access: why a check was decided, who changed what, and what a new schema would change.
 
-Only an erasure changes a tenant's data. The rest reads it, and the decision log keeps records of its own.
+Only an erasure and an undo change a tenant's data. The rest reads it, and the decision log keeps records of its own.
 
     service.py       the Insight service, which converts messages and calls the next five
     explain/         why a check is allowed or denied, and what would change that
@@ -8,6 +8,8 @@ Only an erasure changes a tenant's data. The rest reads it, and the decision log
     replay/          evaluates recorded checks again under another schema
     impact/          compares two schemas over all stored data
     history.py       pages through the history of writes
+    past.py          the Past service; moments.py finds the state of a past moment, also for explain/
+    undo.py          the Undo service; undo_selection.py finds the changes to take back
     erasure.py       the Erasure service; bans.py finds the facts whose deletion would widen access
 
 Start at service.py.

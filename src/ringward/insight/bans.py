@@ -1,4 +1,4 @@
-"""Finds the bans among a subject's relationships and attributes: those whose deletion can widen access.
+"""Finds the bans among relationships and attributes: those whose deletion can widen access.
 
 With ``permission view = viewer not blocked``, the relationship ``doc:1#blocked@user:ann`` is a ban. The search starts
 at such a fact and follows the schema in reverse, over stored and pending relationships, until it reaches an exclusion.
@@ -17,7 +17,7 @@ from typing import NamedTuple, TypeVar
 
 from ringward.engine.plan import Plan
 from ringward.insight.explain.dependents import Edge, MemberKind, reachable, reverse_schema
-from ringward.model.attributes import Attribute
+from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.turns import give_way
@@ -41,6 +41,11 @@ class SubjectFact(NamedTuple):
     item: RelationTuple | Attribute
     is_pending: bool = False
     denies: str = ""
+
+    @property
+    def key(self) -> RelationTuple | EntityAttribute:
+        """The key under which the fact is stored."""
+        return self.item.key if isinstance(self.item, Attribute) else self.item
 
 
 class FactReader:
@@ -72,10 +77,45 @@ def filters_of(subject: EntityRef) -> tuple[TupleFilter, TupleFilter, AttributeF
     return TupleFilter(type_, ids), TupleFilter(subject_type=type_, subject_ids=ids), AttributeFilter(type_, ids)
 
 
-class BanFinder:
-    """Finds the bans among all facts of one subject."""
+class ExcludedMembers:
+    """Finds out from the schema alone whether a member can lead to an exclusion."""
 
-    def __init__(self, reader: FactReader, plan: Plan, *, subject: EntityRef, facts: Sequence[SubjectFact]) -> None:
+    def __init__(self, plan: Plan) -> None:
+        self._reverse = reverse_schema(plan)
+        self._excludable: dict[MemberKind, bool] = {}
+        self._only_excluded: dict[MemberKind, bool] = {}
+
+    def may_be_ban(self, row: RelationTuple) -> bool:
+        """Return whether a relationship is a ban for some stored data."""
+        kind = (row.entity_type, row.relation)
+        arrows = self._reverse.arrows[kind]
+        return self.is_excludable(kind) or any(edge.negates or self.is_excludable(edge.kind) for edge in arrows)
+
+    def is_excludable(self, kind: MemberKind) -> bool:
+        """Return whether the schema has a path from a member to an exclusion, whatever is stored."""
+        if kind not in self._excludable:
+            above = self._reverse.dependents(kind)
+            self._excludable[kind] = any(edge.negates for each in above for edge in self._reverse.edges[each])
+        return self._excludable[kind]
+
+    def is_only_excluded(self, kind: MemberKind) -> bool:
+        """Return whether every use of a member leads to an exclusion."""
+        if kind not in self._only_excluded:
+            granted = reachable([kind], lambda one: (edge for edge in self._reverse.edges[one] if not edge.negates))
+            self._only_excluded[kind] = all(map(self.is_excludable, granted))
+        return self._only_excluded[kind]
+
+
+class BanFinder:
+    """Finds the bans among some facts.
+
+    Args:
+        subject: Set if the facts are all those of one subject, and are deleted together.
+    """
+
+    def __init__(
+        self, reader: FactReader, plan: Plan, *, subject: EntityRef | None, facts: Sequence[SubjectFact]
+    ) -> None:
         self._reader = reader
         self._schema = plan.schema
         self._reverse = reverse_schema(plan)
@@ -84,28 +124,32 @@ class BanFinder:
         # A tuple and an attribute both begin with entity type, entity id and member name.
         self._own_members = {fact.item[2] for fact in self._facts if fact.item[:2] == subject}
         self._harmless: set[tuple[MemberKind, str]] = set()
-        self._excludable: dict[MemberKind, bool] = {}
-        self._only_excluded: dict[MemberKind, bool] = {}
+        self._excluded = ExcludedMembers(plan)
 
     async def bans(self) -> list[SubjectFact]:
         """Return the bans, each with one permission that it restricts."""
         bans = []
+        # The members of a large group all start at the same edges, so their links are read only once.
+        found: dict[tuple[str, tuple[Edge, ...]], MemberKind | None] = {}
         for fact in self._facts:
             await give_way()
-            if denied := await self._first_exclusion(fact.item):
+            start = (fact.item.entity_id, tuple(self._edges_from(fact.item)))
+            if start not in found:
+                found[start] = await self._first_exclusion(*start)
+            if denied := found[start]:
                 bans.append(fact._replace(denies=".".join(denied)))
         return bans
 
-    async def _first_exclusion(self, item: RelationTuple | Attribute) -> MemberKind | None:
+    async def _first_exclusion(self, entity_id: str, edges: Sequence[Edge]) -> MemberKind | None:
         """Search from a fact, depth first, and return the first permission that has it behind a ``not``, or None."""
-        stack = [(edge, item.entity_id) for edge in self._edges_from(item)]
+        stack = [(edge, entity_id) for edge in edges]
         seen = set()
         while stack:
             edge, id_ = stack.pop()
             if edge.negates:
                 return edge.kind
             # Every use of this member leads to an exclusion, so it is a ban on any entity: no links need to be read.
-            if self._is_only_excluded(edge.kind):
+            if self._excluded.is_only_excluded(edge.kind):
                 id_ = _ANY_ENTITY
             place = (edge.kind, id_)
             if place in seen or place in self._harmless:
@@ -113,7 +157,7 @@ class BanFinder:
             seen.add(place)
             for above in self._reverse.edges[edge.kind]:
                 # Following an edge may read the store, so skip those from which the schema leads to no exclusion.
-                if above.negates or self._is_excludable(above.kind):
+                if above.negates or self._excluded.is_excludable(above.kind):
                     stack += [(above, each) for each in await self._follow(above, EntityRef(edge.kind[0], id_))]
         # No exclusion was reached from any of these places, so the searches for later facts can skip them.
         self._harmless |= seen
@@ -143,20 +187,6 @@ class BanFinder:
             return [start.id]
         where = TupleFilter(edge.kind[0], (), edge.via[0], start.type, (start.id,), edge.via[1])
         return [link.item.entity_id for link in await self._reader.relationships(where)]
-
-    def _is_excludable(self, kind: MemberKind) -> bool:
-        """Return whether the schema has a path from a member to an exclusion, whatever is stored."""
-        if kind not in self._excludable:
-            above = self._reverse.dependents(kind)
-            self._excludable[kind] = any(edge.negates for each in above for edge in self._reverse.edges[each])
-        return self._excludable[kind]
-
-    def _is_only_excluded(self, kind: MemberKind) -> bool:
-        """Return whether every use of a member leads to an exclusion."""
-        if kind not in self._only_excluded:
-            granted = reachable([kind], lambda one: (edge for edge in self._reverse.edges[one] if not edge.negates))
-            self._only_excluded[kind] = all(map(self._is_excludable, granted))
-        return self._only_excluded[kind]
 
 
 def _is_default(item: RelationTuple | Attribute) -> bool:

@@ -12,12 +12,12 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.engine.plan import Plan
 from ringward.insight.bans import BanFinder, FactReader, SubjectFact, filters_of
 from ringward.insight.explain.dependents import reverse_schema
-from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.attributes import Attribute
 from ringward.model.erasure import Erasure, SubjectMentions, is_distinctive
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.history import Author, HistoryFilter
 from ringward.model.snapshot import encode_snap_token
-from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple
+from ringward.model.tuples import WILDCARD, EntityRef
 from ringward.proto.ringward.v1 import erasure_pb2 as pb
 from ringward.storage.base import AppliedChange, AtomicChange, Changeset, Storage
 from ringward.storage.reads import PageRequest
@@ -100,11 +100,15 @@ class ErasureService:
         # A mistyped tenant must not pass for an erasure. A deleted one has a history, and may have decisions.
         if not head.schema_version and not await self._has_history(tenant, HistoryFilter()):
             raise NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
+        if not request.dry_run:
+            # From here on no undo restores the subject's rows, so the facts are read only afterwards.
+            await self._storage.history.begin_erasure(tenant, subject)
+            head = await self._storage.head(tenant)
         plan = await self._invoker.plan(tenant, head.schema_version) if head.schema_version else None
         reader = FactReader(self._storage, tenant, head.snapshot)
         facts = await reader.facts_of(subject)
         bans = await BanFinder(reader, plan, subject=subject, facts=facts).bans() if plan else []
-        kept = {_key_of(ban) for ban in bans if request.keep_bans}
+        kept = {ban.key for ban in bans if request.keep_bans}
         erasure = Erasure(tenant, await self._mentions_of(tenant, subject, plan), request.dry_run, kept)
         # The caller passes ``erased_at`` on from node to node. A dry run at a node must not count for a real erasure.
         erased_at = {name for name in request.erased_at if request.dry_run or not name.startswith(_DRY_RUN)}
@@ -139,7 +143,7 @@ class ErasureService:
                 change = AtomicChange(deletes=filters_of(erasure.mentions.subject))
                 return await self._storage.apply(erasure.tenant, change, author=author)
             # The subject's filters would delete the kept bans too, so delete the other facts by key.
-            keys = [key for key in map(_key_of, facts) if key not in erasure.kept]
+            keys = [fact.key for fact in facts if fact.key not in erasure.kept]
             change = AtomicChange(writes=[Changeset.deleting(keys)])
             applied = await self._storage.apply(erasure.tenant, change, author=author)
             return applied._replace(deleted=len(keys))
@@ -179,10 +183,6 @@ def _actor_types(plan: Plan) -> set[str]:
         for target in targets
         if not target.relation and not arrows.get((entity.name, relation))
     }
-
-
-def _key_of(fact: SubjectFact) -> RelationTuple | EntityAttribute:
-    return fact.item.key if isinstance(fact.item, Attribute) else fact.item
 
 
 def _author_of(erasure: Erasure) -> Author:

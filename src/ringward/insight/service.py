@@ -49,7 +49,8 @@ _DEFAULT_DEPTH = 100  # for a recorded check without a depth
 _OTHER_PATHS = {None: pb.OTHER_PATHS_UNSPECIFIED, False: pb.OTHER_PATHS_NONE, True: pb.OTHER_PATHS_SOME}
 
 
-def _explain_request(request: pb.ExplainRequest) -> ExplainRequest:
+def explain_request_of(request: pb.ExplainRequest) -> ExplainRequest:
+    """Convert the request of an Explain."""
     return ExplainRequest(
         check_request_of(request),
         paths=Paths.ALL if request.paths == pb.Paths.PATHS_ALL else Paths.SHORTEST,
@@ -117,10 +118,10 @@ class InsightService:
         self._decision_streams = decision_streams
         self._storage = storage
 
-    @takes(_explain_request)
+    @takes(explain_request_of)
     async def explain(self, request: ExplainRequest) -> pb.ExplainResponse:
         """Explain a check, or raise the error that keeps it from being decided."""
-        return _explanation_to_proto(await self._explainer.explain(request))
+        return explanation_to_proto(await self._explainer.explain(request))
 
     def decisions(self, request: pb.DecisionsRequest) -> Responses:
         """Stream records of the decision log; see ``DecisionStreams.answers``."""
@@ -160,7 +161,8 @@ def _answered(answer: ReplayedCheck) -> pb.ReplayedDecision:
     return message
 
 
-def _explanation_to_proto(explanation: Explanation) -> pb.ExplainResponse:
+def explanation_to_proto(explanation: Explanation) -> pb.ExplainResponse:
+    """Return the message of an explanation."""
     cost = explanation.cost
     return pb.ExplainResponse(
         can=RESULTS[explanation.verdict],

@@ -9,6 +9,7 @@ This package imports no other layer.
     caller.py, current_call.py                             the caller and the state of the current call
     history.py, decision_log.py                            entries and queries of the two audit trails
     context_mask.py, erasure.py                            masking context data, and erasing a subject
+    undo.py                                                what an undo does with a row
     turns.py                                               sharing the event loop among tenants
     backoff.py, suggestions.py, xid.py                     retry pauses, "did you mean", and sortable ids
 

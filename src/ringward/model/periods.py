@@ -114,6 +114,11 @@ def time_at(seconds: int) -> datetime:
     return _EPOCH + timedelta(seconds=seconds)
 
 
+def text_of_time(time: datetime) -> str:
+    """Return a time in UTC as ``parse_time`` reads it, with milliseconds unless they are 0."""
+    return time.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z").replace(".000Z", "Z")
+
+
 def _seconds_of(time: datetime) -> int:
     seconds = (time - _EPOCH) // timedelta(seconds=1)
     if not 0 <= seconds <= _LAST_SECOND:

@@ -43,8 +43,11 @@ from ringward.cluster.watch.tails import Tails
 from ringward.insight.erasure import ErasureService
 from ringward.insight.explain.explainer import Explainer
 from ringward.insight.impact.comparer import SchemaComparer
+from ringward.insight.moments import Moments
+from ringward.insight.past import PastService, PresentServices
 from ringward.insight.replay.replayer import Replayer
 from ringward.insight.service import InsightService
+from ringward.insight.undo import UndoService
 from ringward.node.activity import PeerTraffic
 from ringward.node.check_stack import CheckStack
 from ringward.node.cluster import Cluster, RingView
@@ -341,27 +344,33 @@ def _services(  # noqa: PLR0913 - the composition root
     forwarder = cluster.forwarder if cluster else None
     data = DataService(storage, invoker, settings.database.max_data_per_write)
     permission = PermissionService(invoker, decisions.recorder, forwarder, bulks)
+    lookup = LookupService(invoker, forwarder)
+    relationships = RelationshipService(storage, invoker)
+    explainer = Explainer(storage, invoker)
+    present = PresentServices(permission, lookup, data, relationships, explainer)
     budget = SendBudget()
     return Services.of(
         {
             "Permission": permission,
             "Checks": permission,
-            "Lookup": LookupService(invoker, forwarder),
+            "Lookup": lookup,
             "Schema": SchemaService(storage, invoker),
             "Data": data,
             "Changes": ChangesService(data),
-            "Relationships": RelationshipService(storage, invoker),
+            "Relationships": relationships,
             "Bundle": BundleService(storage.bundles),
             "Bundles": BundleListService(storage.bundles),
             "Backup": BackupService(storage, invoker),
             "Inspect": inspect,
             "Erasure": erasure,
+            "Past": PastService(Moments(storage, invoker), invoker, present),
+            "Undo": UndoService(storage, invoker, retention_s=settings.database.history_retention_s),
             "Playground": playground or PlaygroundService(is_enabled=False),
             "Tenancy": TenancyService(storage.tenants, invoker),
             "Watch": WatchService(tails, settings.watch, storage.mark, budget),
             "Feed": WatchService(tails, settings.watch, storage.mark, budget, partial(FeedOptions, storage, invoker)),
             "Insight": InsightService(
-                Explainer(storage, invoker),
+                explainer,
                 Replayer(invoker, mark=storage.mark),
                 SchemaComparer(storage, invoker),
                 decisions.streams,

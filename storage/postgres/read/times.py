@@ -1,25 +1,28 @@
 """Finds the state at a time, and when tuples and attributes were written.
 
 A transaction counts as committed when it was recorded, as it holds all of its locks by then: what it depends on was
-recorded before. The moments of garbage collection (``write/collection.py``) narrow the search for the transactions
-around a time, and stand in for the times of those that were collected.
+recorded before. A large one is dated again right before its commit (``write/transaction_record.py``). The moments of
+garbage collection (``write/collection.py``) narrow the search for the transactions around a time, and stand in for the
+times of those that were collected.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
+from typing import cast
 
 from ringward.model.attributes import Attribute
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import StoredSince, state_expired
-from ringward.storage.postgres.epochs import with_origins
+from ringward.storage.postgres.epochs import CONCURRENT, with_origins
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visible
+from ringward.storage.schedule import PENDING
 from ringward.storage.tables import TUPLES
 
 # $1 is the time. ``base`` is the last moment up to it. ``newest`` is the last transaction up to it, searched only
@@ -38,18 +41,43 @@ SELECT base.snapshot AS base, (SELECT id FROM newest) AS newest, horizon.snapsho
     ARRAY(
         SELECT id FROM near WHERE created_at > $1 AND id < (SELECT id FROM newest)
         UNION SELECT pg_snapshot_xip(pg_current_snapshot())
-    ) AS hidden,
-    (SELECT min(seen_at) FROM ringward.moments WHERE snapshot::text = horizon.snapshot::text) AS oldest
+    ) AS hidden
 FROM base CROSS JOIN {HORIZON}
 """  # noqa: S608 - a number
 
 _NOTHING = Snapshot(1, 1)
 """What the horizon is before the first collection."""
 
-_TIME_OF = """
-SELECT created_at FROM ringward.transactions
-WHERE id < pg_snapshot_xmax({at}) AND pg_visible_in_snapshot(id, {at}) ORDER BY id DESC LIMIT 1
-"""
+_OLDEST_TIME = f"""
+SELECT greatest(
+    (SELECT min(seen_at) FROM ringward.moments WHERE snapshot::text = nullif(horizon.snapshot::text, '1:1:')),
+    (
+        SELECT max(created_at) FROM ringward.deletions_of_tenants JOIN ringward.transactions USING (tenant, id)
+        WHERE tenant = $1
+    )
+) FROM {HORIZON}
+"""  # noqa: S608 - a constant
+
+# A transaction that ran concurrently with the newest has a lower id, but may have ended later.
+_TIME_OF = f"""
+SELECT greatest(created_at, (
+    SELECT max(created_at) FROM ringward.transactions
+    WHERE id = ANY (ARRAY({CONCURRENT})) AND pg_visible_in_snapshot(id, {{at}})
+)) AS created_at FROM (
+    SELECT * FROM ringward.transactions
+    WHERE id < pg_snapshot_xmax({{at}}) AND pg_visible_in_snapshot(id, {{at}}) ORDER BY id DESC LIMIT 1
+) AS recorded
+"""  # noqa: S608 - a constant
+
+# Parameters: $2 tenant, $3 time. Live rows are found by ``due_at``, which the others have lost.
+_IS_DUE = f"""
+SELECT true AS is_due FROM (
+    SELECT * FROM ringward.schedule WHERE tenant = $2 AND due_at <= $3
+    UNION ALL
+    SELECT * FROM ringward.schedule WHERE tenant = $2 AND expired >= pg_snapshot_xmin({{at}}) AND expired < '{LIVE}'
+) AS versions
+WHERE {visible("{at}")} AND CASE state WHEN '{PENDING}' THEN starts_at ELSE ends_at END <= $3 LIMIT 1
+"""  # noqa: S608 - constants
 
 # Parameters: $2 tenant, then the columns of the facts' keys.
 _SINCE = f"""
@@ -100,8 +128,17 @@ class PostgresTimeReader:
         found = Snapshot(min(hidden, default=newest + 1), newest + 1, hidden)
         # Without a moment before the time, the search is complete only if nothing was ever collected.
         if not (found.covers(horizon) and (row["base"] or horizon == _NOTHING)):
-            raise state_expired(time, row["oldest"])
+            raise state_expired(time)
         return (await with_origins(self._writer.fetch, [raised(found, row["id_offset"])], row["id_offset"]))[0]
+
+    async def oldest_time(self, tenant: str) -> datetime | None:
+        """See TimeReader; raises as ``Pool.fetch``."""
+        ((time,),) = await self._writer.fetch(_OLDEST_TIME, tenant)
+        return cast("datetime | None", time)
+
+    async def is_due(self, tenant: str, snapshot: Snapshot, time: int) -> bool:
+        """See TimeReader; raises as ``SnapshotReads.fetch``."""
+        return bool(await self._reads.fetch(snapshot, _IS_DUE, tenant, time))
 
     async def time_of(self, snapshot: Snapshot) -> datetime | None:
         """See TimeReader; raises as ``SnapshotReads.fetch``."""

@@ -8,7 +8,6 @@ turns, so the sequence is the order in which they committed.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from datetime import datetime
 from operator import itemgetter
 
 import asyncpg
@@ -17,8 +16,10 @@ from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import Conflict, ErrorCode, NotFound, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.xid import new_xids, time_of_xid
-from ringward.storage.base import Bundle, SchemaRecord, Tenant
+from ringward.storage.base import Bundle, SchemaRecord, StoredVersion, Tenant
 from ringward.storage.bundles import decode_bundle, encode_bundle
+from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions
+from ringward.storage.history.erasure import IS_MARK
 from ringward.storage.postgres.pool.pools import Pools
 from ringward.storage.postgres.read.heads import HeadReader
 from ringward.storage.postgres.sequences import sequence_behind
@@ -41,9 +42,7 @@ _INSERT_SCHEMA_NOW = """
 INSERT INTO ringward.schemas (tenant, version, text, created_at)
 VALUES ($1, $2, $3, least(greatest(clock_timestamp(), $4), $4 + interval '0.999999 s'))
 """
-_LATEST_AT = (
-    "SELECT version FROM ringward.schemas WHERE tenant = $1 AND created_at <= $2 ORDER BY sequence DESC LIMIT 1"
-)
+_CREATION_TIMES = "SELECT version, created_at FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence"
 _SCHEMA = (
     "SELECT version, text, date_trunc('second', created_at) FROM ringward.schemas WHERE tenant = $1 AND version = $2"
 )
@@ -150,10 +149,11 @@ class PostgresSchemas(_CatalogPart):
         rows = await self._pools.writer.fetch(_NEWEST_FIRST, tenant, below, page.size + 1)
         return page_of(rows, page.size, make=lambda row: SchemaRecord(*row[1:]), start=itemgetter("version"))
 
-    async def version_at(self, tenant: str, time: datetime) -> str:
+    async def stored_times(self, tenant: str) -> Sequence[StoredVersion]:
         """See SchemaStore."""
-        rows = await self._pools.writer.fetch(_LATEST_AT, tenant, time)
-        return str(rows[0]["version"]) if rows else ""
+        created = await self._pools.writer.fetch(_CREATION_TIMES, tenant)
+        recorded = await self._pools.writer.fetch(SCHEMA_ENTRIES, tenant)
+        return stored_versions(dict(map(tuple, created)), dict(map(tuple, recorded)))
 
     async def _sequence_of(self, tenant: str, token: str) -> int:
         version = lower_bound_of(token)
@@ -211,6 +211,7 @@ class PostgresTenants(_CatalogPart):
                 statuses.add(await connection.execute(f"DELETE FROM ringward.{table} WHERE tenant = $1", tenant_id))  # noqa: S608 - names are constants
             if statuses == {"DELETE 0"}:
                 raise NotFound(f"there is no tenant {tenant_id!r}", ErrorCode.NOT_FOUND)
+            await connection.execute(f"DELETE FROM ringward.history WHERE tenant = $1 AND {IS_MARK}", tenant_id)  # noqa: S608 - a constant
             # The rows are gone at once, so this record makes every read reject the tenant's earlier snapshots.
             await connection.execute("INSERT INTO ringward.deletions_of_tenants (tenant) VALUES ($1)", tenant_id)
 

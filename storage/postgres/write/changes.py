@@ -92,6 +92,9 @@ COUNT_DELETED = "SELECT count(*) FROM changed WHERE is_item"
 """SQL for how many items the statement ``changed`` has deleted by filter."""
 
 _NO_SORT = "SET LOCAL enable_sort = off;"
+FIND_BY_KEY = USE_INDEXES + _NO_SORT
+"""SQL to run before statements that look up rows by key, and choose their index by its order."""
+
 _ROWS_PER_STATEMENT = 1000  # what the event loop encodes in about a millisecond
 
 
@@ -129,7 +132,7 @@ def planner_settings(change: AtomicChange) -> str:
     if change.preconditions or change.deletes:
         return PLAN_FOR_FILTERS + _NO_SORT
     looks_up = any(each.attributes_written or each.attributes_deleted or each.tuples_deleted for each in change.writes)
-    return USE_INDEXES + _NO_SORT if looks_up else ""
+    return FIND_BY_KEY if looks_up else ""
 
 
 def changeset_statements(changesets: Sequence[Changeset]) -> Iterator[ChangeStatement]:

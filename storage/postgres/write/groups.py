@@ -22,19 +22,22 @@ import asyncpg
 
 from ringward.model.attributes import EntityAttribute
 from ringward.model.errors import FailedPrecondition, LimitExceeded, NotFound, OutcomeUnknown, Unavailable
-from ringward.model.history import SCHEDULE_AUTHOR
+from ringward.model.history import SCHEDULE_AUTHOR, Author
 from ringward.model.tuples import RelationTuple
+from ringward.model.undo import RowUndo, Undo
 from ringward.storage.atomic import Deletion, deletions_of
-from ringward.storage.base import AppliedChange, AtomicChange, Changeset, RequiredSchema
+from ringward.storage.base import AppliedChange, AppliedUndo, AtomicChange, Changeset, RequiredSchema
+from ringward.storage.history.undo import changeset_of, parts_of
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.write.changes import (
+    FIND_BY_KEY,
     changeset_statements,
     deletion_statements,
     execute_changes,
     planner_settings,
 )
 from ringward.storage.postgres.write.filters import have_matches, read_matches
-from ringward.storage.postgres.write.history import authors_setting
+from ringward.storage.postgres.write.history import authors_setting, decide_undo
 from ringward.storage.postgres.write.locks import MAX_STRIPES, locks_on_change, locks_on_tenant
 from ringward.storage.postgres.write.schedule import (
     FENCE,
@@ -44,7 +47,7 @@ from ringward.storage.postgres.write.schedule import (
     read_stored,
     update_schedule,
 )
-from ringward.storage.postgres.write.transaction_record import TransactionRecord, record_transaction
+from ringward.storage.postgres.write.transaction_record import TransactionRecord, finish_long, record_transaction
 from ringward.storage.postgres.write.turns import TransactionKind
 from ringward.storage.postgres.write.writer import PostgresWriter
 from ringward.storage.schedule import (
@@ -59,11 +62,10 @@ from ringward.storage.schedule import (
 from ringward.storage.write_queue import MAX_GROUP_ROWS, QueuedWrite, QueueLimits, Regroup, WriteGroup, WriteQueue
 
 _NO_CHANGES = Changeset()
-_RECORD_HISTORY_NOW = "SET CONSTRAINTS ALL IMMEDIATE"  # runs the history's deferred trigger
 
 
 class GroupCommitter:
-    """Commits the groups of its ``queue``, and the starts and ends that are due.
+    """Commits the groups of its ``queue``, the starts and ends that are due, and undos.
 
     Raises as ``PostgresWriter.commit``.
     """
@@ -94,6 +96,21 @@ class GroupCommitter:
             # A full transaction may have left further transitions that are due.
             while applied == TRANSITIONS_PER_COMMIT:
                 await self._writer.commit_recorded(TransactionKind(locks_on_tenant(tenant), WITH_TIMES), work)
+
+    async def undo(self, tenant: str, undo: Undo, *, schema: RequiredSchema, author: Author) -> AppliedUndo:
+        """See Storage."""
+        parts = await parts_of(undo)
+        authors = authors_setting([(author, ())])
+        rows: list[RowUndo] = []
+
+        async def work(connection: asyncpg.Connection) -> TransactionRecord:
+            rows[:] = await decide_undo(connection, tenant, undo, parts)
+            record = await _apply(connection, tenant, changesets=[changeset_of(rows)], schema=schema, authors=authors)
+            return await finish_long(connection, record)
+
+        kind = TransactionKind(locks_on_tenant(tenant), FIND_BY_KEY, is_unbounded=True)
+        record = await self._writer.commit_recorded(kind, work)
+        return AppliedUndo(record.snapshot, rows)
 
     async def _commit(self, group: WriteGroup) -> Sequence[AppliedChange]:
         """Commit a group, and return a result for each write that was sealed; see ``CommitGroup``."""
@@ -164,10 +181,8 @@ async def _apply_alone(
     record = await _apply(
         connection, tenant, deletions=deletions, changesets=change.writes, schema=write.schema, authors=authors
     )
-    # Copying a large deletion to the history takes long. Do it before COMMIT, which has a time limit and cannot be
-    # cancelled.
-    if record.deleted > MAX_GROUP_ROWS:
-        await connection.execute(_RECORD_HISTORY_NOW)
+    if write.may_take_long(record.deleted):
+        record = await finish_long(connection, record)
     return record, [record.deleted]
 
 

@@ -4,24 +4,34 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from datetime import datetime
 from typing import Any
 
+import asyncpg
+
 from ringward.model.errors import Conflict
-from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
+from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter, ItemKind
+from ringward.model.tuples import EntityRef
+from ringward.model.turns import give_way
+from ringward.model.undo import RowUndo, Undo
 from ringward.storage.base import Changeset
-from ringward.storage.history import (
+from ringward.storage.history.entries import COLUMNS, microseconds_of, stored_author, time_of
+from ringward.storage.history.erasure import MARKS, add_mark, read_unfinished
+from ringward.storage.history.pages import read_history
+from ringward.storage.history.retention import (
     IS_REMOVABLE,
+    WATERMARK_TENANT,
     RetentionProgress,
-    microseconds_of,
-    read_history,
-    stored_author,
-    time_of,
+    raise_watermark,
+    read_watermark,
     windows_between,
 )
+from ringward.storage.history.scans import SqlRunner
+from ringward.storage.history.undo import KeyPart, UndoDecisions, parts_of
 from ringward.storage.postgres.pool.pools import Pool
-from ringward.storage.postgres.write.changes import USE_INDEXES
+from ringward.storage.postgres.read.head_query import CLOCK
+from ringward.storage.postgres.write.changes import FIND_BY_KEY, USE_INDEXES
 from ringward.storage.reads import Page, PageRequest
-from ringward.storage.scans import SqlRunner
 from ringward.storage.tables import TUPLES
 
 # Steps from each tenant's oldest row to the next tenant's, so that no index by time alone is needed.
@@ -42,6 +52,17 @@ _TRY_LOCK = "SELECT pg_try_advisory_xact_lock(x'72776764'::int, 2)"  # beside th
 # Skips what the deletion of a tenant has locked, so that the two cannot deadlock.
 _REMOVE = "DELETE FROM ringward.history WHERE ctid = ANY (ARRAY(SELECT ctid FROM ringward.history WHERE"
 _UNLESS_LOCKED = f"AND {IS_REMOVABLE} FOR UPDATE SKIP LOCKED))"
+
+# Parameters: $1 tenant, then the fields of a ``KeyPart``. The range and its order leave the planner only the index by
+# that side, since sorting is disabled. IS TRUE makes it hash the other ids, instead of repeating the search for each.
+_ENTRIES_OF_PART = f"""
+SELECT {COLUMNS} FROM unnest($2::text[], $3::text[]) AS wanted (wanted_type, wanted_id) CROSS JOIN LATERAL (
+    SELECT * FROM ringward.history
+    WHERE tenant = $1 AND {{side}}_type = wanted_type AND {{side}}_id BETWEEN wanted_id AND wanted_id
+    ORDER BY {{side}}_id OFFSET 0
+) AS history
+WHERE kind <= {ItemKind.ATTRIBUTE:d} AND ({{other}}_id IN (SELECT unnest($4::text[]))) IS TRUE
+"""  # noqa: S608 - constants
 
 
 def author_statement(author: Author) -> str:
@@ -71,6 +92,19 @@ def authors_setting(writes: Sequence[tuple[Author, Sequence[Changeset]]]) -> str
     authors = [stored_author(author) for author, _ in writes]
     text = json.dumps([authors, places] if len(authors) > 1 else [authors], ensure_ascii=False)
     return text.encode(errors="replace").decode()
+
+
+async def decide_undo(
+    connection: asyncpg.Connection, tenant: str, undo: Undo, parts: Sequence[KeyPart]
+) -> Sequence[RowUndo]:
+    """Read the entries of an undo's rows, and return what to do with each; the transaction needs ``FIND_BY_KEY``."""
+    time = await connection.fetchval(f"SELECT {CLOCK}")
+    decisions = UndoDecisions(tenant, undo, marks=await connection.fetch(MARKS, tenant), time=time)
+    for part in parts:
+        statement = _ENTRIES_OF_PART.format(side=part.side, other=part.other_side)
+        decisions.add(part, await connection.fetch(statement, tenant, part.types, part.ids, part.other_ids))
+        await give_way()
+    return decisions.rows()
 
 
 class PostgresHistory:
@@ -104,7 +138,13 @@ class PostgresHistory:
         ((end,),) = await self._pool.fetch("SELECT now() - make_interval(secs => $1)", retention_s)
         start_us = self._progress.start_of_pass(microseconds_of(end), retention_s)
         removed = 0
+        is_marked = False
         for (tenant,) in await self._pool.fetch(_TENANTS_WITH_OLD_ROWS, time_of(start_us), end):
+            if tenant == WATERMARK_TENANT:
+                continue
+            if not is_marked:
+                await raise_watermark(self._runner, microseconds_of(end))
+                is_marked = True
             async for window in windows_between(self._runner, tenant, time_of(start_us), end):
                 text, arguments = window.after(_REMOVE).then(_UNLESS_LOCKED)
                 async with self._pool.transaction(USE_INDEXES) as connection:
@@ -113,3 +153,25 @@ class PostgresHistory:
                     removed += int((await connection.execute(text, *arguments)).rpartition(" ")[2])
         self._progress.finish_pass(start_us, microseconds_of(end))
         return removed
+
+    async def complete_since(self) -> datetime | None:
+        """See HistoryStore."""
+        return await read_watermark(self._runner)
+
+    async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
+        """See HistoryStore."""
+        await add_mark(self._runner, tenant, subject)
+
+    async def unfinished_erasures(self, tenant: str) -> Sequence[EntityRef]:
+        """See HistoryStore."""
+        return await read_unfinished(self._runner, tenant)
+
+    async def plan_undo(self, tenant: str, undo: Undo) -> Sequence[RowUndo]:
+        """See HistoryStore."""
+        parts = await parts_of(undo)
+
+        async def read(connection: asyncpg.Connection) -> Sequence[RowUndo]:
+            await connection.execute(FIND_BY_KEY)
+            return await decide_undo(connection, tenant, undo, parts)
+
+        return await self._pool.read_in_transaction(read)

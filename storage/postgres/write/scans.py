@@ -1,4 +1,4 @@
-"""Runs the statements of ``storage/scans.py``."""
+"""Runs the statements of ``storage/history/scans.py``."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Any
 import asyncpg
 
 from ringward.model.history import Author
+from ringward.storage.history.scans import Sql
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
 from ringward.storage.postgres.write.locks import locks_on_tenant
 from ringward.storage.postgres.write.schedule import WITH_TIMES
 from ringward.storage.postgres.write.writer import PostgresWriter
-from ringward.storage.scans import Sql
 
 
 class PostgresRunner:
@@ -36,10 +36,9 @@ class PostgresRunner:
         """See SqlRunner."""
         return [tuple(row) for row in await self._pool.fetch(statement.text, *statement.arguments)]
 
-    async def execute(self, statement: Sql) -> int:
+    async def execute(self, *statements: Sql) -> int:
         """See SqlRunner."""
-        (count,) = await self._writer.run(lambda connection: _execute(connection, [statement]))
-        return count
+        return sum(await self._writer.run(lambda connection: _execute(connection, statements)))
 
     async def commit(self, tenant: str, statements: Sequence[Sql], author: Author) -> Sequence[int]:
         """See SqlRunner."""

@@ -36,6 +36,10 @@ FROM state LEFT JOIN recorded ON true
 """
 _IS_LATEST = "${} = (SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1)"
 _EXISTS = "EXISTS (SELECT FROM ringward.schemas WHERE tenant = $1 AND version = ${})"
+_RECORD_HISTORY_NOW = "SET CONSTRAINTS ALL IMMEDIATE"  # runs the history's deferred trigger
+_DATE_AGAIN = """
+UPDATE ringward.transactions SET created_at = clock_timestamp() WHERE tenant = $1 AND id = $2 RETURNING created_at
+"""
 
 
 class TransactionRecord(NamedTuple):
@@ -86,6 +90,16 @@ async def record_transaction(
         raise schema.not_found(tenant)
     snapshot = raised(trimmed(snapshot_with(snapshot_of(taken), xid), xid), id_offset)._replace(epoch=epoch)
     return TransactionRecord(tenant, xid, created_at, snapshot, has_times, deleted)
+
+
+async def finish_long(connection: asyncpg.Connection, record: TransactionRecord) -> TransactionRecord:
+    """Prepare the commit of a transaction that may have taken long, and return its new record.
+
+    This copies its changes to the history now, since COMMIT has a time limit and cannot be cancelled. It then dates the
+    transaction again, or questions about the past would see its changes from its start on, unlike the checks back then.
+    """
+    await connection.execute(_RECORD_HISTORY_NOW)
+    return record._replace(created_at=await connection.fetchval(_DATE_AGAIN, record.tenant, record.id))
 
 
 @lru_cache(256)

@@ -116,7 +116,7 @@ class DataService:
 
     async def read_attributes(self, request: AttributeReadRequest) -> AttributeReadResponse:
         """Return a page of attributes, in order of writing."""
-        read = partial(self._attributes, request)
+        read = partial(self.attributes_at, request)
         return await read_rows(self._invoker, request.tenant_id, read, snap_token=request.metadata.snap_token)
 
     async def _relationships(self, request: RelationshipReadRequest, snapshot: Snapshot) -> RelationshipReadResponse:
@@ -126,7 +126,8 @@ class DataService:
         response.continuous_token = await fill_page(response.tuples, read, page, fill_tuple)
         return response
 
-    async def _attributes(self, request: AttributeReadRequest, snapshot: Snapshot) -> AttributeReadResponse:
+    async def attributes_at(self, request: AttributeReadRequest, snapshot: Snapshot) -> AttributeReadResponse:
+        """Return a page of attributes at a snapshot, whatever the request's snap token."""
         where = attribute_filter_from_proto(request.filter)
         read = partial(self._storage.read_attributes, request.tenant_id, snapshot, where)
         response = AttributeReadResponse()

@@ -95,7 +95,8 @@ def _bulk_request(request: PermissionBulkCheckRequest) -> CheckRequest:
     return replace(checks, depth=_ANY_DEPTH) if max(alike.values(), default=0) >= _FILTER_ITEMS else checks
 
 
-def _permissions_request(request: PermissionSubjectPermissionRequest) -> PermissionsRequest:
+def permissions_request_of(request: PermissionSubjectPermissionRequest) -> PermissionsRequest:
+    """Convert the request of a SubjectPermission."""
     metadata = request.metadata
     return PermissionsRequest(
         tenant=request.tenant_id,
@@ -220,7 +221,7 @@ class PermissionService:
             dispatch.METHOD_LOOKUP_SUBJECT, _subjects_request, self._subjects, PermissionLookupSubjectResponse
         )
 
-    @takes(_permissions_request)
+    @takes(permissions_request_of)
     async def subject_permission(self, request: PermissionsRequest) -> PermissionSubjectPermissionResponse:
         """Return the subject's result for each permission on the entity.
 

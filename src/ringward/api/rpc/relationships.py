@@ -11,7 +11,7 @@ from ringward.api.atomic_change import ensure_can_match
 from ringward.api.rpc.pages import ResponseSpace, page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.convert import ensure_names, fill_period, fill_tuple, tuple_filter_from_proto
+from ringward.convert import ensure_names, fill_period, fill_tuple, period_from_proto, tuple_filter_from_proto
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.periods import Period, Relationship
 from ringward.model.snapshot import Snapshot, encode_snap_token
@@ -20,9 +20,11 @@ from ringward.proto.ringward.v1 import relationships_pb2 as pb
 from ringward.storage.base import Storage
 from ringward.storage.key_scans import KeyFilter, count_rows, read_rows_by_key
 from ringward.storage.reads import Page, PageRequest, TupleFilter
-from ringward.storage.schedule import ACTIVE, PENDING, SCHEDULE, relationship_of
+from ringward.storage.schedule import ACTIVE, PENDING, SCHEDULE, ScheduleRow, relationship_of
 from ringward.storage.tables import TUPLES, Table
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
+
+_SCHEDULE_ROWS_PER_READ = 500
 
 
 class _RequestFilter(NamedTuple):
@@ -56,30 +58,75 @@ class RelationshipService:
 
     async def read(self, request: pb.ReadRelationshipsRequest) -> pb.ReadRelationshipsResponse:
         """Return a page of the active relationships, followed by the pending ones."""
-        size = page_request(request.page_size, "").size
         selection = _selection_of(request)
         must_validate = selection.is_narrowed and not request.continuous_token
         before = partial(self._ensure_can_match, selection) if must_validate else None
-        while True:
-            read = partial(self._read, request, selection, size)
-            token = _cursor_of(request)[0]
-            response = await read_rows(self._invoker, request.tenant_id, read, snap_token=token, before=before)
-            if response.snap_token:
-                return response
-            # The page was too large for a response. Read it again with only as many as fit, to get the right token.
-            size = len(response.relationships)
+        read = partial(self._page, request, selection)
+        return await read_rows(self._invoker, request.tenant_id, read, snap_token=snap_token_of(request), before=before)
 
     async def count(self, request: pb.CountRelationshipsRequest) -> pb.CountRelationshipsResponse:
         """Return the number of active relationships."""
         selection = _selection_of(request)
-        storage = self._storage
-
-        async def count(snapshot: Snapshot) -> pb.CountRelationshipsResponse:
-            found = await count_rows(storage.keys, selection.tenant, snapshot, selection.in_table(TUPLES))
-            return pb.CountRelationshipsResponse(count=found, snap_token=encode_snap_token(snapshot, storage.mark))
-
+        count = partial(self._count, selection)
         before = partial(self._ensure_can_match, selection)
         return await read_rows(self._invoker, request.tenant_id, count, snap_token=request.snap_token, before=before)
+
+    async def read_as_of(
+        self, request: pb.ReadRelationshipsRequest, snapshot: Snapshot
+    ) -> pb.ReadRelationshipsResponse:
+        """Return a page at a past snapshot, with the starts and ends up to its time, if it has one.
+
+        The page may then be short or empty, and relationships that have started are among the pending ones.
+        """
+        selection = _selection_of(request)
+        if selection.is_narrowed and not request.continuous_token:
+            await self._ensure_can_match(selection, "")
+        response = await self._page(request, selection, snapshot)
+        if not snapshot.time:
+            return response
+        kept = [each for each in response.relationships if not period_from_proto(each).has_ended(snapshot.time)]
+        for message in kept:
+            message.pending = not period_from_proto(message).holds_at(snapshot.time)
+        del response.relationships[:]
+        response.relationships.extend(kept)
+        return response
+
+    async def count_as_of(
+        self, request: pb.CountRelationshipsRequest, snapshot: Snapshot
+    ) -> pb.CountRelationshipsResponse:
+        """Count at a past snapshot, with the starts and ends up to its time, if it has one."""
+        selection = _selection_of(request)
+        await self._ensure_can_match(selection, "")
+        response = await self._count(selection, snapshot)
+        token: str | None = "" if snapshot.time else None
+        while token is not None:
+            page = await read_rows_by_key(
+                self._storage.keys,
+                selection.tenant,
+                snapshot,
+                where=selection.in_table(SCHEDULE),
+                page=PageRequest(_SCHEDULE_ROWS_PER_READ, token),
+            )
+            token = page.next_token or None
+            for row in map(ScheduleRow.of, page.items):
+                # The active ones were counted, whether or not they have ended.
+                response.count += row.period.holds_at(snapshot.time) - (row.state == ACTIVE)
+        return response
+
+    async def _count(self, selection: _RequestFilter, snapshot: Snapshot) -> pb.CountRelationshipsResponse:
+        found = await count_rows(self._storage.keys, selection.tenant, snapshot, selection.in_table(TUPLES))
+        return pb.CountRelationshipsResponse(count=found, snap_token=encode_snap_token(snapshot, self._storage.mark))
+
+    async def _page(
+        self, request: pb.ReadRelationshipsRequest, selection: _RequestFilter, snapshot: Snapshot
+    ) -> pb.ReadRelationshipsResponse:
+        size = page_request(request.page_size, "").size
+        while True:
+            response = await self._read(request, selection, size, snapshot)
+            if response.snap_token:
+                return response
+            # The page was too large for a response. Read it again with only as many as fit, to get the right token.
+            size = len(response.relationships)
 
     async def _ensure_can_match(self, selection: _RequestFilter, version: str) -> None:
         """Raise NotFound if the filter cannot match, since a mistyped name would look like an empty result."""
@@ -144,6 +191,11 @@ class RelationshipService:
         where = where._replace(restriction={**where.restriction, "state": (PENDING,)})
         found = await read_rows_by_key(self._storage.keys, selection.tenant, snapshot, where=where, page=page)
         return Page([*map(relationship_of, found.items)], found.next_token)
+
+
+def snap_token_of(request: pb.ReadRelationshipsRequest) -> str:
+    """Return the snap token in a request's continuous token, or else its own."""
+    return _cursor_of(request)[0]
 
 
 def _selection_of(request: pb.ReadRelationshipsRequest | pb.CountRelationshipsRequest) -> _RequestFilter:

@@ -9,7 +9,7 @@ confirmed to allow a denied check. Both are found in *formulas*: the schema's re
 For example, ``view = owner or parent.view`` becomes "ann owns doc:1, or has view on folder:a". Every search is bounded,
 and nothing is written.
 
-    entry       explainer.py resolves the moment, explain.py explains at one snapshot, explanation.py has the types
+    entry       explainer.py chooses the state, explain.py explains at one snapshot, explanation.py has the types
     formulas    evaluation.py runs checks on edited data, members.py builds formulas, search.py solves them
     allowed     witness.py finds the fewest facts
     denied      causes.py and barriers.py find what is missing or blocks; changes.py and rule_values.py propose

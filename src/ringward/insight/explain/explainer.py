@@ -1,10 +1,10 @@
-"""Explains checks over a store: resolves the moment and schema version, and adds authors, times and events."""
+"""Explains checks over a store: chooses the state, and adds authors, times and events."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import partial
 from typing import NamedTuple
 
@@ -19,8 +19,9 @@ from ringward.insight.explain.explanation import Evidence, ExplainRequest, Expla
 from ringward.insight.explain.forecast import forecast_of
 from ringward.insight.explain.provenance import entry_of_times, event_of, evidence_of, revocations_of
 from ringward.insight.explain.unknown_ids import unknown_ids
+from ringward.insight.moments import Moment, Moments
 from ringward.model.check import Verdict
-from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
+from ringward.model.errors import InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, time_at
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
@@ -28,26 +29,20 @@ from ringward.schema.admission import admit_tuple
 from ringward.storage.base import Storage
 from ringward.storage.reads import EntityRead, Wanted
 
-_CLOCK_SKEW = timedelta(seconds=5)  # how far a caller's clock may be ahead
 _MAX_AUTHORS = 100  # authors looked up for one explanation; each takes a search of the history
 
 
-class _Moment(NamedTuple):
+class _ExplainedState(NamedTuple):
     """The state at which a check is explained.
 
     Attributes:
-        time: None if the time of a snap token is unknown.
-        latest_version: The latest schema version, if the moment selected an older one.
         past: The upper bound for searches of the history. None for the present, since the node's clock may differ from
             the one that dates the history.
     """
 
     snapshot: Snapshot
-    schema_version: str
     plan: Plan
-    time: datetime | None
-    latest_version: str = ""
-    past: datetime | None = None
+    past: datetime | None
 
 
 class Explainer:
@@ -59,6 +54,7 @@ class Explainer:
         self._store = store
         self._invoker = invoker
         self._now = now
+        self._moments = Moments(store, invoker, now)
 
     def __repr__(self) -> str:
         return f"<Explainer over {self._store!r}>"
@@ -66,32 +62,35 @@ class Explainer:
     async def explain(self, request: ExplainRequest) -> Explanation:
         """Explain a check at the request's time or snap token, or else at the newest state.
 
-        It also raises the errors of the function ``explain``.
+        It also raises the errors of ``Moments.answer`` and of the function ``explain``.
 
         Raises:
-            SnapshotExpired: The moment has been garbage collected.
-            InvalidRequest: The moment is in the future, the token is of another database, or a relationship in
-                ``without`` is not stored.
+            InvalidRequest: A relationship in ``without`` is not stored.
             NotFound: There is no schema.
         """
         check = request.check
-        now = self._now()
         if request.at is not None and check.snap_token:
             raise InvalidRequest("a check is explained at a time or at a snap token, not at both")
-        if request.at is not None and request.at > now + _CLOCK_SKEW:
-            raise InvalidRequest(f"the time {request.at.isoformat()} lies in the future")
-        wanted = StateRequest(
-            check.tenant, check.snap_token, check.schema_version, staleness_bound(), use=TokenUse.PAST
-        )
-        return await self._invoker.resolver.answer(wanted, partial(self._explain, request, now))
+        if as_of := request.at or check.snap_token:
+            work = partial(self.explain_at, request)
+            return await self._moments.answer(check.tenant, as_of, work, schema_version=check.schema_version)
+        now = self._now()
+        wanted = StateRequest(check.tenant, "", check.schema_version, staleness_bound(), use=TokenUse.PAST)
+        explanation = await self._invoker.resolver.answer(wanted, partial(self._explain, request, None))
+        return replace(explanation, at=now)
 
-    async def _explain(self, request: ExplainRequest, now: datetime, resolved: ResolvedRequest) -> Explanation:
-        moment = await self._moment_of(request, now, resolved)
-        await self._ensure_stored(request, moment)
-        explanation = await explain(self._store, moment.plan, moment.snapshot, request)
-        if request.question.permission not in moment.plan.schema.rules:
-            explanation = await self._with_causes(request, moment, explanation)
-        dated = await self._dated_facts(request.check.tenant, moment, explanation)
+    async def explain_at(self, request: ExplainRequest, moment: Moment, resolved: ResolvedRequest) -> Explanation:
+        """Explain a check at a past moment, whatever the request's own time or snap token."""
+        explanation = await self._explain(request, moment.time, resolved)
+        return replace(explanation, latest_schema_version=moment.latest_version, at=moment.time)
+
+    async def _explain(self, request: ExplainRequest, past: datetime | None, resolved: ResolvedRequest) -> Explanation:
+        state = _ExplainedState(resolved.snapshot, resolved.plan, past)
+        await self._ensure_stored(request, state)
+        explanation = await explain(self._store, state.plan, state.snapshot, request)
+        if request.question.permission not in state.plan.schema.rules:
+            explanation = await self._with_causes(request, state, explanation)
+        dated = await self._dated_facts(request.check.tenant, state, explanation)
         known = {entity for one in _evidence_in(explanation) for entity in entities_in(one.fact)}
         known.update(entity for event in explanation.events for entity in entities_in(event.relationship))
         note_state(resolved.state)
@@ -99,37 +98,12 @@ class Explainer:
             explanation,
             witness=_dated(explanation.witness, dated),
             tree=_dated_step(explanation.tree, dated),
-            unknown_ids=await unknown_ids(self._store, moment.snapshot, request, known=known, until=moment.past),
-            schema_version=moment.schema_version,
-            latest_schema_version=moment.latest_version,
-            snap_token=encode_snap_token(moment.snapshot, self._store.mark),
-            at=moment.time,
+            unknown_ids=await unknown_ids(self._store, state.snapshot, request, known=known, until=state.past),
+            schema_version=resolved.state.schema_version,
+            snap_token=encode_snap_token(state.snapshot, self._store.mark),
         )
 
-    async def _moment_of(self, request: ExplainRequest, now: datetime, resolved: ResolvedRequest) -> _Moment:
-        check = request.check
-        moment = _Moment(resolved.snapshot, resolved.state.schema_version, resolved.plan, now)
-        if request.at is not None:
-            moment = moment._replace(snapshot=await self._store.times.snapshot_at(request.at), time=request.at)
-        elif check.snap_token:
-            moment = moment._replace(time=await self._store.times.time_of(resolved.snapshot))
-        else:
-            return moment
-        moment = moment._replace(past=moment.time)
-        if check.schema_version or moment.time is None:
-            return moment
-        # The request names no version, so a past moment is explained under the schema that was in force then.
-        version = await self._store.schemas.version_at(check.tenant, moment.time)
-        if not version and request.at is not None:
-            message = f"tenant {check.tenant!r} had no schema at {request.at.isoformat()}"
-            raise NotFound(message, ErrorCode.SCHEMA_NOT_FOUND)
-        # No version for a token is not an error: the token of a tenant without data can be older than its schemas.
-        if version in ("", resolved.state.schema_version):
-            return moment
-        plan = await self._invoker.plan(check.tenant, version)
-        return moment._replace(schema_version=version, plan=plan, latest_version=resolved.state.schema_version)
-
-    async def _ensure_stored(self, request: ExplainRequest, moment: _Moment) -> None:
+    async def _ensure_stored(self, request: ExplainRequest, state: _ExplainedState) -> None:
         """Raise InvalidRequest for a relationship in ``without`` that is not stored.
 
         Leaving it out would change nothing, so a typo would look like a relationship that does not matter.
@@ -138,44 +112,48 @@ class Explainer:
             return
         wanted = {row.relation: Wanted(memberships=(row.relation,)) for row in request.without}
         reads = [EntityRead(*row.entity, row.subject, wanted[row.relation]) for row in request.without]
-        found = await self._store.read(request.check.tenant, moment.snapshot, reads)
+        found = await self._store.read(request.check.tenant, state.snapshot, reads)
         for row, facts in zip(request.without, found, strict=True):
             if row.relation in facts.memberships:
                 continue
             # If the schema does not admit the relationship, its error says more than "not stored".
             try:
-                admit_tuple(moment.plan.schema, row)
+                admit_tuple(state.plan.schema, row)
             except (NotFound, InvalidRequest) as error:
                 raise InvalidRequest(f"cannot leave out {row}: {error}") from error
             raise InvalidRequest(f"cannot leave out {row}: it is not stored at the explained moment; check its ids")
 
-    async def _with_causes(self, request: ExplainRequest, moment: _Moment, explanation: Explanation) -> Explanation:
+    async def _with_causes(
+        self, request: ExplainRequest, state: _ExplainedState, explanation: Explanation
+    ) -> Explanation:
         """Add the other paths of an allowed check or the removals behind a denial, and the forecast."""
         tenant = request.check.tenant
         history = self._store.history
-        evaluation = ExplainEvaluation(self._store, moment.plan, moment.snapshot, request.check, request.without)
+        evaluation = ExplainEvaluation(self._store, state.plan, state.snapshot, request.check, request.without)
         if explanation.verdict is Verdict.ALLOWED:
             explanation = await with_other_paths(evaluation, explanation)
         else:
-            revoked = await revocations_of(history, evaluation, request, explanation, until=moment.past)
+            revoked = await revocations_of(history, evaluation, request, explanation, until=state.past)
             events = [await event_of(history, tenant, entry) for entry in revoked]
             explanation = replace(explanation, revoked=revoked, events=events)
-        if not await self._store.has_times(tenant, moment.snapshot):
+        if not await self._store.has_times(tenant, state.snapshot):
             return explanation
-        return await self._with_forecast(request, moment, explanation)
+        return await self._with_forecast(request, state, explanation)
 
-    async def _with_forecast(self, request: ExplainRequest, moment: _Moment, explanation: Explanation) -> Explanation:
+    async def _with_forecast(
+        self, request: ExplainRequest, state: _ExplainedState, explanation: Explanation
+    ) -> Explanation:
         """Add the starts and ends that will change the verdict, and the times that proposals would replace."""
         tenant = request.check.tenant
-        snapshot = moment.snapshot
-        forecast, coming = await forecast_of(self._store, moment.plan, snapshot, request, explanation.verdict)
+        snapshot = state.snapshot
+        forecast, coming = await forecast_of(self._store, state.plan, snapshot, request, explanation.verdict)
         added = [change.fact for proposal in explanation.proposals for change in proposal.changes if change.adds]
         rows = [*(one.relationship for one in coming), *(fact for fact in added if isinstance(fact, RelationTuple))]
         periods = await self._store.schedule.read_periods(tenant, snapshot, rows)
         events = list(explanation.events)
         for event in coming:
             row = event.relationship
-            write = await entry_of_times(self._store.history, tenant, row, periods[row].ends_at, moment.past)
+            write = await entry_of_times(self._store.history, tenant, row, periods[row].ends_at, state.past)
             events.append(event._replace(author=write.author if write else None))
         proposals = []
         for proposal in explanation.proposals:
@@ -183,24 +161,26 @@ class Explainer:
             proposals.append(replace(proposal, periods={row: times for row, times in periods.items() if row in adds}))
         return replace(explanation, forecast=forecast, events=events, proposals=proposals)
 
-    async def _dated_facts(self, tenant: str, moment: _Moment, explanation: Explanation) -> Mapping[Fact, Evidence]:
+    async def _dated_facts(
+        self, tenant: str, state: _ExplainedState, explanation: Explanation
+    ) -> Mapping[Fact, Evidence]:
         """Return the stored facts of an explanation with their times and authors, as far as these are known."""
         facts = list(dict.fromkeys(one.fact for one in _evidence_in(explanation) if not one.is_contextual))
-        times = await self._store.times.stored_since(tenant, moment.snapshot, facts) if facts else ()
+        times = await self._store.times.stored_since(tenant, state.snapshot, facts) if facts else ()
         tuples = [fact for fact in facts if isinstance(fact, RelationTuple)]
-        periods = await self._store.schedule.read_periods(tenant, moment.snapshot, tuples)
+        periods = await self._store.schedule.read_periods(tenant, state.snapshot, tuples)
         dated: dict[Fact, Evidence] = {}
         for fact, since in zip(facts, times, strict=True):
             period = periods.get(fact, ALWAYS) if isinstance(fact, RelationTuple) else ALWAYS
             # The relationship is due, but its start has not been applied yet, so it has no stored row to date it by.
             if since is None and period.starts_at is not None:
-                write = await entry_of_times(self._store.history, tenant, fact, period.ends_at, moment.past)
+                write = await entry_of_times(self._store.history, tenant, fact, period.ends_at, state.past)
                 found = Evidence(fact, since=time_at(period.starts_at), author=write.author if write else None)
             elif since is None:
                 continue
             elif len(dated) < _MAX_AUTHORS:
                 history = self._store.history
-                found = await evidence_of(history, tenant, fact, since=since, period=period, until=moment.past)
+                found = await evidence_of(history, tenant, fact, since=since, period=period, until=state.past)
             else:
                 found = Evidence(fact, since=since.time, since_at_latest=since.is_at_latest)
             dated[fact] = found._replace(until=None if period.ends_at is None else time_at(period.ends_at))

@@ -44,6 +44,9 @@ async def evidence_of(
     """
     earliest = None if since.is_at_latest else since.time
     writes = await _last_writes(store, tenant, fact, since=earliest, until=since.time)
+    # A large write's entries have the time of its start, and its rows that of its end.
+    if earliest and not writes:
+        writes = await _last_writes(store, tenant, fact, until=since.time)
     if not writes:
         evidence = Evidence(fact, since=since.time, since_at_latest=since.is_at_latest)
     elif writes[0].author != SCHEDULE_AUTHOR:

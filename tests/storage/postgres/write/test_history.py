@@ -10,7 +10,7 @@ import pytest
 
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.storage.base import Changeset
-from ringward.storage.history import read_history
+from ringward.storage.history.pages import read_history
 from ringward.storage.postgres.admin.migrating import Migrations
 from ringward.storage.postgres.admin.readiness import open_connection
 from ringward.storage.postgres.pool.sessions import SESSION_SETTINGS

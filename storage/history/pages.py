@@ -1,63 +1,28 @@
-"""Reads pages of the history table, which has the same columns and indexes in both stores.
+"""Reads pages of the history table, which has the same indexes in both stores.
 
-Triggers of the database fill the table (docs/adr/0019). Its three indexes, by tenant, by entity and by subject, each
-end with the time and the id, so a page is one backward scan from the position in its token. Conditions that the index
-does not cover are tested in windows of a limited number of rows. A page ends after some windows, even if it is empty.
+The three indexes, by tenant, by entity and by subject, each end with the time and the id, so a page is one backward
+scan from the position in its token. Conditions that the index does not cover are tested in windows of a limited number
+of rows. A page ends after some windows, even if it is empty.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import Any, NamedTuple, Protocol
 
-from ringward.model.attributes import Attribute
-from ringward.model.history import Author, HistoryEntry, HistoryFilter, ItemKind
-from ringward.model.tuples import RelationTuple
-from ringward.storage.encoding import decode_value
+from ringward.model.history import HistoryEntry, HistoryFilter, ItemKind
+from ringward.storage.history.entries import COLUMNS, KIND, HistoryPosition, entry_of, microseconds_of, time_of
+from ringward.storage.history.erasure import IS_MARK
 from ringward.storage.reads import Page, PageRequest
-from ringward.storage.scans import Sql, SqlRunner, windows
-from ringward.storage.schedule import decode_period
 from ringward.storage.tables import TUPLES
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
-KIND = f"(CASE WHEN kind = {ItemKind.TENANT:d} AND relation <> '' THEN {ItemKind.ERASURE:d} ELSE kind END)"
-"""SQL for the kind of a row. An erasure is stored as a write of the tenant, a kind that earlier releases can read."""
-
-# OFFSET keeps PostgreSQL from hashing the whole table for each window.
-_IS_STORED = f"""EXISTS (
-    SELECT 1 FROM ringward.{{}} AS stored
-    WHERE stored.expired = '{2**63 - 1}' AND stored.tenant = history.tenant AND {{}} LIMIT 1 OFFSET 0
-)"""  # noqa: S608 - a number
-_SAME_TUPLE = " AND ".join(f"stored.{column} = history.{column}" for column in TUPLES.columns)
-_SAME_VALUE = """stored.entity_type = history.entity_type AND stored.entity_id = history.entity_id
-    AND stored.name = history.relation AND stored.value = history.value"""
-
-IS_REMOVABLE = f"""CASE
-    WHEN kind = {ItemKind.RELATIONSHIP:d}
-        THEN NOT {_IS_STORED.format("tuples", _SAME_TUPLE)} AND NOT {_IS_STORED.format("schedule", _SAME_TUPLE)}
-    WHEN is_deletion THEN kind <> {ItemKind.TENANT:d}
-    WHEN kind = {ItemKind.ATTRIBUTE:d} THEN NOT {_IS_STORED.format("attributes", _SAME_VALUE)}
-    ELSE true
-END"""
-"""SQL for the rows that the retention applies to.
-
-Entries of a relationship or value that is still stored are kept, since they say who granted it. That includes the
-relationship's earlier deletions, which tell its earlier grants from the present one. The deletion of a tenant is kept
-because it must outlast the tenant's records in the decision log.
-"""
-
-_FULL_PASS_S = 86_400
-_BUNDLE_SEPARATOR = "\x1e\x1e"  # between the reason and the bundle; a new column would stop logical subscribers
 _MAX_SCANNED_ROWS = 100_000  # for one page and index
 _SCANNED_ROWS_PER_ENTRY = 400  # so that a small page costs little
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MAX_TIME_US = 250_000_000_000_000_000  # in the year 9892
 _MAX_ID = 2**63 - 1
-_COLUMNS = (
-    f"changed_at, id, {KIND}, is_deletion, caller, request_id, reason, value_kind, value, {', '.join(TUPLES.columns)}"
-)
 _DATA_KINDS = frozenset({ItemKind.RELATIONSHIP, ItemKind.ATTRIBUTE})
 
 
@@ -82,16 +47,6 @@ class HistoryTable(Protocol):
         """
 
 
-class _HistoryPosition(NamedTuple):
-    """The sort key of a row, which is the same in every index."""
-
-    time: datetime
-    id: int
-
-    def __str__(self) -> str:
-        return f"{microseconds_of(self.time)}-{self.id}"
-
-
 class _ScannedRows(NamedTuple):
     """The result of scanning one index.
 
@@ -101,12 +56,12 @@ class _ScannedRows(NamedTuple):
     """
 
     rows: Sequence[Sequence[Any]]
-    rest: _HistoryPosition | None
+    rest: HistoryPosition | None
 
 
 async def read_history(table: HistoryTable, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
     """See HistoryStore."""
-    start = _HistoryPosition(_bounded(where.until or datetime.max.replace(tzinfo=UTC)), _MAX_ID)
+    start = HistoryPosition(_bounded(where.until or datetime.max.replace(tzinfo=UTC)), _MAX_ID)
     if page.token:
         start = min(start, _position_in(page.token))
     scans = [await _HistoryScan(table, tenant, part).run(start, page.size + 1) for part in _parts_of(where)]
@@ -114,57 +69,12 @@ async def read_history(table: HistoryTable, tenant: str, where: HistoryFilter, p
     # older rows of the other are left for the next page.
     rest = max((scan.rest for scan in scans if scan.rest), default=None)
     # Keyed by position, since both scans find an entry whose entity is also its subject.
-    rows = {_HistoryPosition(*row[:2]): row for scan in scans for row in scan.rows}
+    rows = {HistoryPosition(*row[:2]): row for scan in scans for row in scan.rows}
     positions = sorted((position for position in rows if rest is None or position > rest), reverse=True)
     if len(positions) > page.size:
         rest = positions[page.size]
-    entries = [_entry_of(tenant, rows[position]) for position in positions[: page.size]]
+    entries = [entry_of(tenant, rows[position]) for position in positions[: page.size]]
     return Page(entries, token_of(str(rest)) if rest else "")
-
-
-def stored_author(author: Author) -> tuple[str, str, str]:
-    """Return the columns ``caller``, ``request_id`` and ``reason`` for an author."""
-    caller, request_id, reason, bundle = author
-    if bundle or _BUNDLE_SEPARATOR in reason:
-        reason += _BUNDLE_SEPARATOR + bundle.replace(_BUNDLE_SEPARATOR[0], " ")
-    return caller, request_id, reason
-
-
-class RetentionProgress:
-    """Remembers up to which time old entries were examined, since the retention may keep millions of them.
-
-    All entries are examined again once a day, or after the retention if that is shorter. Times are microseconds since
-    1970.
-    """
-
-    def __init__(self) -> None:
-        self._examined_us = self._full_pass_us = 0
-
-    def start_of_pass(self, end_us: int, retention_s: float) -> int:
-        """Return the time from which a pass has to examine entries."""
-        is_due = abs(end_us - self._full_pass_us) >= min(retention_s, _FULL_PASS_S) * 1e6
-        return 0 if is_due else self._examined_us
-
-    def finish_pass(self, start_us: int, end_us: int) -> None:
-        """Record a complete pass."""
-        self._examined_us = end_us
-        if not start_us:
-            self._full_pass_us = end_us
-
-
-def windows_between(runner: SqlRunner, tenant: str, start: object, end: object) -> AsyncIterator[Sql]:
-    """Yield the windows of a tenant's entries between two times, given as the store has them; the end is exclusive."""
-    return windows(runner, "history", tenant, after=(start, 0), until=(end, 0))  # ids begin at 1
-
-
-def microseconds_of(time: datetime) -> int:
-    """Return a time as microseconds since 1970."""
-    return (time - _EPOCH) // timedelta(microseconds=1)
-
-
-def time_of(microseconds: int) -> datetime:
-    """Return the time for microseconds since 1970."""
-    return _EPOCH + timedelta(microseconds=microseconds)
 
 
 def _parts_of(where: HistoryFilter) -> Sequence[HistoryFilter]:
@@ -185,7 +95,7 @@ class _HistoryScan:
 
     def __init__(self, table: HistoryTable, tenant: str, where: HistoryFilter) -> None:
         self._table = table
-        self._end = _HistoryPosition(_bounded(where.since or _EPOCH), 0)
+        self._end = HistoryPosition(_bounded(where.since or time_of(0)), 0)
         wanted = {name: value for name in (*TUPLES.columns, "caller", "request_id") if (value := getattr(where, name))}
         if where.kinds and not where.kinds & _DATA_KINDS:
             wanted = {"entity_type": "", "entity_id": "", **wanted}  # only data has an entity
@@ -199,7 +109,7 @@ class _HistoryScan:
         if where.is_deletion is not None:
             self._tests.append(f"{'' if where.is_deletion else 'NOT '}(is_deletion OR {KIND} = {ItemKind.ERASURE:d})")
 
-    async def run(self, start: _HistoryPosition, limit: int) -> _ScannedRows:
+    async def run(self, start: HistoryPosition, limit: int) -> _ScannedRows:
         """Return up to ``limit`` rows from a position on."""
         rows: list[Sequence[Any]] = []
         if any("\0" in value for value in (*self._key.values(), *self._others.values())):
@@ -214,15 +124,15 @@ class _HistoryScan:
                 rows += part
                 if len(part) < wanted:
                     break
-                start = _HistoryPosition(part[-1][0], part[-1][1] - 1)
+                start = HistoryPosition(part[-1][0], part[-1][1] - 1)
                 if len(rows) == limit:
                     return _ScannedRows(rows, start)
             if end is None:
                 return _ScannedRows(rows, None)
-            start = _HistoryPosition(end.time, end.id - 1)
+            start = HistoryPosition(end.time, end.id - 1)
         return _ScannedRows(rows, start)
 
-    async def _window_end(self, start: _HistoryPosition) -> _HistoryPosition | None:
+    async def _window_end(self, start: HistoryPosition) -> HistoryPosition | None:
         """Return the last position of the window that begins at ``start``; None if it reaches the end of the scan."""
         if not self._others and not self._tests:
             return None  # every row matches
@@ -230,11 +140,12 @@ class _HistoryScan:
         rows = await self._table.fetch(
             f"{statement} LIMIT 1 OFFSET {self._table.window_rows - 1:d}", (*start, *self._end, *self._key.values())
         )
-        return _HistoryPosition(*rows[0]) if rows else None
+        return HistoryPosition(*rows[0]) if rows else None
 
-    async def _matches(self, start: _HistoryPosition, end: _HistoryPosition, limit: int) -> Sequence[Sequence[Any]]:
+    async def _matches(self, start: HistoryPosition, end: HistoryPosition, limit: int) -> Sequence[Sequence[Any]]:
         equal = {**self._key, **self._others}
-        statement = f"{self._select(_COLUMNS, equal, self._tests)} LIMIT ${5 + len(equal)}"
+        tests = (*self._tests, f"NOT {IS_MARK}")
+        statement = f"{self._select(COLUMNS, equal, tests)} LIMIT ${5 + len(equal)}"
         return await self._table.fetch(statement, (*start, *end, *equal.values(), limit))
 
     def _select(self, columns: str, equal: Mapping[str, str], tests: Sequence[str]) -> str:
@@ -259,32 +170,11 @@ def _bounded(time: datetime) -> datetime:
     return time_of(min(max(microseconds_of(time), 0), _MAX_TIME_US))
 
 
-def _position_in(token: str) -> _HistoryPosition:
+def _position_in(token: str) -> HistoryPosition:
     numbers = lower_bound_of(token).split("-")
     if len(numbers) != 2 or not all(text.isascii() and text.isdecimal() and len(text) <= 19 for text in numbers):
         raise bad_token(token)
     time_us, id_ = map(int, numbers)
     if time_us > _MAX_TIME_US or id_ > _MAX_ID:
         raise bad_token(token)
-    return _HistoryPosition(time_of(time_us), id_)
-
-
-def _entry_of(tenant: str, row: Sequence[Any]) -> HistoryEntry:
-    time, id_, number, is_deletion, caller, request_id, reason, value_kind, value, *key = row
-    kind = ItemKind(number)
-    item: RelationTuple | Attribute | str
-    match kind:
-        case ItemKind.RELATIONSHIP:
-            item = RelationTuple(*key)
-        case ItemKind.ATTRIBUTE:
-            item = Attribute(key[0], key[1], key[2], decode_value(value_kind, value))
-        case ItemKind.SCHEMA | ItemKind.BUNDLE | ItemKind.ERASURE:
-            item = key[2]
-        case ItemKind.TENANT:
-            item = tenant
-    reason, separator, bundle = reason.rpartition(_BUNDLE_SEPARATOR)
-    # Without a separator, ``rpartition`` has put the whole reason into ``bundle``.
-    author = Author(caller, request_id, reason, bundle) if separator else Author(caller, request_id, bundle)
-    is_deletion = bool(is_deletion) or kind is ItemKind.ERASURE
-    period = decode_period(value if kind is ItemKind.RELATIONSHIP else None)
-    return HistoryEntry(str(_HistoryPosition(time, id_)), time, kind, is_deletion, item, author, period)
+    return HistoryPosition(time_of(time_us), id_)

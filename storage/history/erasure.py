@@ -3,6 +3,10 @@
 Older snapshots still read the subject's deleted rows, so they must be refused once those are removed. The commit that
 removes the rows therefore adds a row to ``deletions_of_tenants``, which every read checks. That row acts as a horizon
 for this tenant alone: snapshots that see the subject's deletion stay valid. An erasure that removes no rows adds none.
+
+Until then the history still has the subject's entries, and an interrupted erasure may never get there. So an erasure
+begins by adding a *mark*, which keeps an undo from restoring them. The mark is an entry that pages leave out. Its
+entity is the subject, so every release removes it together with the subject's other entries.
 """
 # ruff: noqa: S608 - names in statements are constants
 
@@ -14,14 +18,41 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 
 from ringward.model.erasure import Erasure, is_distinctive
-from ringward.model.history import Author, ItemKind
+from ringward.model.history import UNKNOWN_AUTHOR, Author, ItemKind
+from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
-from ringward.storage.scans import Sql, SqlRunner, windows
+from ringward.storage.history.scans import Sql, SqlRunner, windows
 from ringward.storage.tables import TUPLES
+
+IS_MARK = "(subject_type = '(erasure)' AND subject_id = '')"  # no type has parentheses
+"""SQL for the entries that are marks of unfinished erasures."""
+
+MARKS = f"SELECT DISTINCT entity_type, entity_id FROM ringward.history WHERE tenant = $1 AND {IS_MARK}"
+"""SQL for the subjects of a tenant's unfinished erasures."""
 
 _BOTH = ("entity", "subject")
 _SIDES = {"tuples": _BOTH, "schedule": _BOTH, "attributes": ("entity",)}
 _NO_TENANT = "'(erasure)'"  # no tenant's id has parentheses
+_DELETIONS = "ringward.deletions_of_tenants"
+_ADD_PLACEHOLDER = Sql(f"INSERT INTO {_DELETIONS} (tenant) VALUES ({_NO_TENANT})")
+_OF_PLACEHOLDER = f"WHERE tenant = {_NO_TENANT}"
+_REMOVE_PLACEHOLDER = Sql(f"DELETE FROM {_DELETIONS} {_OF_PLACEHOLDER}")
+
+
+async def add_mark(runner: SqlRunner, tenant: str, subject: EntityRef) -> None:
+    """See ``HistoryStore.begin_erasure``.
+
+    A node's role may lack the right to insert entries. So this changes the one that a placeholder's trigger writes.
+    """
+    update = f"""UPDATE ringward.history SET tenant = $1, entity_type = $2, entity_id = $3, relation = $2,
+        subject_type = '(erasure)', is_deletion = false {_OF_PLACEHOLDER}"""
+    statements = (_ADD_PLACEHOLDER, _REMOVE_PLACEHOLDER, Sql(update, (tenant, *subject)))
+    await runner.commit(tenant, statements, UNKNOWN_AUTHOR)
+
+
+async def read_unfinished(runner: SqlRunner, tenant: str) -> Sequence[EntityRef]:
+    """See ``HistoryStore.unfinished_erasures``."""
+    return [*map(EntityRef._make, await runner.fetch(Sql(MARKS, (tenant,))))]
 
 
 class SubjectEraser:
@@ -71,6 +102,8 @@ class SubjectEraser:
         statements = [*await self._removals_of_values(), *await self._removals_of_rows()]
         if self._report.has_changes and not self._erasure.is_dry_run:
             await self._runner.commit(self._tenant, [*statements, *self._horizon_and_entry(set_number)], author)
+        else:
+            await self._execute(self._rows_of("entity").after(f"DELETE FROM ringward.history WHERE {IS_MARK} AND"))
         self._report_ids()
         await self._report_definitions()
 
@@ -88,15 +121,12 @@ class SubjectEraser:
         a deleted tenant's history. So it is inserted for a placeholder tenant, and then updated to the real one. The
         trigger also writes a history entry with the author, which the last statement turns into that of the erasure.
         """
-        table = "ringward.deletions_of_tenants"
-        inserted = f"WHERE tenant = {_NO_TENANT}"
+        horizon = f"UPDATE {_DELETIONS} SET tenant = $1, {set_number} {_OF_PLACEHOLDER}"
         return (
-            Sql(f"INSERT INTO {table} (tenant) VALUES ({_NO_TENANT})"),
-            Sql(f"UPDATE {table} SET tenant = $1, {set_number} {inserted}", (self._tenant, self._deletion))
-            if self._report.rows
-            else Sql(f"DELETE FROM {table} {inserted}"),
-            Sql(  # see ``history.KIND``
-                f"UPDATE ringward.history SET tenant = $1, relation = $2, is_deletion = false {inserted}",
+            _ADD_PLACEHOLDER,
+            Sql(horizon, (self._tenant, self._deletion)) if self._report.rows else _REMOVE_PLACEHOLDER,
+            Sql(  # see ``entries.KIND``
+                f"UPDATE ringward.history SET tenant = $1, relation = $2, is_deletion = false {_OF_PLACEHOLDER}",
                 (self._tenant, self._mentions.subject.type),
             ),
         )
@@ -111,7 +141,7 @@ class SubjectEraser:
             for row in rows:
                 # A row has the id, the six columns of the key, the kind, and then ``texts``.
                 if self._is_own(row[1:7]):
-                    self._report.history_entries += 1
+                    self._report.history_entries += row[7] != ItemKind.TENANT  # a mark does not count
                 else:
                     alike[tuple(row[7:])].append(row[0])
             for (kind, *names, text), ids in alike.items():

@@ -1,0 +1,186 @@
+"""Handles the Past service: answers a question at a past moment, with the code that answers it for the present."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from datetime import datetime
+from functools import partial
+from typing import Any, NamedTuple
+
+from google.protobuf.message import Message
+
+from ringward.api.auth.roles import authorize
+from ringward.api.rpc.data import DataService
+from ringward.api.rpc.permission import LookupService, PermissionService, check_request_of, permissions_request_of
+from ringward.api.rpc.reads import ReadHandler
+from ringward.api.rpc.relationships import RelationshipService, snap_token_of
+from ringward.api.validation import check_fields
+from ringward.cluster.invoker.invoker import Invoker, checks_of_all
+from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.convert import RESULTS, time_from_proto, time_to_proto
+from ringward.engine.check.check import check
+from ringward.insight.explain.explainer import Explainer
+from ringward.insight.moments import Moment, Moments
+from ringward.insight.service import explain_request_of, explanation_to_proto
+from ringward.model.caller import current_caller
+from ringward.model.check import CheckAnswer, CheckRequest
+from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.snapshot import decode_snap_token, is_of_permify
+from ringward.proto.base.v1 import service_pb2 as base
+from ringward.proto.ringward.v1 import past_pb2 as pb
+from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest, ExplainResponse
+from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
+
+
+class PresentServices(NamedTuple):
+    """The handlers that answer questions about the present."""
+
+    permission: PermissionService
+    lookup: LookupService
+    data: DataService
+    relationships: RelationshipService
+    explainer: Explainer
+
+
+class _QuestionKind(NamedTuple):
+    """How one field of ``PastRequest.question`` is answered.
+
+    Attributes:
+        rpc: The call for the present, whose role the caller needs.
+    """
+
+    rpc: str
+    answer: Callable[[Any, Moment, ResolvedRequest], Awaitable[Message]]
+
+
+class PastService:
+    """Implements the Past service.
+
+    Questions are answered on this node, and nothing is passed to the decision log.
+    """
+
+    def __init__(self, moments: Moments, invoker: Invoker, present: PresentServices) -> None:
+        self._moments = moments
+        self._invoker = invoker
+        self._present = present
+        permission = "/base.v1.Permission"
+        self._kinds = {
+            "check": _QuestionKind(f"{permission}/Check", self._check),
+            "subject_permission": _QuestionKind(f"{permission}/SubjectPermission", self._permissions),
+            "lookup_entity": _QuestionKind(
+                f"{permission}/LookupEntity", partial(_lookup, present.permission.lookup_entity)
+            ),
+            "lookup_subject": _QuestionKind(
+                f"{permission}/LookupSubject", partial(_lookup, present.permission.lookup_subject)
+            ),
+            "subjects": _QuestionKind("/ringward.v1.Lookup/Subjects", partial(_lookup, present.lookup.subjects)),
+            "read_relationships": _QuestionKind("/ringward.v1.Relationships/Read", self._relationships),
+            "count_relationships": _QuestionKind(
+                "/ringward.v1.Relationships/Count",
+                lambda request, _, at: present.relationships.count_as_of(request, at.snapshot),
+            ),
+            "read_attributes": _QuestionKind(
+                "/base.v1.Data/ReadAttributes", lambda request, _, at: present.data.attributes_at(request, at.snapshot)
+            ),
+            "explain": _QuestionKind("/ringward.v1.Insight/Explain", self._explain),
+        }
+
+    async def ask(self, request: pb.PastRequest) -> pb.PastResponse:
+        """Answer the request's question at its moment.
+
+        Raises as ``Moments.answer``, and as the question's own call.
+        """
+        field = request.WhichOneof("question")
+        assert field is not None, "the request was validated"
+        kind = self._kinds[field]
+        authorize(current_caller(), kind.rpc)
+        question = _valid_question(request, field)
+
+        async def answer(moment: Moment, at: ResolvedRequest) -> pb.PastResponse:
+            used = pb.PastMoment(
+                time=time_to_proto(moment.time), snap_token=moment.snap_token, schema_version=moment.schema_version
+            )
+            response = pb.PastResponse(moment=used)
+            getattr(response, field).CopyFrom(await kind.answer(question, moment, at))
+            return response
+
+        version = getattr(_metadata_of(question), "schema_version", "")
+        return await self._moments.answer(request.tenant_id, _as_of(request), answer, schema_version=version)
+
+    async def _check(
+        self, request: base.PermissionCheckRequest, _moment: Moment, at: ResolvedRequest
+    ) -> base.PermissionCheckResponse:
+        (answer,) = await self._answers(check_request_of(request), at)
+        metadata = base.PermissionCheckResponseMetadata(check_count=answer.check_count)
+        return base.PermissionCheckResponse(can=RESULTS[answer.verdict()], metadata=metadata)
+
+    async def _permissions(
+        self, request: base.PermissionSubjectPermissionRequest, _moment: Moment, at: ResolvedRequest
+    ) -> base.PermissionSubjectPermissionResponse:
+        checks = checks_of_all(permissions_request_of(request), at.plan)
+        answers = zip(checks.questions, await self._answers(checks, at), strict=True)
+        results = {question.permission: RESULTS[answer.verdict()] for question, answer in answers}
+        return base.PermissionSubjectPermissionResponse(results=results)
+
+    async def _answers(self, request: CheckRequest, at: ResolvedRequest) -> Sequence[CheckAnswer]:
+        memory = self._invoker.lookups.memory(at, request)
+        return await check(memory, at.plan, at.snapshot, request, memory=memory)
+
+    async def _relationships(
+        self, request: ReadRelationshipsRequest, _moment: Moment, at: ResolvedRequest
+    ) -> ReadRelationshipsResponse:
+        _ensure_same_state(snap_token_of(request), at)
+        return await self._present.relationships.read_as_of(request, at.snapshot)
+
+    async def _explain(self, request: ExplainRequest, moment: Moment, at: ResolvedRequest) -> ExplainResponse:
+        return explanation_to_proto(await self._present.explainer.explain_at(explain_request_of(request), moment, at))
+
+
+async def _lookup(handler: ReadHandler[Any, Any], request: Any, _moment: Moment, at: ResolvedRequest) -> Message:
+    page = handler.form(request)
+    _ensure_same_state(page.of.snap_token, at)
+    response: Message = await handler.work(page, at)
+    return response
+
+
+def _ensure_same_state(token_of_list: str, at: ResolvedRequest) -> None:
+    """Raise InvalidRequest if the earlier pages of a list were read at another state.
+
+    Args:
+        token_of_list: The snap token in the request's continuous token; empty for the first page.
+    """
+    if not token_of_list:
+        return
+    # The ids in progress are not compared: they include those of other databases, which end between two pages.
+    begun_at = decode_snap_token(token_of_list)
+    if (begun_at.xmax, begun_at.time) != (at.snapshot.xmax, at.snapshot.time):
+        message = "the continuous token is of another moment; begin the list anew"
+        raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
+
+
+def _as_of(request: pb.PastRequest) -> datetime | str:
+    if request.HasField("time"):
+        return time_from_proto(request.time)
+    if not request.snap_token or is_of_permify(request.snap_token):
+        message = f"expected a snap token of this database, got {request.snap_token[:200]!r}"
+        raise InvalidRequest(message, ErrorCode.VALIDATION)
+    return request.snap_token
+
+
+def _valid_question(request: pb.PastRequest, field: str) -> Any:
+    """Return the question with the request's tenant, or raise InvalidRequest."""
+    question = getattr(request, field)
+    if question.tenant_id not in ("", request.tenant_id):
+        message = f"{field} names the tenant {question.tenant_id[:200]!r}, and the call {request.tenant_id!r}"
+        raise InvalidRequest(message, ErrorCode.VALIDATION)
+    question.tenant_id = request.tenant_id
+    if _metadata_of(question).snap_token or (isinstance(question, ExplainRequest) and question.HasField("at")):
+        message = f"{field} names a moment of its own; give only the call's time or snap_token"
+        raise InvalidRequest(message, ErrorCode.VALIDATION)
+    check_fields(question)
+    return question
+
+
+def _metadata_of(question: Any) -> Any:
+    """Return the message that has a question's snap token, and its schema version if it can name one."""
+    return getattr(question, "metadata", question)

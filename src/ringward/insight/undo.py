@@ -1,0 +1,256 @@
+"""Handles the Undo service: plans how to take back the changes of some calls, and applies that plan.
+
+Both calls select the changes from the history without a lock (``undo_selection.py``). The store then reads all entries
+of their rows, and ``model/undo.py`` decides about each row. For Apply, that happens under the lock of the write.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Mapping, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from typing import NamedTuple
+
+from ringward.api.rpc.author import current_author
+from ringward.api.streams import Responses
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.state.snapshot_resolver import latest_version
+from ringward.convert import time_from_proto, time_to_proto
+from ringward.engine.plan import Plan
+from ringward.insight.bans import BanFinder, FactReader, SubjectFact
+from ringward.insight.history import author_to_proto, entry_to_proto
+from ringward.insight.undo_selection import Selection, doubtful_rows, ensure_complete, select
+from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.caller import Role, current_caller
+from ringward.model.erasure import REDACTED
+from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
+from ringward.model.history import HistoryFilter
+from ringward.model.periods import Relationship
+from ringward.model.snapshot import encode_snap_token
+from ringward.model.tuples import RelationTuple
+from ringward.model.turns import give_way
+from ringward.model.undo import RowKey, RowUndo, StoredRow, Undo, UndoAction
+from ringward.proto.ringward.v1 import undo_pb2 as pb
+from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.compiled import CompiledSchema
+from ringward.storage.base import Head, RequiredSchema, Storage
+
+_MAX_CALLS = 1000  # in a summary; each may carry a reason of a kilobyte
+_ROWS_PER_MESSAGE = 500
+_MESSAGE_BYTES = 1_000_000  # attribute values can be large, and gRPC clients refuse 4 MiB by default
+_ACTIONS = {action: f"UNDO_ACTION_{action.name}" for action in UndoAction}
+
+
+class _PreparedUndo(NamedTuple):
+    """The selected changes, and the head and schema under which they were examined."""
+
+    undo: Undo
+    selection: Selection
+    head: Head
+    plan: Plan
+
+
+class UndoService:
+    """Implements the Undo service.
+
+    Both handlers raise PermissionDenied without the role write-data, InvalidRequest for an incomplete request, NotFound
+    if no change matches, and as ``select`` and ``ensure_complete``.
+
+    Args:
+        retention_s: How long this node keeps entries of the history; 0 is for ever.
+    """
+
+    def __init__(self, storage: Storage, invoker: Invoker, *, retention_s: float) -> None:
+        self._storage = storage
+        self._invoker = invoker
+        self._retention_s = retention_s
+
+    async def plan(self, request: pb.UndoRequest) -> Responses:
+        """Stream what an undo would do, with the bans that it lifts."""
+        if request.plan_id:
+            raise InvalidRequest("plan_id is for Apply; leave it out to make a plan", ErrorCode.VALIDATION)
+        tenant = request.tenant_id
+        prepared = await self._prepare(request)
+        rows = await self._storage.history.plan_undo(tenant, prepared.undo)
+        async for message in _messages_of(rows, await self._lifted_bans(tenant, prepared.plan, rows)):
+            yield message
+        yield pb.UndoResponse(summary=_summary_of(prepared, rows))
+
+    async def apply(self, request: pb.UndoRequest) -> Responses:
+        """Commit an undo, then stream what it did.
+
+        It can also fail like any write.
+
+        Raises:
+            FailedPrecondition: The request's plan is of other changes, or of another schema version.
+        """
+        if not request.plan_id:
+            raise InvalidRequest("Apply needs the plan_id of a plan; call Plan first", ErrorCode.VALIDATION)
+        tenant = request.tenant_id
+        author = current_author()
+        prepared = await self._prepare(request)
+        version = prepared.head.schema_version
+        if request.plan_id != prepared.selection.plan_id(version):
+            raise _outdated(request.plan_id)
+        try:
+            async with self._invoker.writing(tenant):
+                schema = RequiredSchema(version, must_be_latest=True)
+                snapshot, rows = await self._storage.undo(tenant, prepared.undo, schema=schema, author=author)
+        except NotFound as error:
+            raise _outdated(request.plan_id) from error
+        async for message in _messages_of(rows, {}):
+            yield message
+        summary = _summary_of(prepared, rows)
+        summary.snap_token = encode_snap_token(snapshot, self._storage.mark)
+        summary.request_id = author.request_id
+        yield pb.UndoResponse(summary=summary)
+
+    async def _prepare(self, request: pb.UndoRequest) -> _PreparedUndo:
+        current_caller().require_role(Role.WRITE_DATA, "an undo")
+        tenant = request.tenant_id
+        where = _filter_of(request)
+        selection = await select(self._storage.history, tenant, where)
+        # Read after the entries: a pass of the retention raises its watermark before it removes any.
+        complete_since = await self._complete_since()
+        if where.since is not None:
+            ensure_complete(where.since, complete_since)
+        if not selection.ids:
+            raise _nothing_found(tenant, where)
+        ensure_complete(selection.since, complete_since)
+        head = await self._storage.head(tenant)
+        plan = await self._invoker.plan(tenant, latest_version(tenant, head))
+        doubtful = await doubtful_rows(
+            self._storage, tenant, selection, plan=plan, head=head.snapshot, complete_since=complete_since
+        )
+        keys = list(reversed(selection.first_entries))
+        undo = Undo(selection.ids, keys, doubtful, partial(_admits, plan.schema))
+        return _PreparedUndo(undo, selection, head, plan)
+
+    async def _complete_since(self) -> datetime | None:
+        """Return from when on the retention has certainly removed no entry; None if it never removes any."""
+        watermark = await self._storage.history.complete_since()
+        if not self._retention_s:
+            return watermark
+        # A retention may reach back beyond the year 1, which a datetime can't.
+        own = datetime.fromtimestamp(max(time.time() - self._retention_s, 0), UTC)
+        return max(own, watermark or own)
+
+    async def _lifted_bans(self, tenant: str, plan: Plan, rows: Sequence[RowUndo]) -> Mapping[RowKey, str]:
+        """Return the rows that are bans and restrict less after the undo, each with a permission that it restricts."""
+        facts = [SubjectFact(_fact_of(row.current)) for row in rows if row.current and _takes_away(row)]
+        if not facts:
+            return {}
+        reader = FactReader(self._storage, tenant, (await self._storage.head(tenant)).snapshot)
+        bans = await BanFinder(reader, plan, subject=None, facts=facts).bans()
+        return {ban.key: ban.denies for ban in bans}
+
+
+def _filter_of(request: pb.UndoRequest) -> HistoryFilter:
+    since = time_from_proto(request.since) if request.HasField("since") else None
+    until = time_from_proto(request.until) if request.HasField("until") else None
+    if not (request.request_id or (request.caller and since and until)):
+        raise InvalidRequest("an undo needs request_id, or caller with since and until", ErrorCode.VALIDATION)
+    if since and until and since > until:
+        raise InvalidRequest(f"since, {since.isoformat()}, is after until, {until.isoformat()}", ErrorCode.VALIDATION)
+    # An erasure gives the same text to the callers and request ids of different people.
+    if REDACTED in request.request_id or REDACTED in request.caller:
+        raise InvalidRequest(f"{REDACTED} may stand for several calls or callers", ErrorCode.VALIDATION)
+    return HistoryFilter(caller=request.caller, request_id=request.request_id, since=since, until=until)
+
+
+def _nothing_found(tenant: str, where: HistoryFilter) -> NotFound:
+    names = (("the request id", where.request_id), ("the caller", where.caller))
+    given = " and ".join(f"{name} {value[:200]!r}" for name, value in names if value)
+    times = " at those times" if where.since or where.until else ""
+    return NotFound(
+        f"the history of tenant {tenant!r} has no change of a relationship or attribute with {given}{times};"
+        " a write that changed nothing has no entry, and old entries are removed",
+        ErrorCode.NOT_FOUND,
+    )
+
+
+def _outdated(plan_id: str) -> FailedPrecondition:
+    cause = "other changes match now, or the schema has changed"
+    return FailedPrecondition(f"the plan {plan_id[:200]!r} is outdated: {cause}; nothing was undone, so plan again")
+
+
+def _admits(schema: CompiledSchema, row: StoredRow) -> bool:
+    try:
+        if isinstance(row, Attribute):
+            admit_attribute(schema, row)
+        else:
+            admit_tuple(schema, row.key)
+    except (NotFound, InvalidRequest):
+        return False
+    return True
+
+
+def _takes_away(row: RowUndo) -> bool:
+    """Return whether the undo removes the current row, replaces its value, or leaves it less time."""
+    if row.action is not UndoAction.RESTORE:
+        return row.action is UndoAction.REMOVE
+    if isinstance(row.earlier, Relationship) and isinstance(row.current, Relationship):
+        return row.earlier.period.union(row.current.period) != row.earlier.period
+    return True
+
+
+def _fact_of(row: StoredRow) -> RelationTuple | Attribute:
+    return row.key if isinstance(row, Relationship) else row
+
+
+async def _messages_of(rows: Sequence[RowUndo], bans: Mapping[RowKey, str]) -> AsyncIterator[pb.UndoResponse]:
+    message = pb.UndoResponse()
+    size_bytes = 0
+    for row in rows:
+        added = message.rows.add(action=_ACTIONS[row.action], key=_text_of_key(row.key))
+        if row.earlier:
+            added.earlier = str(row.earlier)
+        if row.current:
+            added.current = str(row.current)
+        if row.obstacle:
+            added.obstacle = getattr(pb, f"UNDO_OBSTACLE_{row.obstacle.name}")
+        if row.changed_by:
+            added.changed_by.CopyFrom(entry_to_proto(row.changed_by))
+        if row.key in bans:
+            added.lifts_ban = bans[row.key]
+        size_bytes += added.ByteSize()
+        if len(message.rows) == _ROWS_PER_MESSAGE or size_bytes >= _MESSAGE_BYTES:
+            yield message
+            await give_way()
+            message = pb.UndoResponse()
+            size_bytes = 0
+    if message.rows:
+        yield message
+
+
+def _text_of_key(key: RowKey) -> str:
+    return f"{key.entity_type}:{key.entity_id}${key.name}" if isinstance(key, EntityAttribute) else str(key)
+
+
+def _summary_of(prepared: _PreparedUndo, rows: Sequence[RowUndo]) -> pb.UndoSummary:
+    selection = prepared.selection
+    counts = Counter(row.action for row in rows)
+    calls = sorted(selection.calls.items(), key=lambda each: each[1].since)
+    return pb.UndoSummary(
+        calls=[
+            pb.UndoneCall(
+                author=author_to_proto(author),
+                since=time_to_proto(call.since),
+                until=time_to_proto(call.until),
+                written=call.written,
+                deleted=call.deleted,
+            )
+            for author, call in calls[:_MAX_CALLS]
+        ],
+        call_count=len(calls),
+        restored=counts[UndoAction.RESTORE],
+        removed=counts[UndoAction.REMOVE],
+        left=counts[UndoAction.LEAVE],
+        ended=counts[UndoAction.ENDED],
+        other_changes=selection.other_changes,
+        since=time_to_proto(selection.since),
+        until=time_to_proto(selection.until),
+        plan_id=selection.plan_id(prepared.head.schema_version),
+    )

@@ -1,0 +1,89 @@
+"""Converts between rows of the history table, which has the same columns in both stores, and entries."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, NamedTuple
+
+from ringward.model.attributes import Attribute
+from ringward.model.history import Author, HistoryEntry, ItemKind
+from ringward.model.tuples import RelationTuple
+from ringward.storage.base import StoredVersion
+from ringward.storage.encoding import decode_value
+from ringward.storage.schedule import decode_period
+from ringward.storage.tables import TUPLES
+
+KIND = f"(CASE WHEN kind = {ItemKind.TENANT:d} AND relation <> '' THEN {ItemKind.ERASURE:d} ELSE kind END)"
+"""SQL for the kind of a row. An erasure is stored as a write of the tenant, a kind that earlier releases can read."""
+
+COLUMNS = (
+    f"changed_at, id, {KIND}, is_deletion, caller, request_id, reason, value_kind, value, {', '.join(TUPLES.columns)}"
+)
+"""SQL for the columns that ``entry_of`` takes."""
+
+SCHEMA_ENTRIES = f"""
+SELECT relation, changed_at FROM ringward.history
+WHERE tenant = $1 AND entity_type = '' AND entity_id = '' AND kind = {ItemKind.SCHEMA:d}
+"""  # noqa: S608 - a number
+"""SQL for the schema versions of a tenant that have an entry, each with its time."""
+
+_BUNDLE_SEPARATOR = "\x1e\x1e"  # between the reason and the bundle; a new column would stop logical subscribers
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class HistoryPosition(NamedTuple):
+    """The sort key of a row, which is the same in every index."""
+
+    time: datetime
+    id: int
+
+    def __str__(self) -> str:
+        return f"{microseconds_of(self.time)}-{self.id}"
+
+
+def entry_of(tenant: str, row: Sequence[Any]) -> HistoryEntry:
+    """Return the entry for a row that has ``COLUMNS``."""
+    time, id_, number, is_deletion, caller, request_id, reason, value_kind, value, *key = row
+    kind = ItemKind(number)
+    item: RelationTuple | Attribute | str
+    match kind:
+        case ItemKind.RELATIONSHIP:
+            item = RelationTuple(*key)
+        case ItemKind.ATTRIBUTE:
+            item = Attribute(key[0], key[1], key[2], decode_value(value_kind, value))
+        case ItemKind.SCHEMA | ItemKind.BUNDLE | ItemKind.ERASURE:
+            item = key[2]
+        case ItemKind.TENANT:
+            item = tenant
+    reason, separator, bundle = reason.rpartition(_BUNDLE_SEPARATOR)
+    # Without a separator, ``rpartition`` has put the whole reason into ``bundle``.
+    author = Author(caller, request_id, reason, bundle) if separator else Author(caller, request_id, bundle)
+    is_deletion = bool(is_deletion) or kind is ItemKind.ERASURE
+    period = decode_period(value if kind is ItemKind.RELATIONSHIP else None)
+    return HistoryEntry(str(HistoryPosition(time, id_)), time, kind, is_deletion, item, author, period)
+
+
+def stored_author(author: Author) -> tuple[str, str, str]:
+    """Return the columns ``caller``, ``request_id`` and ``reason`` for an author."""
+    caller, request_id, reason, bundle = author
+    if bundle or _BUNDLE_SEPARATOR in reason:
+        reason += _BUNDLE_SEPARATOR + bundle.replace(_BUNDLE_SEPARATOR[0], " ")
+    return caller, request_id, reason
+
+
+def stored_versions(created: Mapping[str, datetime], recorded: Mapping[str, datetime]) -> Sequence[StoredVersion]:
+    """Return the result of ``SchemaStore.stored_times``, given the times of all versions and of their entries."""
+    return [
+        StoredVersion(version, recorded.get(version, time), version in recorded) for version, time in created.items()
+    ]
+
+
+def microseconds_of(time: datetime) -> int:
+    """Return a time as microseconds since 1970."""
+    return (time - _EPOCH) // timedelta(microseconds=1)
+
+
+def time_of(microseconds: int) -> datetime:
+    """Return the time for microseconds since 1970."""
+    return _EPOCH + timedelta(microseconds=microseconds)

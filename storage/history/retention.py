@@ -1,0 +1,92 @@
+"""Decides which old entries the retention removes, and records up to which time it may have removed any.
+
+The nodes of a database may have different retentions, and a retention can be raised. So a node's own setting doesn't
+tell it which entries are complete, but the *watermark* does. That is an entry of a placeholder tenant, whose column
+``value`` has the time. Like the mark of an erasure, it is written by the trigger of ``deletions_of_tenants``, since a
+node's role may lack the right to insert entries.
+"""
+# ruff: noqa: S608 - names in statements are constants
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from datetime import datetime
+
+from ringward.model.history import ItemKind
+from ringward.storage.history.entries import time_of
+from ringward.storage.history.scans import Sql, SqlRunner, windows
+from ringward.storage.tables import TUPLES
+
+WATERMARK_TENANT = "(retention)"  # no tenant's id has parentheses
+
+# OFFSET keeps PostgreSQL from hashing the whole table for each window.
+_IS_STORED = f"""EXISTS (
+    SELECT 1 FROM ringward.{{}} AS stored
+    WHERE stored.expired = '{2**63 - 1}' AND stored.tenant = history.tenant AND {{}} LIMIT 1 OFFSET 0
+)"""
+_SAME_TUPLE = " AND ".join(f"stored.{column} = history.{column}" for column in TUPLES.columns)
+_SAME_VALUE = """stored.entity_type = history.entity_type AND stored.entity_id = history.entity_id
+    AND stored.name = history.relation AND stored.value = history.value"""
+
+IS_REMOVABLE = f"""CASE
+    WHEN kind = {ItemKind.RELATIONSHIP:d}
+        THEN NOT {_IS_STORED.format("tuples", _SAME_TUPLE)} AND NOT {_IS_STORED.format("schedule", _SAME_TUPLE)}
+    WHEN is_deletion THEN kind <> {ItemKind.TENANT:d}
+    WHEN kind = {ItemKind.ATTRIBUTE:d} THEN NOT {_IS_STORED.format("attributes", _SAME_VALUE)}
+    ELSE kind <> {ItemKind.SCHEMA:d}
+END"""
+"""SQL for the rows that the retention applies to.
+
+Entries of a relationship or value that is still stored are kept, since they say who granted it. That includes the
+relationship's earlier deletions, which tell its earlier grants from the present one. The deletion of a tenant is kept
+because it must outlast the tenant's records in the decision log. Only the entry of a schema version says when a
+restore has stored it.
+"""
+
+_FULL_PASS_S = 86_400
+_OF_WATERMARK = f"tenant = '{WATERMARK_TENANT}'"
+
+
+class RetentionProgress:
+    """Remembers up to which time old entries were examined, since the retention may keep millions of them.
+
+    All entries are examined again once a day, or after the retention if that is shorter. Times are microseconds since
+    1970.
+    """
+
+    def __init__(self) -> None:
+        self._examined_us = self._full_pass_us = 0
+
+    def start_of_pass(self, end_us: int, retention_s: float) -> int:
+        """Return the time from which a pass has to examine entries."""
+        is_due = abs(end_us - self._full_pass_us) >= min(retention_s, _FULL_PASS_S) * 1e6
+        return 0 if is_due else self._examined_us
+
+    def finish_pass(self, start_us: int, end_us: int) -> None:
+        """Record a complete pass."""
+        self._examined_us = end_us
+        if not start_us:
+            self._full_pass_us = end_us
+
+
+def windows_between(runner: SqlRunner, tenant: str, start: object, end: object) -> AsyncIterator[Sql]:
+    """Yield the windows of a tenant's entries between two times, given as the store has them; the end is exclusive."""
+    return windows(runner, "history", tenant, after=(start, 0), until=(end, 0))  # ids begin at 1
+
+
+async def raise_watermark(runner: SqlRunner, end_us: int) -> None:
+    """Record that entries before a time may be removed from now on; the watermark never falls."""
+    table = "ringward.deletions_of_tenants"
+    exists = f"EXISTS (SELECT 1 FROM ringward.history WHERE {_OF_WATERMARK})"
+    update = f"UPDATE ringward.history SET value = $1 WHERE {_OF_WATERMARK} AND coalesce(value, '') < $1"
+    await runner.execute(
+        Sql(f"INSERT INTO {table} (tenant) SELECT '{WATERMARK_TENANT}' WHERE NOT {exists}"),
+        Sql(f"DELETE FROM {table} WHERE {_OF_WATERMARK}"),
+        Sql(update, (f"{end_us:020d}",)),  # padded, so that texts compare like times
+    )
+
+
+async def read_watermark(runner: SqlRunner) -> datetime | None:
+    """See ``HistoryStore.complete_since``."""
+    ((value,),) = await runner.fetch(Sql(f"SELECT max(value) FROM ringward.history WHERE {_OF_WATERMARK}"))
+    return None if value is None else time_of(int(value))
