@@ -68,6 +68,9 @@ class PastClient(NodeClient):
         try:
             response = super().perform(step._replace(method=_ASK, request=request, response=PastResponse), sleep)
         except CallFailed as error:
+            # Drop this reason, which a narrowed read takes for a sign of an old release.
+            if error.reason == "ERROR_CODE_INVALID_CONTINUOUS_TOKEN":
+                raise CallFailed(str(error), error.code) from error
             if error.code is not grpc.StatusCode.UNIMPLEMENTED:
                 raise
             text = f"{self.address} cannot answer for a past moment; use the gRPC port of a node newer than 0.5.0"
@@ -84,5 +87,4 @@ class PastClient(NodeClient):
         self.moment = moment
         if self._template.HasField("time"):
             self._template.time.CopyFrom(moment.time)
-        schema = f"schema version {moment.schema_version}" if moment.schema_version else "no schema"
-        _log.info(f"as of {moment.time.ToJsonString()}, with {schema}")
+        _log.info(f"as of {moment.time.ToJsonString()}, with schema version {moment.schema_version}")

@@ -84,7 +84,7 @@ def undo(node: NodeClient, *, dry_run: bool, yes: bool, output: str, **given: An
         _show_result(node, result, plan, output=output)
         raise click.exceptions.Exit(_NOT_UNDONE if result.summary.left else 0)
     if output != "text":
-        print_one(_value_of(node, plan, is_applied=False), "", output)
+        _print_json(node, to_object(plan), is_applied=False)
     if not may_apply:
         raise click.exceptions.Exit(_NOT_UNDONE if plan.summary.left else 0)
     if not will_ask:
@@ -140,19 +140,20 @@ def _show_result(node: NodeClient, result: pb.UndoResponse, plan: pb.UndoRespons
         if output == "text":
             click.echo(printable(result_text(result, plan)))
             return
-        value = _value_of(node, result, is_applied=True)
+        value = to_object(result)
         # Only a plan names the bans, and the reader of the JSON sees no plan.
         bans = {row.key: row.lifts_ban for row in plan.rows if row.lifts_ban}
         for row in value["rows"]:
             if row["action"] in {"UNDO_ACTION_RESTORE", "UNDO_ACTION_REMOVE"}:
                 row["lifts_ban"] = bans.get(row["key"], "")
         value["not_as_planned"] = [row.key for row in differences(result, plan)]
-        print_one(value, "", output)
+        _print_json(node, value, is_applied=True)
     finally:
         # The undo is committed, so print its id even if standard output fails.
         if has_work(result.summary):
             say_undo_command(node)
 
 
-def _value_of(node: NodeClient, response: pb.UndoResponse, *, is_applied: bool) -> dict[str, Any]:
-    return {"address": node.address, "tenant": node.tenant, "applied": is_applied, **to_object(response)}
+def _print_json(node: NodeClient, fields: dict[str, Any], *, is_applied: bool) -> None:
+    """Print a plan or a result on one line: indenting tens of thousands of rows would double the time."""
+    print_one({"address": node.address, "tenant": node.tenant, "applied": is_applied, **fields}, "", "jsonl")
