@@ -20,7 +20,7 @@ def test_watched_changes_are_made_at_another_node_too(run: Run, address: str, tm
         def ringward(place: str, *words: str, stdin: str | None = None) -> str:
             result = run(*words, "--address", place, "--tenant", "copied", stdin=stdin)
             assert result.exit_code == 0, result.output
-            return result.output
+            return result.stdout
 
         for place in (address, other):
             ringward(place, "schema", "write", "-", stdin=SCHEMA)

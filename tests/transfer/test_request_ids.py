@@ -52,6 +52,15 @@ def test_all_calls_have_one_id_and_the_next_import_another(run, ringward, table)
     assert printed_id(ringward("import", table).stderr) != command[2]
 
 
+def test_the_printed_command_undoes_a_resumed_import_and_leaves_earlier_rows(run, ringward, table):
+    ringward("data", "write", ROWS[0])
+    with interrupted(after=2):
+        ringward("import", table, "--calls", "1", code=130)
+    [command] = undo_commands(ringward("import", table).stderr)
+    assert run(*command, "--yes").exit_code == 0
+    assert ringward("data", "read").stdout.split() == ROWS[:1]
+
+
 def test_an_import_that_writes_nothing_prints_no_id(ringward, table):
     assert "to undo" not in ringward("import", table, "--dry-run").stderr
     Path(table).write_text("entity,relation,subject\ndocument:1,ownr,user:ann\n")

@@ -116,7 +116,7 @@ def test_delete_that_also_matches_a_userset_is_rejected(ringward: Run) -> None:
 def test_changes_are_watched(run: Run, address: str, tmp_path: Path) -> None:
     at = ("--address", address, "--tenant", "watched")
     run("schema", "write", "-", *at, stdin="entity user {}\nentity team { relation member @user }")
-    before = json.loads(run("data", "write", "team:a#member@user:ann", *at, "--output", "json").output)["snap_token"]
+    before = json.loads(run("data", "write", "team:a#member@user:ann", *at, "--output", "json").stdout)["snap_token"]
     run("data", "delete", "team:a#member@user:ann", *at)
     with started("data", "watch", "--since", before, *at, home=tmp_path) as process:
         assert read_until(process, "ann") == "- team:a#member@user:ann\n"
