@@ -239,6 +239,9 @@ class TimeReader(Protocol):
     Garbage collection removes the times of old transactions, except for one transaction per hour.
     """
 
+    async def now(self) -> datetime:
+        """Return the time of the clock that dates transactions."""
+
     async def snapshot_at(self, time: datetime) -> Snapshot:
         """Return the state at a time; for a future time the newest.
 
@@ -493,9 +496,9 @@ class HistoryStore(Protocol):
     async def remove(self, retention_s: float) -> int:
         """Remove the entries of all tenants that are older than ``retention_s``; return how many were removed.
 
-        These entries are kept at any age: schema versions, deletions of tenants, all entries of a relationship that
-        still holds or is pending, and the writes of an attribute's present value. Once that relationship or value is
-        deleted, its old entries may stay for another day, or for ``retention_s`` if that is shorter.
+        These entries are kept at any age: deletions of tenants, all entries of a relationship that still holds or is
+        pending, and the writes of an attribute's present value. Once that relationship or value is deleted, its old
+        entries may stay for another day, or for ``retention_s`` if that is shorter.
         """
 
     async def complete_since(self) -> datetime | None:
@@ -504,14 +507,26 @@ class HistoryStore(Protocol):
     async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
         """Count the erasure of a subject as unfinished, until ``Storage.erase`` succeeds or the tenant is deleted.
 
-        This is a commit without changes, which waits for a running undo.
+        It waits for a running undo.
         """
 
     async def unfinished_erasures(self, tenant: str) -> Sequence[EntityRef]:
         """Return the subjects whose erasure is running or was interrupted."""
 
+    async def erasures_without_trace(self, tenant: str) -> Sequence[datetime]:
+        """Return the times of the erasures by earlier releases, which kept bans without any entry."""
+
     async def plan_undo(self, tenant: str, undo: Undo) -> Sequence[RowUndo]:
         """Return what ``Storage.undo`` would do now, without changing anything."""
+
+
+async def newest_entry(store: HistoryStore, tenant: str, where: HistoryFilter) -> HistoryEntry | None:
+    """Return the newest entry that matches a filter; None if there is none."""
+    page = await store.read(tenant, where, PageRequest(1))
+    # The store scans a limited number of entries for each page, so an empty page need not be the last.
+    while page.next_token and not page.items:
+        page = await store.read(tenant, where, PageRequest(1, page.next_token))
+    return page.items[0] if page.items else None
 
 
 # --- the store as a whole ---

@@ -1,4 +1,8 @@
-"""Converts between rows of the history table, which has the same columns in both stores, and entries."""
+"""Converts between rows of the history table, which has the same columns in both stores, and entries.
+
+Some rows are *hidden*: pages leave them out, and they have no author. They keep what an undo or a question about the
+past needs to know after an erasure or the retention has removed an entry.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,12 @@ COLUMNS = (
     f"changed_at, id, {KIND}, is_deletion, caller, request_id, reason, value_kind, value, {', '.join(TUPLES.columns)}"
 )
 """SQL for the columns that ``entry_of`` takes."""
+
+IS_HIDDEN = "(caller = '(hidden)' AND request_id = '')"  # every call has a request id
+"""SQL for the hidden rows."""
+
+HIDE = "caller = '(hidden)', request_id = '', reason = ''"
+"""SQL for the assignments that hide a row."""
 
 SCHEMA_ENTRIES = f"""
 SELECT relation, changed_at FROM ringward.history

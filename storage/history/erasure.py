@@ -5,8 +5,11 @@ removes the rows therefore adds a row to ``deletions_of_tenants``, which every r
 for this tenant alone: snapshots that see the subject's deletion stay valid. An erasure that removes no rows adds none.
 
 Until then the history still has the subject's entries, and an interrupted erasure may never get there. So an erasure
-begins by adding a *mark*, which keeps an undo from restoring them. The mark is an entry that pages leave out. Its
-entity is the subject, so every release removes it together with the subject's other entries.
+begins by adding a *mark*, which keeps an undo from restoring them. The mark is a hidden entry whose entity is the
+subject, so every release removes it together with the subject's other entries.
+
+A relationship of the subject may stay stored, such as a ban. Its newest entry is hidden instead of removed, or an undo
+would take a later change of its times for its creation, and delete it.
 """
 # ruff: noqa: S608 - names in statements are constants
 
@@ -18,9 +21,11 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 
 from ringward.model.erasure import Erasure, is_distinctive
-from ringward.model.history import UNKNOWN_AUTHOR, Author, ItemKind
+from ringward.model.history import Author, ItemKind
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
+from ringward.storage.history.entries import HIDE, IS_HIDDEN, KIND
+from ringward.storage.history.retention import IS_REMOVABLE
 from ringward.storage.history.scans import Sql, SqlRunner, windows
 from ringward.storage.tables import TUPLES
 
@@ -30,6 +35,17 @@ IS_MARK = "(subject_type = '(erasure)' AND subject_id = '')"  # no type has pare
 MARKS = f"SELECT DISTINCT entity_type, entity_id FROM ringward.history WHERE tenant = $1 AND {IS_MARK}"
 """SQL for the subjects of a tenant's unfinished erasures."""
 
+WITHOUT_TRACE = f"""
+SELECT changed_at FROM ringward.history
+WHERE tenant = $1 AND entity_type = '' AND entity_id = '' AND {KIND} = {ItemKind.ERASURE:d} AND value IS NULL
+"""
+"""SQL for the times of a tenant's erasures by earlier releases, whose entries have no ``value``."""
+
+_SAME_ROW = " AND ".join(f"newer.{column} = history.{column}" for column in ("tenant", *TUPLES.columns))
+_IS_NEWEST_OF_STORED = f"""CASE WHEN kind = {ItemKind.RELATIONSHIP:d} AND NOT ({IS_REMOVABLE}) THEN NOT EXISTS (
+    SELECT 1 FROM ringward.history AS newer
+    WHERE {_SAME_ROW} AND (newer.changed_at, newer.id) > (history.changed_at, history.id)
+) ELSE false END"""
 _BOTH = ("entity", "subject")
 _SIDES = {"tuples": _BOTH, "schedule": _BOTH, "attributes": ("entity",)}
 _NO_TENANT = "'(erasure)'"  # no tenant's id has parentheses
@@ -45,9 +61,8 @@ async def add_mark(runner: SqlRunner, tenant: str, subject: EntityRef) -> None:
     A node's role may lack the right to insert entries. So this changes the one that a placeholder's trigger writes.
     """
     update = f"""UPDATE ringward.history SET tenant = $1, entity_type = $2, entity_id = $3, relation = $2,
-        subject_type = '(erasure)', is_deletion = false {_OF_PLACEHOLDER}"""
-    statements = (_ADD_PLACEHOLDER, _REMOVE_PLACEHOLDER, Sql(update, (tenant, *subject)))
-    await runner.commit(tenant, statements, UNKNOWN_AUTHOR)
+        subject_type = '(erasure)', is_deletion = false, {HIDE} {_OF_PLACEHOLDER}"""
+    await runner.execute(_ADD_PLACEHOLDER, _REMOVE_PLACEHOLDER, Sql(update, (tenant, *subject)), locking=tenant)
 
 
 async def read_unfinished(runner: SqlRunner, tenant: str) -> Sequence[EntityRef]:
@@ -126,7 +141,8 @@ class SubjectEraser:
             _ADD_PLACEHOLDER,
             Sql(horizon, (self._tenant, self._deletion)) if self._report.rows else _REMOVE_PLACEHOLDER,
             Sql(  # see ``entries.KIND``
-                f"UPDATE ringward.history SET tenant = $1, relation = $2, is_deletion = false {_OF_PLACEHOLDER}",
+                f"""UPDATE ringward.history SET tenant = $1, relation = $2, is_deletion = false, value = 'traces'
+                {_OF_PLACEHOLDER}""",
                 (self._tenant, self._mentions.subject.type),
             ),
         )
@@ -134,16 +150,16 @@ class SubjectEraser:
     async def _redact_history(self) -> None:
         """Count the subject's entries, and redact the authors and attribute values of the others."""
         texts = ("caller", "request_id", "reason", "value")
-        columns = ", ".join(("id", *TUPLES.columns, "kind", *texts))
+        columns = ", ".join(("id", *TUPLES.columns, "kind", *texts, IS_HIDDEN))
         async for window, rows in self._candidates("history", columns, [*texts, "entity_id", "subject_id"]):
             # Entries with the same author and value are redacted by one statement.
             alike: dict[tuple[Any, ...], list[int]] = defaultdict(list)
             for row in rows:
-                # A row has the id, the six columns of the key, the kind, and then ``texts``.
+                # A row has the id, the six columns of the key, the kind, ``texts``, and whether it is hidden.
                 if self._is_own(row[1:7]):
-                    self._report.history_entries += row[7] != ItemKind.TENANT  # a mark does not count
+                    self._report.history_entries += not row[-1]
                 else:
-                    alike[tuple(row[7:])].append(row[0])
+                    alike[tuple(row[7:-1])].append(row[0])
             for (kind, *names, text), ids in alike.items():
                 value = json.loads(text) if kind == ItemKind.ATTRIBUTE else None
                 author = self._mentions.redact_author(Author(*names))
@@ -206,7 +222,9 @@ class SubjectEraser:
             removals += [self._rows_of(side).after(delete, self._deletion) for side in sides]
         if is_written_again:
             self._remains("the subject was written again during the erasure; stop what writes it, and erase again")
-        entries = [self._rows_of(side).after("DELETE FROM ringward.history WHERE") for side in _BOTH]
+        remove = f"DELETE FROM ringward.history WHERE NOT {_IS_NEWEST_OF_STORED} AND"
+        hide = f"UPDATE ringward.history SET {HIDE} WHERE"
+        entries = [self._rows_of(side).after(statement) for statement in (remove, hide) for side in _BOTH]
         # Rows are removed only together with a new horizon, which ``_horizon_and_entry`` sets if rows were counted.
         return [*removals, *entries] if self._report.rows else entries
 

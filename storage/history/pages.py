@@ -13,8 +13,15 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple, Protocol
 
 from ringward.model.history import HistoryEntry, HistoryFilter, ItemKind
-from ringward.storage.history.entries import COLUMNS, KIND, HistoryPosition, entry_of, microseconds_of, time_of
-from ringward.storage.history.erasure import IS_MARK
+from ringward.storage.history.entries import (
+    COLUMNS,
+    IS_HIDDEN,
+    KIND,
+    HistoryPosition,
+    entry_of,
+    microseconds_of,
+    time_of,
+)
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tables import TUPLES
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
@@ -144,7 +151,7 @@ class _HistoryScan:
 
     async def _matches(self, start: HistoryPosition, end: HistoryPosition, limit: int) -> Sequence[Sequence[Any]]:
         equal = {**self._key, **self._others}
-        tests = (*self._tests, f"NOT {IS_MARK}")
+        tests = (*self._tests, f"NOT {IS_HIDDEN}")
         statement = f"{self._select(COLUMNS, equal, tests)} LIMIT ${5 + len(equal)}"
         return await self._table.fetch(statement, (*start, *end, *equal.values(), limit))
 

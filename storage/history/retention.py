@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator
 from datetime import datetime
 
 from ringward.model.history import ItemKind
-from ringward.storage.history.entries import time_of
+from ringward.storage.history.entries import IS_HIDDEN, time_of
 from ringward.storage.history.scans import Sql, SqlRunner, windows
 from ringward.storage.tables import TUPLES
 
@@ -39,9 +39,13 @@ END"""
 
 Entries of a relationship or value that is still stored are kept, since they say who granted it. That includes the
 relationship's earlier deletions, which tell its earlier grants from the present one. The deletion of a tenant is kept
-because it must outlast the tenant's records in the decision log. Only the entry of a schema version says when a
-restore has stored it.
+because it must outlast the tenant's records in the decision log. The entry of a schema version is hidden instead
+of removed, since only it says when a restore has stored the version.
 """
+
+OLD_SCHEMA_ENTRIES = f"""tenant = $1 AND entity_type = '' AND entity_id = '' AND changed_at < $2
+    AND kind = {ItemKind.SCHEMA:d} AND NOT {IS_HIDDEN}"""
+"""SQL for the entries that the retention hides, given a tenant and a time."""
 
 _FULL_PASS_S = 86_400
 _OF_WATERMARK = f"tenant = '{WATERMARK_TENANT}'"

@@ -58,8 +58,12 @@ class SqlRunner(Protocol):
     async def fetch(self, statement: Sql) -> Sequence[Sequence[Any]]:
         """Return the rows of a query."""
 
-    async def execute(self, *statements: Sql) -> int:
-        """Run statements in a transaction of their own; return how many rows they changed."""
+    async def execute(self, *statements: Sql, locking: str = "") -> int:
+        """Run statements in a transaction of their own; return how many rows they changed.
+
+        Args:
+            locking: A tenant whose writes must not run meanwhile.
+        """
 
     async def commit(self, tenant: str, statements: Sequence[Sql], author: Author) -> Sequence[int]:
         """Run statements as one commit that excludes the tenant's other writes; return the rows changed by each."""

@@ -10,27 +10,29 @@ from ringward.model.history import HistoryEntry, HistoryFilter
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo
-from ringward.storage.history.entries import microseconds_of, time_of
-from ringward.storage.history.erasure import add_mark, read_unfinished
+from ringward.storage.history.entries import HIDE, microseconds_of, time_of
+from ringward.storage.history.erasure import WITHOUT_TRACE, add_mark, read_unfinished
 from ringward.storage.history.pages import read_history
 from ringward.storage.history.retention import (
     IS_REMOVABLE,
+    OLD_SCHEMA_ENTRIES,
     WATERMARK_TENANT,
     RetentionProgress,
     raise_watermark,
     read_watermark,
     windows_between,
 )
-from ringward.storage.history.scans import SqlRunner
+from ringward.storage.history.scans import Sql, SqlRunner
 from ringward.storage.history.undo import parts_of
 from ringward.storage.reads import Page, PageRequest
-from ringward.storage.sqlite.layout import microseconds
+from ringward.storage.sqlite.layout import for_sqlite, microseconds
 from ringward.storage.sqlite.reader import Reader
 from ringward.storage.sqlite.undo import decide_undo
 from ringward.storage.sqlite.writer import SqliteWriter
 
 _NEXT_TENANT = "SELECT tenant, changed_at FROM history WHERE tenant > ? ORDER BY tenant, changed_at LIMIT 1"
 _HAS_ENTRY = "SELECT 1 FROM history WHERE tenant = ? AND changed_at >= ? AND changed_at < ? LIMIT 1"
+_HIDE = f"UPDATE history INDEXED BY history_by_entity SET {HIDE} WHERE {OLD_SCHEMA_ENTRIES}"  # noqa: S608 - constants
 _REMOVE = f"DELETE FROM history WHERE {IS_REMOVABLE} AND"  # noqa: S608 - a constant
 
 
@@ -78,6 +80,7 @@ class SqliteHistory:
                 if not is_marked:
                     await raise_watermark(self._runner, end_us)
                     is_marked = True
+                removed += await self._runner.execute(Sql(_HIDE, (tenant, end_us)))
                 async for window in windows_between(self._runner, tenant, start_us, end_us):
                     removed += await self._runner.execute(window.after(_REMOVE))
             await give_way()
@@ -95,6 +98,10 @@ class SqliteHistory:
     async def unfinished_erasures(self, tenant: str) -> Sequence[EntityRef]:
         """See HistoryStore."""
         return await read_unfinished(self._runner, tenant)
+
+    async def erasures_without_trace(self, tenant: str) -> Sequence[datetime]:
+        """See HistoryStore."""
+        return [time for (time,) in await self.fetch(*for_sqlite(Sql(WITHOUT_TRACE, (tenant,))))]
 
     async def plan_undo(self, tenant: str, undo: Undo) -> Sequence[RowUndo]:
         """See HistoryStore.

@@ -37,7 +37,7 @@ class SqliteRunner:
         await give_way()
         return self._reader.rows(*for_sqlite(statement))
 
-    async def execute(self, *statements: Sql) -> int:
+    async def execute(self, *statements: Sql, locking: str = "") -> int:  # noqa: ARG002 - one writer at a time
         """See SqlRunner."""
         return sum(await self._writer.run(lambda connection: _execute(connection, statements)))
 

@@ -98,7 +98,7 @@ class SqliteStorage:
         self.schedule: ScheduleStore = schedule
         self.keys: KeyScanner = SqliteKeyScanner(reader, commit_range, feed)
         self.feed: ChangeFeed = feed
-        self.times: TimeReader = SqliteTimeReader(reader, commit_range, feed)
+        self.times: TimeReader = SqliteTimeReader(reader, commit_range, feed, clock)
         self.schemas: SchemaStore = self._schemas
         self.tenants: TenantStore = SqliteTenants(reader, commit_range, committer)
         self.bundles: BundleStore = SqliteBundles(reader, committer)

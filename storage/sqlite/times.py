@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
@@ -13,7 +13,7 @@ from ringward.model.turns import give_way
 from ringward.storage.base import StoredSince, state_expired
 from ringward.storage.schedule import PENDING
 from ringward.storage.sqlite.feed import SqliteChangeReader
-from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
+from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT, microseconds
 from ringward.storage.sqlite.reader import CommitRange, Execute, Reader
 from ringward.storage.tables import TUPLES
 
@@ -42,10 +42,17 @@ _FACTS_PER_TURN = 50  # about a millisecond
 class SqliteTimeReader:
     """Reads the times of commits."""
 
-    def __init__(self, reader: Reader, commit_range: CommitRange, feed: SqliteChangeReader) -> None:
+    def __init__(
+        self, reader: Reader, commit_range: CommitRange, feed: SqliteChangeReader, clock: Callable[[], float]
+    ) -> None:
+        self._clock = clock
         self._feed = feed
         self._reader = reader
         self._commit_range = commit_range
+
+    async def now(self) -> datetime:
+        """See TimeReader."""
+        return _time_of(microseconds(self._clock()))
 
     async def snapshot_at(self, time: datetime) -> Snapshot:
         """See TimeReader.

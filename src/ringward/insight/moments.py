@@ -22,8 +22,7 @@ from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, SnapshotE
 from ringward.model.history import HistoryFilter
 from ringward.model.periods import text_of_time
 from ringward.model.snapshot import Snapshot, encode_snap_token
-from ringward.storage.base import Storage, StoredVersion
-from ringward.storage.reads import PageRequest
+from ringward.storage.base import Storage, StoredVersion, newest_entry
 
 T = TypeVar("T")
 
@@ -45,15 +44,17 @@ class Moment(NamedTuple):
     latest_version: str
 
 
+def version_at(versions: Sequence[StoredVersion], time: datetime) -> str:
+    """Return the version that was the latest at a time; empty if there was none."""
+    return next((each.version for each in reversed(versions) if each.time <= time), "")
+
+
 class Moments:
     """Answers questions about past moments of one store."""
 
-    def __init__(
-        self, store: Storage, invoker: Invoker, now: Callable[[], datetime] = lambda: datetime.now(UTC)
-    ) -> None:
+    def __init__(self, store: Storage, invoker: Invoker) -> None:
         self._store = store
         self._resolver = invoker.resolver
-        self._now = now
 
     async def answer(
         self,
@@ -90,7 +91,7 @@ class Moments:
             snapshot, time = await self._state_of_token(tenant, as_of, versions[0])
             version = await self._version_at(tenant, versions, time)
         else:
-            time = self._not_in_future(as_of)
+            time = await self._not_in_future(as_of)
             version = await self._version_at(tenant, versions, time)
             snapshot = await self._state_at(tenant, time)
         if time < await self._last_unfinished_erasure(tenant):
@@ -103,9 +104,9 @@ class Moments:
         token = encode_snap_token(snapshot, self._store.mark)
         return Moment(time, token, schema_version or version, "" if is_latest else versions[-1].version)
 
-    def _not_in_future(self, time: datetime) -> datetime:
+    async def _not_in_future(self, time: datetime) -> datetime:
         """Return a time, or the present if the caller's clock is a little ahead."""
-        now = self._now()
+        now = await self._store.times.now()
         if time > now + _CLOCK_SKEW:
             raise InvalidRequest(f"the time {time.isoformat()} lies in the future")
         return min(time, now)
@@ -144,19 +145,19 @@ class Moments:
 
     async def _version_at(self, tenant: str, versions: Sequence[StoredVersion], time: datetime) -> str:
         """Return the version that was the latest at a time, or raise NotFound."""
-        for version in reversed(versions):
-            if version.time <= time:
-                return version.version
+        if version := version_at(versions, time):
+            return version
         when = "at the snap token" if time == _LONG_AGO else f"at {text_of_time(time)}"
         message = f"tenant {tenant!r} had no schema {when}: it was created, created again or restored later"
         raise NotFound(message + await self._earliest_text(tenant), ErrorCode.SCHEMA_NOT_FOUND)
 
     async def _last_unfinished_erasure(self, tenant: str) -> datetime:
-        """Return when the data of a subject whose erasure is unfinished was last changed."""
+        """Return the time before which states show deleted data of a subject whose erasure is unfinished."""
         times = [_LONG_AGO]
         for subject in await self._store.history.unfinished_erasures(tenant):
-            newest = await self._store.history.read(tenant, HistoryFilter(involving=subject), PageRequest(1))
-            times += (entry.time for entry in newest.items)
+            deletions = HistoryFilter(involving=subject, is_deletion=True)
+            if entry := await newest_entry(self._store.history, tenant, deletions):
+                times.append(entry.time)
         return max(times)
 
     async def _earliest_text(self, tenant: str) -> str:

@@ -6,7 +6,6 @@ of their rows, and ``model/undo.py`` decides about each row. For Apply, that hap
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import UTC, datetime
@@ -121,9 +120,7 @@ class UndoService:
         ensure_complete(selection.since, complete_since)
         head = await self._storage.head(tenant)
         plan = await self._invoker.plan(tenant, latest_version(tenant, head))
-        doubtful = await doubtful_rows(
-            self._storage, tenant, selection, plan=plan, head=head.snapshot, complete_since=complete_since
-        )
+        doubtful = await doubtful_rows(self._storage, self._invoker, tenant, selection, complete_since=complete_since)
         keys = list(reversed(selection.first_entries))
         undo = Undo(selection.ids, keys, doubtful, partial(_admits, plan.schema))
         return _PreparedUndo(undo, selection, head, plan)
@@ -133,8 +130,9 @@ class UndoService:
         watermark = await self._storage.history.complete_since()
         if not self._retention_s:
             return watermark
+        now = await self._storage.times.now()
         # A retention may reach back beyond the year 1, which a datetime can't.
-        own = datetime.fromtimestamp(max(time.time() - self._retention_s, 0), UTC)
+        own = datetime.fromtimestamp(max(now.timestamp() - self._retention_s, 0), UTC)
         return max(own, watermark or own)
 
     async def _lifted_bans(self, tenant: str, plan: Plan, rows: Sequence[RowUndo]) -> Mapping[RowKey, str]:

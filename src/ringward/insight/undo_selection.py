@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import time
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from hashlib import blake2b
 
-from ringward.engine.plan import Plan
+from ringward.cluster.invoker.invoker import Invoker
 from ringward.insight.bans import ExcludedMembers
-from ringward.model.errors import FailedPrecondition, LimitExceeded
+from ringward.insight.moments import version_at
+from ringward.model.errors import FailedPrecondition, LimitExceeded, SnapshotExpired
 from ringward.model.history import SCHEDULE_AUTHOR, Author, HistoryEntry, HistoryFilter, ItemKind
-from ringward.model.periods import ALWAYS, text_of_time
-from ringward.model.snapshot import Snapshot
+from ringward.model.periods import ALWAYS, Period, text_of_time
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way, in_turns
 from ringward.model.undo import RowKey, key_of_entry
@@ -115,49 +115,52 @@ def ensure_complete(oldest: datetime, complete_since: datetime | None) -> None:
 
 
 async def doubtful_rows(
-    storage: Storage, tenant: str, selection: Selection, *, plan: Plan, head: Snapshot, complete_since: datetime | None
+    storage: Storage, invoker: Invoker, tenant: str, selection: Selection, *, complete_since: datetime | None
 ) -> set[RowKey]:
     """Return the relationships whose first selected write may have changed the times of a row without entries.
 
-    A relationship is stored without entries if it is older than the history, or is a ban that an erasure has kept. The
-    retention also removes the entries of one that has ended.
+    A relationship has no entries if it is older than the history, or is a ban that an earlier release has kept in an
+    erasure. The retention also removes the entries of one that has ended.
     """
-    first_version, *_ = await storage.schemas.stored_times(tenant)
-    has_lost_entries = complete_since is not None and first_version.time < complete_since
-    erasures = HistoryFilter(kinds=frozenset({ItemKind.ERASURE}), until=selection.until)
-    was_erased = await _has_entry(storage.history, tenant, erasures)
-    excluded = ExcludedMembers(plan)
-    now = time.time()
+    versions = await storage.schemas.stored_times(tenant)
+    is_older_than_history = not (versions and versions[0].is_in_history)
+    has_lost_entries = is_older_than_history or (complete_since is not None and versions[0].time < complete_since)
+    erased_at = [time for time in await storage.history.erasures_without_trace(tenant) if time < selection.until]
+    erased_under = {version_at(versions, time) for time in erased_at} - {""}
+    exclusions = [ExcludedMembers(await invoker.plan(tenant, version)) for version in erased_under]
+    if not (has_lost_entries or exclusions):
+        return set()
+    now = (await storage.times.now()).timestamp()
 
-    def is_in_doubt(row: RelationTuple, entry: HistoryEntry) -> bool:
-        if was_erased and excluded.may_be_ban(row):
+    def is_in_doubt(row: RelationTuple, period: Period) -> bool:
+        # Rows that are older than the history have no times, so a write without times would have left no entry.
+        if is_older_than_history and period != ALWAYS:
             return True
-        # Rows that are older than the history have no times. A write without times would have left no entry.
-        if not first_version.is_in_history and entry.period != ALWAYS:
-            return True
-        return has_lost_entries and entry.period.has_ended(now)
+        return (has_lost_entries and period.has_ended(now)) or any(each.may_be_ban(row) for each in exclusions)
 
-    doubtful: set[RowKey] = set()
+    rows: list[RelationTuple] = []
     async for entries in in_turns(list(selection.first_entries.values()), _PAGE_SIZE):
-        writes = {
-            entry.item: entry
-            for entry in entries
-            if isinstance(entry.item, RelationTuple) and not entry.is_deletion and is_in_doubt(entry.item, entry)
-        }
-        stored = await storage.times.stored_since(tenant, head, list(writes)) if writes else ()
-        for (row, entry), since in zip(writes.items(), stored, strict=True):
-            # Until garbage collection, the stored row itself shows that the write has created it.
-            if since is None or since.is_at_latest or since.time < entry.time:
-                doubtful.add(row)
-    return doubtful
+        writes = (entry for entry in entries if not entry.is_deletion)
+        rows += (
+            one.item for one in writes if isinstance(one.item, RelationTuple) and is_in_doubt(one.item, one.period)
+        )
+    try:
+        return await _stored_before(storage, tenant, rows, selection.since)
+    except SnapshotExpired:
+        return set(rows)
 
 
-async def _has_entry(history: HistoryStore, tenant: str, where: HistoryFilter) -> bool:
-    page = await history.read(tenant, where, PageRequest(1))
-    # The store scans a limited number of entries for each page, so an empty page need not be the last.
-    while page.next_token and not page.items:
-        page = await history.read(tenant, where, PageRequest(1, page.next_token))
-    return bool(page.items)
+async def _stored_before(storage: Storage, tenant: str, rows: Sequence[RelationTuple], time: datetime) -> set[RowKey]:
+    """Return the relationships that held or were pending right before a time, or raise SnapshotExpired."""
+    found: set[RowKey] = set()
+    if not rows:
+        return found
+    snapshot = await storage.times.snapshot_at(time - timedelta(microseconds=1))
+    async for some in in_turns(rows, _PAGE_SIZE):
+        times = await storage.times.stored_since(tenant, snapshot, some)
+        found.update(row for row, since in zip(some, times, strict=True) if since is not None)
+        found.update(await storage.schedule.read_periods(tenant, snapshot, some))
+    return found
 
 
 def _too_many(reached: datetime, newest: datetime) -> LimitExceeded:

@@ -105,7 +105,8 @@ class Undo:
         # New times are recorded as a plain write, so only an earlier entry can tell them from a new relationship.
         if first == 0 and not entries[0].is_deletion and key in self.doubtful:
             return left(UndoObstacle.UNKNOWN_TIMES)
-        if wanted == current:
+        # Two values that read the same after an erasure may differ.
+        if wanted == current and not _is_redacted(wanted):
             return RowUndo(key, UndoAction.ENDED, earlier, None) if earlier and not wanted else None
         if _is_erased(key, wanted, erasures):
             return left(UndoObstacle.ERASED)
@@ -150,11 +151,17 @@ def _in_effect(row: StoredRow | None, time: float) -> StoredRow | None:
 
 def _is_erased(key: RowKey, wanted: StoredRow | None, erasures: Sequence[SubjectMentions]) -> bool:
     """Return whether a row names a subject that is being erased, or would get a value that an erasure redacts."""
-    values: Sequence[object] = ()
-    if isinstance(wanted, Attribute):
-        value = wanted.value.value
-        values = value if isinstance(value, tuple) else (value,)
-    if any(isinstance(each, str) and REDACTED in each for each in values):
-        return True
     # A key has its entity at the places 0 and 1, and a relationship's has its subject at 3 and 4.
-    return any(each.subject in (key[:2], key[3:5]) or each.occurs_in(list(values)) for each in erasures)
+    is_named = any(each.subject in (key[:2], key[3:5]) or each.occurs_in(_values_of(wanted)) for each in erasures)
+    return is_named or _is_redacted(wanted)
+
+
+def _is_redacted(row: StoredRow | None) -> bool:
+    return any(isinstance(value, str) and REDACTED in value for value in _values_of(row))
+
+
+def _values_of(row: StoredRow | None) -> list[object]:
+    if not isinstance(row, Attribute):
+        return []
+    value = row.value.value
+    return [*value] if isinstance(value, tuple) else [value]

@@ -118,6 +118,11 @@ class PostgresTimeReader:
         self._writer = writer
         self._reads = reads
 
+    async def now(self) -> datetime:
+        """See TimeReader; raises as ``Pool.fetch``."""
+        ((time,),) = await self._writer.fetch("SELECT clock_timestamp()")
+        return cast("datetime", time)
+
     async def snapshot_at(self, time: datetime) -> Snapshot:
         """See TimeReader; also raises as ``Pool.fetch``."""
         (row,) = await self._writer.fetch(_STATE_AT, time)

@@ -15,18 +15,19 @@ from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo
 from ringward.storage.base import Changeset
-from ringward.storage.history.entries import COLUMNS, microseconds_of, stored_author, time_of
-from ringward.storage.history.erasure import MARKS, add_mark, read_unfinished
+from ringward.storage.history.entries import COLUMNS, HIDE, microseconds_of, stored_author, time_of
+from ringward.storage.history.erasure import MARKS, WITHOUT_TRACE, add_mark, read_unfinished
 from ringward.storage.history.pages import read_history
 from ringward.storage.history.retention import (
     IS_REMOVABLE,
+    OLD_SCHEMA_ENTRIES,
     WATERMARK_TENANT,
     RetentionProgress,
     raise_watermark,
     read_watermark,
     windows_between,
 )
-from ringward.storage.history.scans import SqlRunner
+from ringward.storage.history.scans import Sql, SqlRunner
 from ringward.storage.history.undo import KeyPart, UndoDecisions, parts_of
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.head_query import CLOCK
@@ -51,6 +52,10 @@ SELECT tenant FROM oldest WHERE changed_at < $2 AND (
 _TRY_LOCK = "SELECT pg_try_advisory_xact_lock(x'72776764'::int, 2)"  # beside the lock of garbage collection
 # Skips what the deletion of a tenant has locked, so that the two cannot deadlock.
 _REMOVE = "DELETE FROM ringward.history WHERE ctid = ANY (ARRAY(SELECT ctid FROM ringward.history WHERE"
+_HIDE = f"""
+UPDATE ringward.history SET {HIDE}
+WHERE ctid = ANY (ARRAY(SELECT ctid FROM ringward.history WHERE {OLD_SCHEMA_ENTRIES} FOR UPDATE SKIP LOCKED))
+"""  # noqa: S608 - constants
 _UNLESS_LOCKED = f"AND {IS_REMOVABLE} FOR UPDATE SKIP LOCKED))"
 
 # Parameters: $1 tenant, then the fields of a ``KeyPart``. The range and its order leave the planner only the index by
@@ -145,6 +150,7 @@ class PostgresHistory:
             if not is_marked:
                 await raise_watermark(self._runner, microseconds_of(end))
                 is_marked = True
+            removed += await self._runner.execute(Sql(_HIDE, (tenant, end)))
             async for window in windows_between(self._runner, tenant, time_of(start_us), end):
                 text, arguments = window.after(_REMOVE).then(_UNLESS_LOCKED)
                 async with self._pool.transaction(USE_INDEXES) as connection:
@@ -165,6 +171,10 @@ class PostgresHistory:
     async def unfinished_erasures(self, tenant: str) -> Sequence[EntityRef]:
         """See HistoryStore."""
         return await read_unfinished(self._runner, tenant)
+
+    async def erasures_without_trace(self, tenant: str) -> Sequence[datetime]:
+        """See HistoryStore."""
+        return [time for (time,) in await self._pool.fetch(WITHOUT_TRACE, tenant)]
 
     async def plan_undo(self, tenant: str, undo: Undo) -> Sequence[RowUndo]:
         """See HistoryStore."""

@@ -11,7 +11,7 @@ from ringward.model.history import Author
 from ringward.storage.history.scans import Sql
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
-from ringward.storage.postgres.write.locks import locks_on_tenant
+from ringward.storage.postgres.write.locks import NO_LOCKS, locks_on_tenant
 from ringward.storage.postgres.write.schedule import WITH_TIMES
 from ringward.storage.postgres.write.writer import PostgresWriter
 
@@ -36,9 +36,10 @@ class PostgresRunner:
         """See SqlRunner."""
         return [tuple(row) for row in await self._pool.fetch(statement.text, *statement.arguments)]
 
-    async def execute(self, *statements: Sql) -> int:
+    async def execute(self, *statements: Sql, locking: str = "") -> int:
         """See SqlRunner."""
-        return sum(await self._writer.run(lambda connection: _execute(connection, statements)))
+        locks = locks_on_tenant(locking) if locking else NO_LOCKS
+        return sum(await self._writer.run(lambda connection: _execute(connection, statements), locks))
 
     async def commit(self, tenant: str, statements: Sequence[Sql], author: Author) -> Sequence[int]:
         """See SqlRunner."""

@@ -13,8 +13,7 @@ from datetime import UTC, datetime, timedelta
 
 from ringward.model.history import HistoryFilter, ItemKind
 from ringward.proto.ringward.v1.insight_pb2 import Decision
-from ringward.storage.base import Storage, schema_versions
-from ringward.storage.reads import PageRequest
+from ringward.storage.base import Storage, newest_entry, schema_versions
 
 _DELETIONS = HistoryFilter(kinds=frozenset({ItemKind.TENANT}), is_deletion=True)
 
@@ -49,20 +48,12 @@ class PresentTenant:
 
 async def tenant_after_deletion(storage: Storage, tenant: str) -> PresentTenant | None:
     """Return the tenant that has the id now; None if the id was never deleted."""
-    deleted_at = await _last_deletion(storage, tenant)
-    if deleted_at is None:
+    deletion = await newest_entry(storage.history, tenant, _DELETIONS)
+    if deletion is None:
         return None
     second = timedelta(seconds=1)  # the time of a version is rounded down
     versions = {record.version: record.created_at + second async for record in schema_versions(storage.schemas, tenant)}
     registration = await storage.tenants.read(tenant)
     times = [*versions.values(), *([registration.created_at] if registration else [])]
     created_at = min(times, default=datetime.now(UTC))
-    return PresentTenant(storage, tenant, deleted_at, created_at, set(versions))
-
-
-async def _last_deletion(storage: Storage, tenant: str) -> datetime | None:
-    page = await storage.history.read(tenant, _DELETIONS, PageRequest(1))
-    # The store scans a limited number of entries for each page, so an empty page need not be the last.
-    while page.next_token and not page.items:
-        page = await storage.history.read(tenant, _DELETIONS, PageRequest(1, page.next_token))
-    return page.items[0].time if page.items else None
+    return PresentTenant(storage, tenant, deletion.time, created_at, set(versions))

@@ -54,7 +54,7 @@ class Explainer:
         self._store = store
         self._invoker = invoker
         self._now = now
-        self._moments = Moments(store, invoker, now)
+        self._moments = Moments(store, invoker)
 
     def __repr__(self) -> str:
         return f"<Explainer over {self._store!r}>"

@@ -245,7 +245,7 @@ async def test_writing_or_deleting_tuples_takes_three_round_trips(pool: Pool, st
     with connection.query_logger(lambda logged: sent.append(logged.query.split()[0])):
         await write_to(writer, "t1", _ONE, schema=schema)
         await write_to(writer, "t1", [Changeset(many)], schema=schema)
-        await delete_from(writer, "t1", TupleFilter())
+        await delete_from(writer, "t1", TupleFilter(subject_type="user", subject_ids=("1",)))
         await asyncio.gather(*(write_to(writer, "t1", [Changeset([row])], schema=schema) for row in many[:2]))
     assert sent == ["BEGIN", "WITH", "COMMIT"] * 4
 
