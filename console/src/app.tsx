@@ -5,7 +5,7 @@ import { ApiError, call, changeKey, hasKey, hasStatus, Status, tenantPath } from
 import { useLoad } from "./loading";
 import { Tabs } from "./parts/layout";
 import { Await, Notice, OwnTenants, SignIn } from "./parts/states";
-import { go, href, type Route, useRoute } from "./route";
+import { go, href, PAST_VIEWS, type Route, useRoute } from "./route";
 import { Access } from "./views/access";
 import { Cluster } from "./views/cluster";
 import { Decisions } from "./views/decisions";
@@ -34,6 +34,10 @@ function App() {
   useEffect(() => {
     document.title = `${title} · Ringward`;
   }, [title]);
+  const linkTo = (view: string) => {
+    const keepsMoment = PAST_VIEWS.includes(route.view) && PAST_VIEWS.includes(view);
+    return href(view, tenant, keepsMoment ? { as_of: route.params.as_of } : {});
+  };
   const chooseTenant = (event: SubmitEvent) => {
     event.preventDefault();
     go(route.view, String(new FormData(event.target as HTMLFormElement).get("tenant")).trim());
@@ -44,10 +48,7 @@ function App() {
         <span class="brand">
           <img src="console/icon.svg" alt="" width="24" height="24" /> Ringward
         </span>
-        <Tabs
-          label="Views"
-          tabs={[...VIEWS].map(([name, [text]]) => [text, href(name, tenant), name === route.view])}
-        />
+        <Tabs label="Views" tabs={[...VIEWS].map(([name, [text]]) => [text, linkTo(name), name === route.view])} />
         {!needsKey && (
           <form class="inline" onSubmit={chooseTenant}>
             <label for="tenant">Tenant</label>

@@ -57,6 +57,12 @@ export interface HistoryEntry extends Fact {
   ends_at: string | null;
 }
 
+/** The state that a question about the past was answered at. */
+export interface Moment {
+  time: string;
+  schema_version: string;
+}
+
 export interface Paged {
   continuous_token: string;
 }

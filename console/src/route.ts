@@ -9,14 +9,22 @@ export interface Route {
   params: Params;
 }
 
+/** The views that can show a past moment, which is in their parameter `as_of`. */
+export const PAST_VIEWS = ["why", "access"];
+
 export function href(view: string, tenant: string, params: Params = {}): string {
   const given = Object.entries({ ...params, tenant }).filter((entry): entry is [string, string] => Boolean(entry[1]));
-  return `#/${view}?${String(new URLSearchParams(given)).replaceAll("%3A", ":")}`;
+  // An older console would ignore `as_of` and show the present. With the prefix it finds no such view.
+  const prefix = params.as_of && PAST_VIEWS.includes(view) ? "past/" : "";
+  return `#/${prefix}${view}?${String(new URLSearchParams(given)).replaceAll("%3A", ":")}`;
 }
 
 export function go(view: string, tenant: string, params: Params = {}) {
   location.hash = href(view, tenant, params);
 }
+
+/** True if a form was sent without a change. The address may change even then, for example in its order. */
+export const isSame = (a: Params, b: Params) => href("", "", a) === href("", "", b);
 
 export function useRoute(): Route {
   const [hash, setHash] = useState(location.hash);
@@ -26,7 +34,8 @@ export function useRoute(): Route {
     update();
     return () => removeEventListener("hashchange", update);
   }, []);
-  const [, view, query] = /^#\/([^?]*)\??(.*)/.exec(hash) ?? [];
+  const [, path, query] = /^#\/([^?]*)\??(.*)/.exec(hash) ?? [];
+  const view = PAST_VIEWS.find((name) => path === `past/${name}`) ?? path;
   const { tenant, ...params } = Object.fromEntries(new URLSearchParams(query));
   return { view: view || "why", tenant: tenant ?? "", params };
 }

@@ -2,11 +2,13 @@
 import { call, tenantPath } from "./api";
 import { pause, useLoad } from "./loading";
 import type { EntityDefinition, Paged, SchemaVersion } from "./messages";
+import { type Scope, versionAt } from "./past";
 
 export type Entities = Map<string, EntityDefinition>;
 export type Suggest = (text: string, signal: AbortSignal) => Promise<string[]>;
 
 const MAX_SUGGESTIONS = 8;
+const TYPING_PAUSE_MS = 120;
 
 export async function readEntities(tenant: string, version: string, signal: AbortSignal): Promise<Entities> {
   type Response = { schema: { entity_definitions: Record<string, EntityDefinition> } };
@@ -43,9 +45,21 @@ export function definitionLines(text: string): Map<string, number> {
   return lines;
 }
 
-/** Suggestions for the fields of a form. A key that may not read the schema gets none. */
-export function useSuggestions(tenant: string) {
-  const entities: Entities = useLoad(tenant, (signal) => readEntities(tenant, "", signal)).value ?? new Map();
+async function entitiesAt(scope: Scope, signal: AbortSignal): Promise<Entities> {
+  if (!scope.asOf) return readEntities(scope.tenant, "", signal);
+  await pause(TYPING_PAUSE_MS, signal);
+  const version = await versionAt(scope, signal);
+  // An empty version would select the latest.
+  return version ? readEntities(scope.tenant, version, signal) : new Map();
+}
+
+/**
+ * Suggestions for the fields of a form. A key that may not read the schema gets none. For a past moment they are the
+ * names in its schema, and no ids, since only today's can be listed.
+ */
+export function useSuggestions(tenant: string, asOf = "") {
+  const entities: Entities =
+    useLoad([tenant, asOf], (signal) => entitiesAt({ tenant, asOf }, signal)).value ?? new Map();
   const starting = (names: string[], text: string) => names.filter((name) => name.startsWith(text));
   const types: Suggest = async (text) => starting([...entities.keys()], text);
   const members =
@@ -61,8 +75,8 @@ export function useSuggestions(tenant: string) {
   const refs: Suggest = async (text, signal) => {
     const [, type, prefix] = /^([^:]+):([^#]*)$/.exec(text) ?? [];
     if (!type) return (await types(text, signal)).map((name) => `${name}:`);
-    if (!entities.has(type)) return [];
-    await pause(120, signal);
+    if (asOf || !entities.has(type)) return [];
+    await pause(TYPING_PAUSE_MS, signal);
     const body = { type, prefix, page_size: MAX_SUGGESTIONS };
     const { ids } = await call<{ ids: string[] }>(tenantPath(tenant, "ids/list"), body, signal);
     return ids.map((id) => `${type}:${id}`);

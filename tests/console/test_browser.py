@@ -159,7 +159,7 @@ async def test_a_decision_opens_with_its_context(show, page):
     await press(page, "Filter")
     await rows(page).get_by_role("link").click()
     await expect(card(page, "Facts that decided")).to_contain_text("sent with the check")
-    await page.get_by_role("link", name="Ask it now").click()
+    await page.get_by_role("link", name="Back to the present").click()
     await expect(card(page, "Verdict")).to_contain_text("Denied")
 
 

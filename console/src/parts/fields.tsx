@@ -16,12 +16,13 @@ interface FieldProps extends Binding {
   label: string;
   placeholder?: string;
   required?: boolean;
+  isWide?: boolean;
   suggest?: Suggest;
   /** Suggestions are asked for again when this changes. */
   version?: number;
 }
 
-export function Field({ label, value, onChange, placeholder, required, suggest, version }: FieldProps) {
+export function Field({ label, value, onChange, placeholder, required, isWide, suggest, version }: FieldProps) {
   const id = useId();
   const [isOpen, setOpen] = useState(false);
   const [active, setActive] = useState(-1);
@@ -48,7 +49,7 @@ export function Field({ label, value, onChange, placeholder, required, suggest, 
     }
   };
   return (
-    <div class={placeholder?.includes("type:id") ? "field wide" : "field"}>
+    <div class={isWide || placeholder?.includes("type:id") ? "field wide" : "field"}>
       <label for={id}>{label}</label>
       <input
         id={id}

@@ -1,5 +1,6 @@
 // Small pieces that all views are built from.
 import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
 import { entityText, factText, splitLong, timeText, typeOf } from "../format";
 import type { usePages } from "../loading";
 import { ALLOWED, type Author, DENIED, type Fact, SCHEDULE } from "../messages";
@@ -69,6 +70,17 @@ export function Pager({ pages, next }: { pages: ReturnType<typeof usePages>; nex
       </button>
     </nav>
   );
+}
+
+/** Browsers offer the clipboard only to pages that come over TLS or from localhost. */
+export function Copy({ label, text }: { label: string; text: string }) {
+  const [copied, setCopied] = useState("");
+  const copy = () => navigator.clipboard.writeText(text).then(() => setCopied(text));
+  return isSecureContext ? (
+    <button type="button" title={text} onClick={copy}>
+      {copied === text ? "Copied" : label}
+    </button>
+  ) : null;
 }
 
 export function Verdict({ can }: { can: string }) {

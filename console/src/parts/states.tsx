@@ -28,7 +28,7 @@ export function Await<T>({ loaded, children }: { loaded: Loaded<T>; children: (v
   );
 }
 
-export function Failure({ error, retry }: { error: unknown; retry: () => void }) {
+export function Failure({ error, retry }: { error: unknown; retry?: () => void }) {
   const message = error instanceof Error ? error.message : String(error);
   const detail = <Detail message={message} />;
   if (hasStatus(error, Status.noKey)) return <SignIn />;
@@ -40,7 +40,7 @@ export function Failure({ error, retry }: { error: unknown; retry: () => void })
   return (
     <Notice kind="error" title={isInput ? "This cannot be answered" : "Something went wrong"}>
       {detail}
-      {!isInput && (
+      {!isInput && retry && (
         <button type="button" onClick={retry}>
           Try again
         </button>

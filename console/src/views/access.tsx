@@ -1,81 +1,121 @@
 // The view "Access": who can reach an entity, and what a subject can reach.
 import { useState } from "preact/hooks";
 import { hasStatus, Status } from "../api";
-import { csvName, factText, typeOf } from "../format";
+import { factText, typeOf } from "../format";
 import { useFeed, useLoad, usePages } from "../loading";
 import { type Evidence, SOME_PATHS } from "../messages";
 import { Download } from "../parts/download";
-import { Field, Form } from "../parts/fields";
+import { type Binding, Field, Form } from "../parts/fields";
 import { By, Card, Id, Muted, Pager, Table, Tabs, Time } from "../parts/layout";
+import { AsOfField, PastBanner, Unasked } from "../parts/moment";
 import { Await, Failure, Notice } from "../parts/states";
-import { go, href, type Route } from "../route";
+import { go, href, isSame, type Params, type Route } from "../route";
 import { useSuggestions } from "../schema";
 import { End, Events, eventsBesides } from "./causes";
 import { ByInline, FactWords, Named, PathLine } from "./facts";
-import { type AccessPage, type AccessQuery, accessRows, explainPage, type Grant, listAccess } from "./grants";
+import { type AccessPage, type AccessQuery, accessFile, explainPage, type Grant, listAccess } from "./grants";
 
 const PAGE_SIZE = 20;
 
 export function Access({ tenant, params }: Route) {
-  const { refs, members, types, version } = useSuggestions(tenant);
-  const given = params.of === "subject" ? "subject" : "entity";
-  const isOfEntity = given === "entity";
-  const { permission, type, data } = params;
-  const query = params[given] && permission && type ? { tenant, permission, type, data, [given]: params[given] } : null;
+  const [attempt, setAttempt] = useState(0);
+  const given = givenOf(params);
+  const { permission, type, data, as_of: asOf } = params;
+  const query =
+    params[given] && permission && type ? { tenant, asOf, permission, type, data, [given]: params[given] } : null;
+  const reload = () => setAttempt(attempt + 1);
+  const submit = (values: Params) => {
+    go("access", tenant, values);
+    if (isSame(values, params)) reload();
+  };
   return (
     <>
       <Tabs
         label="Direction"
         tabs={[
-          ["Who can reach an entity", href("access", tenant), isOfEntity],
-          ["What a subject can reach", href("access", tenant, { of: "subject" }), !isOfEntity],
+          ["Who can reach an entity", href("access", tenant, { as_of: asOf }), given === "entity"],
+          ["What a subject can reach", href("access", tenant, { of: "subject", as_of: asOf }), given === "subject"],
         ]}
       />
-      <Form params={params} action="List" onSubmit={(values) => go("access", tenant, values)}>
-        {(bind, values) => (
-          <>
-            <Field
-              label={isOfEntity ? "Entity" : "Subject"}
-              placeholder="type:id"
-              required
-              suggest={refs}
-              version={version}
-              {...bind(given)}
-            />
-            <Field
-              label={isOfEntity ? "Type of subjects" : "Type of entities"}
-              required
-              suggest={types}
-              version={version}
-              {...bind("type")}
-            />
-            <Field
-              label="Permission"
-              required
-              suggest={members(typeOf(isOfEntity ? values.entity : values.type))}
-              version={version}
-              {...bind("permission")}
-            />
-            <Field label="Context data" placeholder="JSON, optional" {...bind("data")} />
-          </>
-        )}
+      <Form params={params} action="List" onSubmit={submit}>
+        {(bind, values) => <QueryFields {...{ tenant, bind, values }} />}
       </Form>
       {query ? (
-        <AccessList key={JSON.stringify(query)} query={query} />
+        <AccessList key={JSON.stringify([query, attempt])} query={query} reload={reload} />
       ) : (
-        <Notice title="Review access">
-          <p>Fill in the fields to see who has access, through what, granted by whom, and until when.</p>
-        </Notice>
+        <>
+          <PastBanner tenant={tenant} />
+          <Unasked asOf={asOf}>
+            <Notice title="Review access">
+              <p>Fill in the fields to see who has access, through what, granted by whom, and until when.</p>
+            </Notice>
+          </Unasked>
+        </>
       )}
     </>
   );
 }
 
-function AccessList({ query }: { query: AccessQuery }) {
+const givenOf = (params: Params) => (params.of === "subject" ? "subject" : "entity");
+
+function QueryFields({ tenant, bind, values }: { tenant: string; bind: (name: string) => Binding; values: Params }) {
+  const { refs, members, types, version } = useSuggestions(tenant, values.as_of?.trim());
+  const given = givenOf(values);
+  const isOfEntity = given === "entity";
+  return (
+    <>
+      <Field
+        label={isOfEntity ? "Entity" : "Subject"}
+        placeholder="type:id"
+        required
+        suggest={refs}
+        version={version}
+        {...bind(given)}
+      />
+      <Field
+        label={isOfEntity ? "Type of subjects" : "Type of entities"}
+        required
+        suggest={types}
+        version={version}
+        {...bind("type")}
+      />
+      <Field
+        label="Permission"
+        required
+        suggest={members(typeOf(isOfEntity ? values.entity : values.type))}
+        version={version}
+        {...bind("permission")}
+      />
+      <Field label="Context data" placeholder="JSON, optional" {...bind("data")} />
+      <AsOfField {...bind("as_of")} />
+    </>
+  );
+}
+
+/** Passes on the result of a further request about the list. */
+type Watch = <T>(request: Promise<T>, signal: AbortSignal) => Promise<T>;
+
+function AccessList({ query, reload }: { query: AccessQuery; reload: () => void }) {
   const pages = usePages();
   const loaded = useLoad(pages.token, (signal) => listAccess(query, pages.token, PAGE_SIZE, signal));
   const [download, setDownload] = useState<{ withPaths: boolean }>();
-  const { permission, entity, subject, type } = query;
+  const [failure, setFailure] = useState<unknown>();
+  const { tenant, asOf, permission, entity, subject, type } = query;
+  // A past moment can go at any time, for example by an erasure. Its list must not stay beside that error.
+  const watch: Watch = (request, signal) =>
+    request.catch((error) => {
+      if (asOf && !signal.aborted) setFailure(error);
+      throw error;
+    });
+  if (failure) {
+    return (
+      <>
+        <PastBanner tenant={tenant} />
+        <Failure error={failure} retry={reload} />
+      </>
+    );
+  }
+  const has = asOf ? "had" : "has";
   const actions = (
     <>
       <button type="button" disabled={Boolean(download)} onClick={() => setDownload({ withPaths: false })}>
@@ -87,59 +127,60 @@ function AccessList({ query }: { query: AccessQuery }) {
     </>
   );
   return (
-    <Card
-      title={entity ? `Who has ${permission} on ${entity}` : `Where ${subject} has ${permission}`}
-      actions={actions}
-    >
-      {download && (
-        <Download
-          collect={async (signal, progress) => ({
-            name: csvName("access", query.tenant, entity ?? subject ?? "", permission),
-            rows: await accessRows(query, download.withPaths, signal, progress),
-          })}
-          onEnd={() => setDownload(undefined)}
-        />
-      )}
-      <Await loaded={loaded}>
-        {(page) => (
-          <>
-            {page.everyone && (
-              <p class="banner">
-                Every {type} has this permission
-                {page.rows.every((row) => row.isAllowed) ? "." : ", except those marked as excluded."}
-              </p>
-            )}
-            {page.rows.length > 0 && <Grants key={pages.token} query={query} page={page} />}
-            {!page.rows.length && !page.everyone && (
-              <Notice title={pages.number > 1 ? "No more access" : "No access"}>
-                <p>
-                  No {pages.number > 1 && "other "}
-                  {type} is found.
-                </p>
-              </Notice>
-            )}
-          </>
+    <>
+      <PastBanner tenant={tenant} moment={loaded.value?.moment} />
+      <Card
+        title={entity ? `Who ${has} ${permission} on ${entity}` : `Where ${subject} ${has} ${permission}`}
+        actions={actions}
+      >
+        {download && (
+          <Download
+            collect={(signal, progress) => watch(accessFile(query, download.withPaths, signal, progress), signal)}
+            onEnd={() => setDownload(undefined)}
+          />
         )}
-      </Await>
-      {!query.data && String(loaded.error).includes("context.data") && (
-        <p class="banner">A rule of this permission needs context data. Enter it above, as a JSON object.</p>
-      )}
-      <Pager pages={pages} next={loaded.value?.next} />
-    </Card>
+        <Await loaded={loaded}>
+          {(page) => (
+            <>
+              {page.everyone && (
+                <p class="banner">
+                  Every {type} {has} this permission
+                  {page.rows.every((row) => row.isAllowed) ? "." : ", except those marked as excluded."}
+                </p>
+              )}
+              {page.rows.length > 0 && <Grants key={pages.token} query={query} page={page} watch={watch} />}
+              {!page.rows.length && !page.everyone && (
+                <Notice title={pages.number > 1 ? "No more access" : "No access"}>
+                  <p>
+                    No {pages.number > 1 && "other "}
+                    {type} is found.
+                  </p>
+                </Notice>
+              )}
+            </>
+          )}
+        </Await>
+        {!query.data && String(loaded.error).includes("context.data") && (
+          <p class="banner">A rule of this permission needs context data. Enter it above, as a JSON object.</p>
+        )}
+        <Pager pages={pages} next={loaded.value?.next} />
+      </Card>
+    </>
   );
 }
 
-function Grants({ query, page }: { query: AccessQuery; page: AccessPage }) {
+function Grants({ query, page, watch }: { query: AccessQuery; page: AccessPage; watch: Watch }) {
   const grants = useFeed<Grant[]>("", async (publish, signal) => {
     const found: Grant[] = [];
-    await explainPage(query, page, signal, (index, grant) => {
+    const explained = explainPage(query, page, signal, (index, grant) => {
       found[index] = grant;
       publish([...found]);
     });
+    await watch(explained, signal);
   });
   const rows = page.rows.map(({ isAllowed, ...pair }, index): [string, ...preact.ComponentChildren[]] => {
     const name = query.entity ? pair.subject : pair.entity;
-    const check = { ...pair, permission: query.permission, data: query.data };
+    const check = { ...pair, permission: query.permission, data: query.data, as_of: query.asOf };
     const grant = grants.value?.[index];
     const isEveryone = page.everyone && isAllowed;
     return [
@@ -161,7 +202,7 @@ function Grants({ query, page }: { query: AccessQuery; page: AccessPage }) {
       grant && <End forecast={grant} isExcluded={!isAllowed} />,
     ];
   });
-  const details = ["Path", page.everyone ? "Written by" : "Granted by", "Access ends"];
+  const details = ["Path", page.everyone ? "Written by" : "Granted by", query.asOf ? "Was to end" : "Access ends"];
   return (
     <div class="access stack">
       {hasStatus(grants.error, Status.forbidden) ? (

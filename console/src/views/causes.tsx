@@ -46,7 +46,7 @@ export function Causes({ tenant, params, explanation }: CausesProps) {
       {can !== ALLOWED && until && !isUnknown && (
         <li>
           <strong>
-            Will be allowed from <Time time={until} />
+            {params.as_of ? "Was to be" : "Will be"} allowed from <Time time={until} />
           </strong>
         </li>
       )}
@@ -69,8 +69,10 @@ export function Outlook({ tenant, params, explanation }: CausesProps) {
           </>
         ) : until ? (
           <strong>
-            Access ends on <Time time={until} />.
+            Access {params.as_of ? "was to end" : "ends"} on <Time time={until} />.
           </strong>
+        ) : params.as_of ? (
+          "No end was scheduled then."
         ) : (
           "Access has no end."
         )}

@@ -255,9 +255,9 @@ export async function newestDecisions(tenant: string, query: object, signal: Abo
   return found.flatMap((each) => each.decision ?? []).reverse();
 }
 
-export function whyLink(tenant: string, { id, subject, permission, entity, context }: Decision): string {
+export function whyLink(tenant: string, { id, time, subject, permission, entity, context }: Decision): string {
   const data = context?.data && Object.keys(context.data).length ? JSON.stringify(context.data) : "";
-  return href("why", tenant, { subject, permission, entity, data, decision: id });
+  return href("why", tenant, { subject, permission, entity, data, decision: id, as_of: time });
 }
 
 const CSV_COLUMNS: [name: string, cell: (decision: Decision) => string | undefined][] = [

@@ -1,21 +1,23 @@
 // Lists who has access, page by page, and finds out through what. Used for the table and for its CSV.
-import { ApiError, call, DEPTH, hasStatus, Status, tenantPath } from "../api";
-import { factText, parseRef } from "../format";
+import { ApiError, DEPTH, hasStatus, Status } from "../api";
+import { csvName, factText, parseRef } from "../format";
 import {
   ALLOWED,
   type Event,
   type Evidence,
   type Explanation,
   type Forecast,
+  type Moment,
   type Paged,
   SOME_PATHS,
 } from "../messages";
+import type { CsvFile, Progress } from "../parts/download";
+import { ask, type Scope } from "../past";
 import type { Pair } from "./facts";
 import { creditedFacts, orderedEvidence } from "./path";
 
 /** Either the entity or the subject is given; `type` is that of the other. data: context data as JSON. */
-export interface AccessQuery {
-  tenant: string;
+export interface AccessQuery extends Scope {
   permission: string;
   type: string;
   entity?: string;
@@ -32,6 +34,7 @@ export interface AccessPage {
   rows: AccessRow[];
   everyone: boolean;
   next: string;
+  moment?: Moment;
 }
 
 /** The shortest path of a row, and when its answer ends over all paths. problem: why these are unknown. */
@@ -48,6 +51,7 @@ const EXPLAINED_AT_ONCE = 3;
 const UNEXPLAINED: Grant = { facts: [], credited: [], events: [], until: null, until_unknown: true, other_paths: "" };
 const OTHER_PATHS: Record<string, string> = { [SOME_PATHS]: "yes", OTHER_PATHS_NONE: "no" };
 const PATH_COLUMNS = ["through", "granted_by", "reason", "until", "problem", "other_paths", "times_changed_by"];
+const PAST_COLUMNS = ["as_of", "schema_version"];
 
 /** Reads the field for context data. Throws an ApiError unless it is empty or a JSON object. */
 export function parseData(text?: string): object | undefined {
@@ -73,25 +77,21 @@ export async function listAccess(
   size: number,
   signal: AbortSignal,
 ): Promise<AccessPage> {
-  const { tenant, type, entity, subject = "" } = query;
+  const { type, entity, subject = "" } = query;
   const common = { ...commonFields(query), page_size: size, continuous_token: token };
   if (entity) {
     type Subjects = Paged & { everyone: boolean; subject_ids: string[]; excluded_ids: string[] };
     const body = { ...common, entity: parseRef(entity, "entity"), subject_reference: { type } };
-    const page = await call<Subjects>(tenantPath(tenant, "permissions/subjects"), body, signal);
+    const page = await ask<Subjects>(query, "subjects", body, signal);
     const ids = page.everyone ? page.excluded_ids : page.subject_ids;
     const rows = ids.map((id) => ({ subject: `${type}:${id}`, entity, isAllowed: !page.everyone }));
     if (page.everyone && !token) rows.unshift({ subject: `${type}:*`, entity, isAllowed: true });
-    return { rows, everyone: page.everyone, next: page.continuous_token };
+    return { rows, everyone: page.everyone, next: page.continuous_token, moment: page.moment };
   }
   const body = { ...common, subject: parseRef(subject, "subject"), entity_type: type };
-  const page = await call<Paged & { entity_ids: string[] }>(
-    tenantPath(tenant, "permissions/lookup-entity"),
-    body,
-    signal,
-  );
+  const page = await ask<Paged & { entity_ids: string[] }>(query, "lookup_entity", body, signal);
   const rows = page.entity_ids.map((id) => ({ subject, entity: `${type}:${id}`, isAllowed: true }));
-  return { rows, everyone: false, next: page.continuous_token };
+  return { rows, everyone: false, next: page.continuous_token, moment: page.moment };
 }
 
 /** Explains the rows of a page, a few at a time so that checks are not held up. */
@@ -115,7 +115,7 @@ async function explainRow(query: AccessQuery, row: AccessRow, signal: AbortSigna
     subject: parseRef(row.subject, "subject"),
   };
   try {
-    const explanation = await call<Explanation>(tenantPath(query.tenant, "permissions/explain"), body, signal);
+    const explanation = await ask<Explanation>(query, "explain", body, signal);
     if ((explanation.can === ALLOWED) !== row.isAllowed)
       return { ...UNEXPLAINED, problem: "The answer has changed since the list was read." };
     const { events, until, until_unknown, other_paths } = explanation;
@@ -123,34 +123,43 @@ async function explainRow(query: AccessQuery, row: AccessRow, signal: AbortSigna
     return { facts: orderedEvidence(explanation), credited, events, until, until_unknown, other_paths };
   } catch (error) {
     if (!hasStatus(error, Status.exhausted) && !hasStatus(error, Status.invalid)) throw error;
+    // A past that has gone since the list was read has the same status as a row that cannot be explained. Then the list fails too.
+    if (query.asOf && hasStatus(error, Status.invalid)) await listAccess(query, "", 1, signal);
     return { ...UNEXPLAINED, problem: (error as Error).message };
   }
 }
 
-/** The whole list as rows for CSV, with a header. progress: gets the number of rows so far. */
-export async function accessRows(
+/** The whole list as a CSV file. A list of the past has its moment in the name and in each row. */
+export async function accessFile(
   query: AccessQuery,
   withPaths: boolean,
   signal: AbortSignal,
-  progress: (rows: number) => void,
-) {
+  progress: Progress,
+): Promise<CsvFile> {
   const { permission, data } = query;
   const rows: string[][] = [];
+  let moment: Moment | undefined;
   let token = "";
   do {
     const page = await listAccess(query, token, withPaths ? 100 : 1000, signal);
+    moment = page.moment;
+    const past = moment ? [moment.time, moment.schema_version] : [];
     const grants = new Map<number, Grant>();
     if (withPaths) await explainPage(query, page, signal, (index, grant) => grants.set(index, grant));
     page.rows.forEach(({ subject, entity, isAllowed }, index) => {
       const grant = grants.get(index);
       const details = [...(grant ? grantCells(grant, isAllowed) : []), ...(data ? [data] : [])];
-      rows.push([subject, permission, entity, isAllowed ? "allowed" : "denied", ...details]);
+      rows.push([subject, permission, entity, isAllowed ? "allowed" : "denied", ...details, ...past]);
     });
     progress(rows.length);
     token = page.next;
   } while (token);
   const details = [...(withPaths ? PATH_COLUMNS : []), ...(data ? ["context_data"] : [])];
-  return [["subject", "permission", "entity", "access", ...details], ...rows];
+  const header = ["subject", "permission", "entity", "access", ...details, ...(moment ? PAST_COLUMNS : [])];
+  // The moment comes first, since a long name loses its end.
+  const asOf = moment ? `as of ${moment.time.replace(/[-:]/g, "")}` : "";
+  const name = csvName("access", asOf, query.tenant, query.entity ?? query.subject ?? "", permission);
+  return { name, rows: [header, ...rows] };
 }
 
 function grantCells(grant: Grant, isAllowed: boolean): string[] {

@@ -13,6 +13,7 @@ import { isOngoing, PeriodFields, periodName, periodOf } from "../parts/period";
 import { Await, Notice } from "../parts/states";
 import { go, href, type Params, type Route } from "../route";
 import { type Entities, useSuggestions } from "../schema";
+import { UndoDialog, undoCommand } from "./undo";
 
 type HistoryPage = Paged & { entries: HistoryEntry[] };
 
@@ -60,6 +61,7 @@ function ChangeList({ tenant, params, entities }: Route & { entities: Entities }
   const pages = usePages();
   const [frozen, setFrozen] = useState<HistoryPage>();
   const [isDownloading, setDownloading] = useState(false);
+  const [undoing, setUndoing] = useState<HistoryEntry>();
   const canFollow = pages.number === 1 && isOngoing(params);
   const isPaused = canFollow && frozen !== undefined;
   const refreshMs = canFollow && !isPaused ? REFRESH_MS : null;
@@ -89,12 +91,13 @@ function ChangeList({ tenant, params, entities }: Route & { entities: Entities }
           onEnd={() => setDownloading(false)}
         />
       )}
+      {undoing && <UndoDialog tenant={tenant} entry={undoing} onClose={() => setUndoing(undefined)} />}
       <NotLive list={loaded} />
       <Await loaded={loaded}>
         {({ entries, continuous_token: next }) =>
           entries.length ? (
             <Table
-              columns={["Time", "Change", "Item", "By", "See"]}
+              columns={["Time", "Change", "Item", "By", "See", "Undo"]}
               rows={entries.map((entry) => [
                 entry.id,
                 <Time time={entry.time} />,
@@ -104,6 +107,11 @@ function ChangeList({ tenant, params, entities }: Route & { entities: Entities }
                   <By author={entry.author} />
                 </div>,
                 link(tenant, entry, entities),
+                undoCommand(tenant, entry) && (
+                  <button type="button" class="compact" aria-haspopup="dialog" onClick={() => setUndoing(entry)}>
+                    Show command
+                  </button>
+                ),
               ])}
             />
           ) : (

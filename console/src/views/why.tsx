@@ -1,14 +1,16 @@
 // The view "Why?": asks a check and shows its explanation.
-import { useEffect, useMemo, useState } from "preact/hooks";
-import { ApiError, call, collect, DEPTH, Status, tenantPath } from "../api";
+import { useEffect, useMemo } from "preact/hooks";
+import { ApiError, collect, DEPTH, Status, tenantPath } from "../api";
 import { entityText, factText, parseRef, typeOf } from "../format";
 import { useLoad } from "../loading";
 import { ALLOWED, type Change, type Decision, type Explanation, type Fact, type Step } from "../messages";
-import { Choice, Field, Form } from "../parts/fields";
+import { type Binding, Choice, Field, Form } from "../parts/fields";
 import { Graph } from "../parts/graph";
-import { Card, Muted, Table, Time, Verdict } from "../parts/layout";
+import { Card, Copy, Muted, Table, Time, Verdict } from "../parts/layout";
+import { AsOfField, PastBanner, Unasked } from "../parts/moment";
 import { Await, Notice } from "../parts/states";
-import { go, href, type Params, type Route } from "../route";
+import { ask } from "../past";
+import { go, href, isSame, type Params, type Route } from "../route";
 import { findVersion, useSuggestions } from "../schema";
 import { Causes, Outlook } from "./causes";
 import { usedDefinitions } from "./definitions";
@@ -19,7 +21,6 @@ import { ABSENCES, orderedEvidence, pathOf } from "./path";
 const QUESTION = ["subject", "permission", "entity"];
 
 export function Why({ tenant, params }: Route) {
-  const { refs, members, version } = useSuggestions(tenant);
   const missing = QUESTION.filter((field) => !params[field]);
   const isAsked = !missing.length;
   const isPartial = !isAsked && missing.length < QUESTION.length;
@@ -28,57 +29,32 @@ export function Why({ tenant, params }: Route) {
     if (isPartial) fields[QUESTION.indexOf(missing[0] ?? "")]?.focus();
   }, [JSON.stringify(params)]);
   const loaded = useLoad([tenant, params], async (signal) => (isAsked ? explain(tenant, params, signal) : null));
-  const ask = (values: Params) => {
-    const before = location.hash;
-    go("why", tenant, { ...values, decision: "" });
-    if (location.hash === before) loaded.reload();
+  const submit = (values: Params) => {
+    const question = { ...values, decision: "" };
+    go("why", tenant, question);
+    if (isSame(question, params)) loaded.reload();
   };
   return (
     <>
-      <Form params={params} action="Explain" onSubmit={ask}>
-        {(bind, values) => (
-          <>
-            <Field
-              label="Subject"
-              placeholder="type:id"
-              required
-              suggest={refs}
-              version={version}
-              {...bind("subject")}
-            />
-            <Field
-              label="Permission"
-              required
-              suggest={members(typeOf(values.entity))}
-              version={version}
-              {...bind("permission")}
-            />
-            <Field label="Entity" placeholder="type:id" required suggest={refs} version={version} {...bind("entity")} />
-            <Field label="Context data" placeholder="JSON, optional" {...bind("data")} />
-            <Choice
-              label="Paths"
-              options={[
-                ["", "Shortest"],
-                ["all", "All"],
-              ]}
-              {...bind("paths")}
-            />
-          </>
-        )}
+      <Form params={params} action="Explain" onSubmit={submit}>
+        {(bind, values) => <QuestionFields {...{ tenant, bind, values }} />}
       </Form>
-      {isAsked && params.decision && (
-        <p class="banner">
-          This is about a recorded decision, with the data and schema of its time.{" "}
-          <a href={href("why", tenant, { ...params, decision: "" })}>Ask it now</a>
-        </p>
-      )}
-      <Await loaded={loaded}>
-        {(found) =>
-          found ? (
-            <Named.Provider value={{ subject: params.subject ?? "", entity: params.entity ?? "" }}>
-              <Answer {...{ tenant, params }} {...found} />
-            </Named.Provider>
-          ) : isPartial ? (
+      <PastBanner tenant={tenant} moment={loaded.value?.moment}>
+        {loaded.value?.record && "The question and its context are those of a recorded decision."}
+      </PastBanner>
+      {isAsked ? (
+        <Await loaded={loaded}>
+          {(found) =>
+            found && (
+              <Named.Provider value={{ subject: params.subject ?? "", entity: params.entity ?? "" }}>
+                <Answer {...{ tenant, params }} {...found} />
+              </Named.Provider>
+            )
+          }
+        </Await>
+      ) : (
+        <Unasked asOf={params.as_of}>
+          {isPartial ? (
             <Notice title="Complete the question">
               <p>Choose the {missing.join(" and the ")} to see the answer and its reasons.</p>
             </Notice>
@@ -89,17 +65,52 @@ export function Why({ tenant, params }: Route) {
                 <a href={href("decisions", tenant)}>recent decisions</a>.
               </p>
             </Notice>
-          )
-        }
-      </Await>
+          )}
+        </Unasked>
+      )}
+    </>
+  );
+}
+
+function QuestionFields({ tenant, bind, values }: { tenant: string; bind: (name: string) => Binding; values: Params }) {
+  const { refs, members, version } = useSuggestions(tenant, values.as_of?.trim());
+  return (
+    <>
+      <Field label="Subject" placeholder="type:id" required suggest={refs} version={version} {...bind("subject")} />
+      <Field
+        label="Permission"
+        required
+        suggest={members(typeOf(values.entity))}
+        version={version}
+        {...bind("permission")}
+      />
+      <Field label="Entity" placeholder="type:id" required suggest={refs} version={version} {...bind("entity")} />
+      <Field label="Context data" placeholder="JSON, optional" {...bind("data")} />
+      <AsOfField {...bind("as_of")} />
+      <Choice
+        label="Paths"
+        options={[
+          ["", "Shortest"],
+          ["all", "All"],
+        ]}
+        {...bind("paths")}
+      />
     </>
   );
 }
 
 async function explain(tenant: string, params: Params, signal: AbortSignal) {
   const record = params.decision ? await findDecision(tenant, params.decision, signal) : undefined;
+  if (record && !params.as_of) {
+    // Links of 0.5.0 name only the decision. The field and the links of this page take the moment from the address.
+    location.replace(href("why", tenant, { ...params, as_of: record.time }));
+    return null;
+  }
+  // A record names the very snapshot and schema version of its check, which its time only comes close to.
+  const exact = record?.time === params.as_of ? record : undefined;
+  const scope = { tenant, asOf: exact?.snap_token || params.as_of };
   const body = {
-    metadata: { depth: DEPTH, snap_token: record?.snap_token, schema_version: record?.schema_version },
+    metadata: { depth: DEPTH, schema_version: exact?.schema_version },
     subject: parseRef(params.subject ?? "", "subject"),
     permission: params.permission,
     entity: parseRef(params.entity ?? "", "entity"),
@@ -107,16 +118,17 @@ async function explain(tenant: string, params: Params, signal: AbortSignal) {
     arguments: record?.arguments.map((name) => ({ computed_attribute: { name } })),
     paths: params.paths === "all" ? "PATHS_ALL" : "PATHS_SHORTEST",
   };
-  const path = tenantPath(tenant, "permissions/explain");
-  const explanation = await call<Explanation>(path, body, signal);
+  const explanation = await ask<Explanation>(scope, "explain", body, signal);
+  // The time of a token is that of its newest write, which may be long before the decision.
+  const moment = explanation.moment && { ...explanation.moment, time: exact?.time ?? explanation.moment.time };
   const absent = explanation.events.filter(({ kind }) => ABSENCES[kind]).map(({ tuple }) => tuple);
-  if (explanation.can === ALLOWED || !absent.length) return { explanation, record, restored: [] };
+  if (explanation.can === ALLOWED || !absent.length) return { explanation, moment, record, restored: [] };
   const context = { ...body.context, tuples: [...(record?.context?.tuples ?? []), ...absent] };
-  const restored = await call<Explanation>(path, { ...body, context, paths: "PATHS_SHORTEST" }, signal).then(
+  const restored = await ask<Explanation>(scope, "explain", { ...body, context, paths: "PATHS_SHORTEST" }, signal).then(
     ({ can, evidence }) => (can === ALLOWED ? evidence : []),
     () => [], // it only completes the picture
   );
-  return { explanation, record, restored };
+  return { explanation, moment, record, restored };
 }
 
 async function findDecision(tenant: string, id: string, signal: AbortSignal): Promise<Decision> {
@@ -135,6 +147,7 @@ interface AnswerProps {
 
 function Answer({ tenant, params, explanation, record, restored }: AnswerProps) {
   const { can, sentence, tree } = explanation;
+  const isPast = Boolean(params.as_of);
   const evidence = orderedEvidence(explanation);
   const path = useMemo(() => pathOf(explanation, params.subject ?? "", restored), [explanation, params.subject]);
   return (
@@ -158,8 +171,8 @@ function Answer({ tenant, params, explanation, record, restored }: AnswerProps) 
         {path.isCut && <Muted>Only the first {path.edges.length} facts are drawn.</Muted>}
       </section>
       <div class="columns">
-        <Card title="What would change the answer">
-          <Changes explanation={{ ...explanation, evidence }} />
+        <Card title={isPast ? "What would have changed the answer" : "What would change the answer"}>
+          <Changes explanation={{ ...explanation, evidence }} isPast={isPast} />
         </Card>
         <Card
           title="Schema lines"
@@ -171,7 +184,7 @@ function Answer({ tenant, params, explanation, record, restored }: AnswerProps) 
       {evidence.length > 0 && (
         <Card title="Facts that decided">
           <Table
-            columns={["Fact", "Written by", "Since", "Until"]}
+            columns={["Fact", "Written by", "Since", isPast ? "Was to end" : "Until"]}
             rows={evidence.map((each) => [
               factText(each),
               <FactWords fact={each} />,
@@ -196,24 +209,15 @@ function Answer({ tenant, params, explanation, record, restored }: AnswerProps) 
   );
 }
 
-function Copy({ label, text }: { label: string; text: string }) {
-  const [copied, setCopied] = useState("");
-  const copy = () => navigator.clipboard.writeText(text).then(() => setCopied(text));
-  return isSecureContext ? (
-    <button type="button" title={text} onClick={copy}>
-      {copied === text ? "Copied" : label}
-    </button>
-  ) : null;
-}
-
-export function Changes({ explanation: { can, changes, obstacle, evidence } }: { explanation: Explanation }) {
+export function Changes({ explanation, isPast }: { explanation: Explanation; isPast?: boolean }) {
+  const { can, changes, obstacle, evidence } = explanation;
   if (can === ALLOWED) {
     const stored = evidence.filter((each) => !each.contextual);
     return stored.length ? (
       <ul class="list">
         {stored.map((each) => (
           <li key={factText(each)}>
-            <ChangeLine change={{ ...each, add: false, replaces_start: null, ends_at: null }} />
+            <ChangeLine change={{ ...each, add: false, replaces_start: null, ends_at: null }} isPast={isPast} />
             {each.redundant && <div class="muted">This alone would not end the access.</div>}
           </li>
         ))}
@@ -227,7 +231,7 @@ export function Changes({ explanation: { can, changes, obstacle, evidence } }: {
       {changes.map((set) => (
         <li key={set.changes.map(factText).join()}>
           {set.changes.map((change) => (
-            <ChangeLine key={factText(change)} change={change} />
+            <ChangeLine key={factText(change)} change={change} isPast={isPast} />
           ))}
           {[...(set.broad ? ["This affects others too."] : []), ...set.summary].map((line) => (
             <div key={line} class="muted">
@@ -245,17 +249,18 @@ export function Changes({ explanation: { can, changes, obstacle, evidence } }: {
   );
 }
 
-/** A relationship is copied as `ringward data write` takes it, with its end. */
-function ChangeLine({ change }: { change: Change }) {
+/** A relationship is copied as `ringward data write` takes it, with its end. A change for the past may not fit today. */
+function ChangeLine({ change, isPast }: { change: Change; isPast?: boolean }) {
   const { add, tuple, replaces_start: start, ends_at: end } = change;
+  const startLabel = isPast ? "Start then" : "Start now";
   return (
     <div class="change">
       <div>
-        <span class={start ? "badge warn" : "badge"}>{start ? "Start now" : add ? "Add" : "Remove"}</span>{" "}
+        <span class={start ? "badge warn" : "badge"}>{start ? startLabel : add ? "Add" : "Remove"}</span>{" "}
         <FactWords fact={change} verb="as" />
         {end && [" until ", <Time time={end} />]}
       </div>
-      {tuple && <Copy label="Copy" text={factText(change) + (end ? ` until ${end}` : "")} />}
+      {tuple && !isPast && <Copy label="Copy" text={factText(change) + (end ? ` until ${end}` : "")} />}
     </div>
   );
 }

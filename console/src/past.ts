@@ -1,0 +1,79 @@
+// Sends a question to the present or, with the text of the field "As of", to a past moment.
+import { ApiError, call, hasStatus, Status, tenantPath } from "./api";
+import type { Moment } from "./messages";
+
+/** The route of each question about the present, by its field in a request about the past. */
+const ROUTES = {
+  explain: "permissions/explain",
+  subjects: "permissions/subjects",
+  lookup_entity: "permissions/lookup-entity",
+  read_relationships: "relationships/list",
+};
+
+const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(?:(:\d\d)(\.\d{1,9})?)?(Z| UTC|[+-]\d\d:\d\d)$/;
+const BASE64 = /^(?:[A-Za-z\d+/]{4})*[A-Za-z\d+/]{2}(?:[A-Za-z\d+/]{2}|[A-Za-z\d+/]=|==)$/;
+
+/** Where a question is asked. asOf: a time or a snap token; without one, the present. */
+export interface Scope {
+  tenant: string;
+  asOf?: string;
+}
+
+/** moment: set if the answer is about the past. */
+export type Answered<T> = T & { moment?: Moment };
+
+/** A question about the past uses a route of its own, so that an older node cannot answer it for today. */
+export async function ask<T extends object>(
+  { tenant, asOf }: Scope,
+  question: keyof typeof ROUTES,
+  body: object,
+  signal: AbortSignal,
+): Promise<Answered<T>> {
+  if (!asOf) return call<T>(tenantPath(tenant, ROUTES[question]), body, signal);
+  type Response = Record<typeof question, T> & { moment: Moment };
+  const asked = parseAsOf(asOf);
+  const request = { ...asked, [question]: body };
+  const response = await call<Response>(tenantPath(tenant, "past"), request, signal).catch((error) => {
+    throw isUnknownRoute(error) ? tooOld(error) : error;
+  });
+  // The node takes a time just ahead of its clock for the present, which would be another moment in each request.
+  if ("time" in asked && new Date(response.moment.time) < new Date(asked.time))
+    throw new ApiError(
+      Status.invalid,
+      `The time ${asOf} lies in the future. The node's time is ${response.moment.time}.`,
+    );
+  return { ...response[question], moment: response.moment };
+}
+
+/** The schema version of a past moment. It needs the roles `read` and `insight`. */
+export async function versionAt(scope: Scope, signal: AbortSignal): Promise<string | undefined> {
+  // Every answer names its moment, and this question fits any schema.
+  const { moment } = await ask(scope, "read_relationships", { filter: {}, page_size: 1 }, signal);
+  return moment?.schema_version;
+}
+
+/** Reads the field "As of". Throws an ApiError unless it has the form of a time with its zone, or of a snap token. */
+export function parseAsOf(text: string): { time: string } | { snap_token: string } {
+  if (BASE64.test(text)) return { snap_token: text };
+  const [, day, minute, second = ":00", fraction = "", zone = ""] = TIME.exec(text.toUpperCase()) ?? [];
+  const local = `${day}T${minute}${second}`;
+  // The text is passed on, since a Date would drop the microseconds.
+  const time = local + fraction + zone.replace(" UTC", "Z");
+  // A Date takes 30 February for a day of March.
+  const isInCalendar = new Date(`${local}Z`).toJSON()?.startsWith(local);
+  if (isInCalendar && new Date(time).toJSON()) return { time };
+  throw new ApiError(
+    Status.invalid,
+    `Write "As of" as a time with its zone, such as 2026-05-31T17:00Z or 2026-05-31T19:00+02:00, or as a snap token, not as "${text}".`,
+  );
+}
+
+/** NOT_FOUND is also the status for a permission that the schema lacks. */
+const isUnknownRoute = (error: Error) =>
+  hasStatus(error, Status.notServed) || (hasStatus(error, Status.notFound) && error.message === "Not Found");
+
+const tooOld = (error: Error) =>
+  new ApiError(
+    Status.unavailable,
+    `This node does not answer questions about the past (${error.message}). They need Ringward 0.6.0 or later.`,
+  );
