@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from ringward.model.attributes import Attribute
 from ringward.model.history import Author, HistoryEntry, ItemKind
+from ringward.model.periods import ALWAYS
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import StoredVersion
 from ringward.storage.encoding import decode_value
@@ -39,6 +41,7 @@ WHERE tenant = $1 AND entity_type = '' AND entity_id = '' AND kind = {ItemKind.S
 """SQL for the schema versions of a tenant that have an entry, each with its time."""
 
 _BUNDLE_SEPARATOR = "\x1e\x1e"  # between the reason and the bundle; a new column would stop logical subscribers
+_KINDS = {int(kind): kind for kind in ItemKind}
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -49,29 +52,25 @@ class HistoryPosition(NamedTuple):
     id: int
 
     def __str__(self) -> str:
-        return f"{microseconds_of(self.time)}-{self.id}"
+        return f"{_text_of_time(self.time)}-{self.id}"
 
 
 def entry_of(tenant: str, row: Sequence[Any]) -> HistoryEntry:
     """Return the entry for a row that has ``COLUMNS``."""
     time, id_, number, is_deletion, caller, request_id, reason, value_kind, value, *key = row
-    kind = ItemKind(number)
+    kind = _KINDS[number]
+    period = ALWAYS
     item: RelationTuple | Attribute | str
-    match kind:
-        case ItemKind.RELATIONSHIP:
-            item = RelationTuple(*key)
-        case ItemKind.ATTRIBUTE:
-            item = Attribute(key[0], key[1], key[2], decode_value(value_kind, value))
-        case ItemKind.SCHEMA | ItemKind.BUNDLE | ItemKind.ERASURE:
-            item = key[2]
-        case ItemKind.TENANT:
-            item = tenant
-    reason, separator, bundle = reason.rpartition(_BUNDLE_SEPARATOR)
-    # Without a separator, ``rpartition`` has put the whole reason into ``bundle``.
-    author = Author(caller, request_id, reason, bundle) if separator else Author(caller, request_id, bundle)
-    is_deletion = bool(is_deletion) or kind is ItemKind.ERASURE
-    period = decode_period(value if kind is ItemKind.RELATIONSHIP else None)
-    return HistoryEntry(str(HistoryPosition(time, id_)), time, kind, is_deletion, item, author, period)
+    if kind is ItemKind.RELATIONSHIP:
+        item = RelationTuple._make(key)
+        period = decode_period(value)
+    elif kind is ItemKind.ATTRIBUTE:
+        item = Attribute(key[0], key[1], key[2], decode_value(value_kind, value))
+    else:
+        item = tenant if kind is ItemKind.TENANT else key[2]
+        is_deletion = is_deletion or kind is ItemKind.ERASURE
+    author = _author_of(caller, request_id, reason)
+    return HistoryEntry(f"{_text_of_time(time)}-{id_}", time, kind, bool(is_deletion), item, author, period)
 
 
 def stored_author(author: Author) -> tuple[str, str, str]:
@@ -94,6 +93,20 @@ def microseconds_of(time: datetime) -> int:
     return (time - _EPOCH) // timedelta(microseconds=1)
 
 
+@lru_cache(16)
 def time_of(microseconds: int) -> datetime:
     """Return the time for microseconds since 1970."""
     return _EPOCH + timedelta(microseconds=microseconds)
+
+
+# The entries of a transaction follow each other, and share their time and author. Small caches save half of the time.
+@lru_cache(16)
+def _text_of_time(time: datetime) -> str:
+    return str(microseconds_of(time))
+
+
+@lru_cache(16)
+def _author_of(caller: str, request_id: str, stored_reason: str) -> Author:
+    reason, separator, bundle = stored_reason.rpartition(_BUNDLE_SEPARATOR)
+    # Without a separator, ``rpartition`` has put the whole reason into ``bundle``.
+    return Author(caller, request_id, reason, bundle) if separator else Author(caller, request_id, bundle)

@@ -76,10 +76,10 @@ async def read_history(table: HistoryTable, tenant: str, where: HistoryFilter, p
     # older rows of the other are left for the next page.
     rest = max((scan.rest for scan in scans if scan.rest), default=None)
     # Keyed by position, since both scans find an entry whose entity is also its subject.
-    rows = {HistoryPosition(*row[:2]): row for scan in scans for row in scan.rows}
+    rows = {(row[0], row[1]): row for scan in scans for row in scan.rows}
     positions = sorted((position for position in rows if rest is None or position > rest), reverse=True)
     if len(positions) > page.size:
-        rest = positions[page.size]
+        rest = HistoryPosition(*positions[page.size])
     entries = [entry_of(tenant, rows[position]) for position in positions[: page.size]]
     return Page(entries, token_of(str(rest)) if rest else "")
 

@@ -104,7 +104,7 @@ def _time(text: str) -> datetime:
     try:
         # An ISO time such as 2026-12-01T09:00Z also starts with a digit and ends in a letter, but has dashes.
         if text[:1].isdigit() and text[-1].isalpha() and "-" not in text:
-            return datetime.now(UTC) - timedelta(seconds=parse_duration(text))
+            return datetime.now(UTC) - _with_days(text)
         return datetime.fromisoformat(text).astimezone(UTC)
     except (ValueError, OverflowError) as error:
         raise InvalidRequest(
@@ -113,7 +113,7 @@ def _time(text: str) -> datetime:
 
 
 TIME = TextForm(_time, "time")
-"""A time, or a duration before now: ``1h`` is an hour ago."""
+"""A time, or a duration before now: ``1h`` is an hour ago, and ``3d`` three days."""
 
 
 def _moment(text: str) -> datetime:
@@ -127,11 +127,16 @@ MOMENT = TextForm(_moment, "time")
 """Like TIME, but accepts no duration. In both, a time without a zone is local."""
 
 
-def _duration(text: str) -> timedelta:
+def _with_days(text: str) -> timedelta:
+    """Parse a duration that may begin with days, or raise ValueError."""
     days = re.match(r"(\d{1,6})d", text, re.ASCII)
+    rest = (text[days.end() :] or "0") if days else text
+    return timedelta(days=int(days[1]) if days else 0, seconds=parse_duration(rest))
+
+
+def _duration(text: str) -> timedelta:
     try:
-        rest = (text[days.end() :] or "0") if days else text
-        duration = timedelta(days=int(days[1]) if days else 0, seconds=parse_duration(rest))
+        duration = _with_days(text)
     except ValueError:
         duration = timedelta()
     if duration < timedelta(seconds=1):

@@ -20,13 +20,13 @@ from ringward.convert import time_from_proto, time_to_proto
 from ringward.engine.plan import Plan
 from ringward.insight.bans import BanFinder, FactReader, SubjectFact
 from ringward.insight.history import author_to_proto, entry_to_proto
-from ringward.insight.undo_selection import Selection, doubtful_rows, ensure_complete, select
+from ringward.insight.undo_selection import SelectedChanges, doubtful_rows, ensure_complete, select
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.caller import Role, current_caller
 from ringward.model.erasure import REDACTED
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
 from ringward.model.history import HistoryFilter
-from ringward.model.periods import Relationship
+from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
@@ -39,14 +39,14 @@ from ringward.storage.base import Head, RequiredSchema, Storage
 _MAX_CALLS = 1000  # in a summary; each may carry a reason of a kilobyte
 _ROWS_PER_MESSAGE = 500
 _MESSAGE_BYTES = 1_000_000  # attribute values can be large, and gRPC clients refuse 4 MiB by default
-_ACTIONS = {action: f"UNDO_ACTION_{action.name}" for action in UndoAction}
+_ACTIONS = {action: getattr(pb, f"UNDO_ACTION_{action.name}") for action in UndoAction}
 
 
 class _PreparedUndo(NamedTuple):
     """The selected changes, and the head and schema under which they were examined."""
 
     undo: Undo
-    selection: Selection
+    selection: SelectedChanges
     head: Head
     plan: Plan
 
@@ -202,11 +202,14 @@ async def _messages_of(rows: Sequence[RowUndo], bans: Mapping[RowKey, str]) -> A
     message = pb.UndoResponse()
     size_bytes = 0
     for row in rows:
-        added = message.rows.add(action=_ACTIONS[row.action], key=_text_of_key(row.key))
+        key = _text_of_key(row.key)
+        added = message.rows.add()
+        added.action = _ACTIONS[row.action]
+        added.key = key
         if row.earlier:
-            added.earlier = str(row.earlier)
+            added.earlier = _text_of_row(row.earlier, key)
         if row.current:
-            added.current = str(row.current)
+            added.current = _text_of_row(row.current, key)
         if row.obstacle:
             added.obstacle = getattr(pb, f"UNDO_OBSTACLE_{row.obstacle.name}")
         if row.changed_by:
@@ -225,6 +228,10 @@ async def _messages_of(rows: Sequence[RowUndo], bans: Mapping[RowKey, str]) -> A
 
 def _text_of_key(key: RowKey) -> str:
     return f"{key.entity_type}:{key.entity_id}${key.name}" if isinstance(key, EntityAttribute) else str(key)
+
+
+def _text_of_row(row: StoredRow, text_of_key: str) -> str:
+    return text_of_key if isinstance(row, Relationship) and row.period == ALWAYS else str(row)
 
 
 def _summary_of(prepared: _PreparedUndo, rows: Sequence[RowUndo]) -> pb.UndoSummary:

@@ -36,7 +36,7 @@ class CallChanges:
 
 
 @dataclass(slots=True)
-class Selection:
+class SelectedChanges:
     """The changes of relationships and attributes that match a filter.
 
     Attributes:
@@ -85,13 +85,13 @@ class Selection:
         return digest.hexdigest()
 
 
-async def select(history: HistoryStore, tenant: str, where: HistoryFilter) -> Selection:
+async def select(history: HistoryStore, tenant: str, where: HistoryFilter) -> SelectedChanges:
     """Return the changes that callers have made and that match a filter.
 
     Raises:
         LimitExceeded: There are more than ``MAX_CHANGES``.
     """
-    selection = Selection()
+    selection = SelectedChanges()
     token: str | None = ""
     while token is not None:
         page = await history.read(tenant, where, PageRequest(_PAGE_SIZE, token))
@@ -115,7 +115,7 @@ def ensure_complete(oldest: datetime, complete_since: datetime | None) -> None:
 
 
 async def doubtful_rows(
-    storage: Storage, invoker: Invoker, tenant: str, selection: Selection, *, complete_since: datetime | None
+    storage: Storage, invoker: Invoker, tenant: str, selection: SelectedChanges, *, complete_since: datetime | None
 ) -> set[RowKey]:
     """Return the relationships whose first selected write may have changed the times of a row without entries.
 

@@ -88,32 +88,29 @@ class Undo:
             time: The present Unix time.
             erasures: The subjects whose erasure is unfinished.
         """
-        first = next((place for place, entry in enumerate(entries) if entry.id in self.selected), None)
+        is_selected = [entry.id in self.selected for entry in entries]
         # An erasure has removed the entries after they were selected.
-        if first is None:
+        if True not in is_selected:
             return None
+        first = is_selected.index(True)
         earlier = _row_before(entries, first)
         current = None if entries[-1].is_deletion else _in_effect(_row_of(entries[-1]), time)
         wanted = _in_effect(earlier, time)
-
-        def left(obstacle: UndoObstacle, changed_by: HistoryEntry | None = None) -> RowUndo:
-            return RowUndo(key, UndoAction.LEAVE, earlier, current, obstacle, changed_by)
-
-        for entry in reversed(entries[first + 1 :]):
-            if entry.id not in self.selected and entry.author != SCHEDULE_AUTHOR:
-                return left(UndoObstacle.CHANGED, entry)
+        for place in range(len(entries) - 1, first, -1):
+            if not is_selected[place] and entries[place].author != SCHEDULE_AUTHOR:
+                return RowUndo(key, UndoAction.LEAVE, earlier, current, UndoObstacle.CHANGED, entries[place])
         # New times are recorded as a plain write, so only an earlier entry can tell them from a new relationship.
         if first == 0 and not entries[0].is_deletion and key in self.doubtful:
-            return left(UndoObstacle.UNKNOWN_TIMES)
+            return RowUndo(key, UndoAction.LEAVE, earlier, current, UndoObstacle.UNKNOWN_TIMES)
         # Two values that read the same after an erasure may differ.
         if wanted == current and not _is_redacted(wanted):
             return RowUndo(key, UndoAction.ENDED, earlier, None) if earlier and not wanted else None
-        if _is_erased(key, wanted, erasures):
-            return left(UndoObstacle.ERASED)
+        if _is_redacted(wanted) or (erasures and _is_being_erased(key, wanted, erasures)):
+            return RowUndo(key, UndoAction.LEAVE, earlier, current, UndoObstacle.ERASED)
         if wanted is None:
             return RowUndo(key, UndoAction.REMOVE, earlier, current)
         if not self.admits(wanted):
-            return left(UndoObstacle.SCHEMA)
+            return RowUndo(key, UndoAction.LEAVE, earlier, current, UndoObstacle.SCHEMA)
         return RowUndo(key, UndoAction.RESTORE, wanted, current)
 
 
@@ -144,20 +141,19 @@ def _row_before(entries: Sequence[HistoryEntry], place: int) -> StoredRow | None
 
 def _in_effect(row: StoredRow | None, time: float) -> StoredRow | None:
     """Return a row as it would be stored at a time: without a start that has passed and no end, or None if ended."""
-    if not isinstance(row, Relationship) or row.period.next_transition(time) is not None:
+    if not isinstance(row, Relationship) or row.period == ALWAYS or row.period.next_transition(time) is not None:
         return row
     return None if row.period.has_ended(time) else Relationship(row.key)
 
 
-def _is_erased(key: RowKey, wanted: StoredRow | None, erasures: Sequence[SubjectMentions]) -> bool:
-    """Return whether a row names a subject that is being erased, or would get a value that an erasure redacts."""
+def _is_being_erased(key: RowKey, wanted: StoredRow | None, erasures: Sequence[SubjectMentions]) -> bool:
+    """Return whether a row names the subject of an unfinished erasure, in its key or in the value it would get."""
     # A key has its entity at the places 0 and 1, and a relationship's has its subject at 3 and 4.
-    is_named = any(each.subject in (key[:2], key[3:5]) or each.occurs_in(_values_of(wanted)) for each in erasures)
-    return is_named or _is_redacted(wanted)
+    return any(each.subject in (key[:2], key[3:5]) or each.occurs_in(_values_of(wanted)) for each in erasures)
 
 
 def _is_redacted(row: StoredRow | None) -> bool:
-    return any(isinstance(value, str) and REDACTED in value for value in _values_of(row))
+    return isinstance(row, Attribute) and any(REDACTED in str(value) for value in _values_of(row))
 
 
 def _values_of(row: StoredRow | None) -> list[object]:

@@ -2,8 +2,7 @@
 
 A transaction counts as committed when it was recorded, as it holds all of its locks by then: what it depends on was
 recorded before. A large one is dated again right before its commit (``write/transaction_record.py``). The moments of
-garbage collection (``write/collection.py``) narrow the search for the transactions around a time, and stand in for the
-times of those that were collected.
+garbage collection (``write/collection.py``) stand in for the times of transactions that were collected.
 """
 
 from __future__ import annotations
@@ -25,25 +24,45 @@ from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visib
 from ringward.storage.schedule import PENDING
 from ringward.storage.tables import TUPLES
 
-# $1 is the time. ``base`` is the last moment up to it. ``newest`` is the last transaction up to it, searched only
-# between that moment and the next. ``hidden`` has the lower ids that were recorded after it, and those still running.
+_MAX_OVERLAP = 1000  # more transactions never run at once, since each needs a connection
+
+# $1 is the time. Times have no index, but follow the ids except among transactions that overlap. So a binary search
+# finds ``newest``, the highest id up to that time: one of the rows from ``low`` on is that old, and none from ``high``.
+# ``hidden`` has the lower ids that were dated after the time, and those still running. A long transaction may be far
+# below ``newest``, but is among its concurrent ones; rows of early releases don't list those. ``base`` is the last
+# moment up to the time.
 _STATE_AT = f"""
-WITH base AS MATERIALIZED (
-    SELECT (SELECT snapshot FROM ringward.moments WHERE seen_at <= $1 ORDER BY number DESC LIMIT 1) AS snapshot,
-        (SELECT pg_snapshot_xmax(snapshot) FROM ringward.moments WHERE seen_at > $1 ORDER BY number LIMIT 1) AS until
+WITH RECURSIVE search (low, high) AS (
+    SELECT 0::bigint, coalesce((SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1)::text::bigint, 0) + 1
+    UNION ALL
+    SELECT CASE WHEN is_reached THEN middle ELSE low END, CASE WHEN is_reached THEN high ELSE middle END
+    FROM search, LATERAL (SELECT (low + high) / 2) AS half (middle), LATERAL (
+        SELECT EXISTS (SELECT FROM (
+            SELECT created_at FROM ringward.transactions WHERE id >= middle::text::xid8 ORDER BY id LIMIT {_MAX_OVERLAP}
+        ) AS following WHERE created_at <= $1) OFFSET 0
+    ) AS probe (is_reached)
+    WHERE high > low + 1
 ),
-near AS MATERIALIZED (
-    SELECT id, created_at FROM base CROSS JOIN ringward.transactions
-    WHERE id >= coalesce(pg_snapshot_xmin(base.snapshot), '0') AND id < coalesce(base.until, '{LIVE}')
-),
-newest AS MATERIALIZED (SELECT id FROM near WHERE created_at <= $1 ORDER BY id DESC LIMIT 1)
-SELECT base.snapshot AS base, (SELECT id FROM newest) AS newest, horizon.snapshot AS horizon, id_offset,
+recorded AS MATERIALIZED (
+    SELECT * FROM ringward.transactions WHERE id <= (SELECT max(low) FROM search)::text::xid8 ORDER BY id DESC LIMIT 1
+)
+SELECT (SELECT snapshot FROM ringward.moments WHERE seen_at <= $1 ORDER BY number DESC LIMIT 1) AS base,
+    (SELECT id FROM recorded) AS newest, horizon.snapshot AS horizon, id_offset,
     ARRAY(
-        SELECT id FROM near WHERE created_at > $1 AND id < (SELECT id FROM newest)
+        SELECT id FROM (
+            (
+                SELECT * FROM ringward.transactions WHERE id < (SELECT id FROM recorded)
+                ORDER BY id DESC LIMIT {_MAX_OVERLAP}
+            )
+            UNION ALL
+            SELECT other.* FROM recorded, LATERAL ({CONCURRENT}) AS running (id), LATERAL (
+                SELECT * FROM ringward.transactions WHERE id >= running.id ORDER BY id LIMIT 1
+            ) AS other
+        ) AS overlapping WHERE created_at > $1
         UNION SELECT pg_snapshot_xip(pg_current_snapshot())
     ) AS hidden
-FROM base CROSS JOIN {HORIZON}
-"""  # noqa: S608 - a number
+FROM {HORIZON}
+"""  # noqa: S608 - constants
 
 _NOTHING = Snapshot(1, 1)
 """What the horizon is before the first collection."""

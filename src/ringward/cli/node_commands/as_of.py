@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from functools import wraps
 from typing import Any
 
 import click
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.arguments import DURATION, TIME, TextForm
+from ringward.cli.arguments import TIME, TextForm
 from ringward.cli.ignored_options import given_flags
 from ringward.cli.node_commands.output import replacement_field
 from ringward.model.errors import InvalidRequest
@@ -55,10 +55,6 @@ def _parse_moment(text: str) -> datetime | str:
     with suppress(click.BadParameter):
         time: datetime = TIME(text)
         return time
-    # Unlike TIME, this takes days.
-    with suppress(click.BadParameter, OverflowError):
-        ago: timedelta = DURATION(text)
-        return datetime.now(UTC) - ago
     with suppress(InvalidRequest):
         decode_snap_token(text)
         return text

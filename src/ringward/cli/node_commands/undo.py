@@ -29,6 +29,7 @@ from ringward.node_access.undo import apply_undo, plan_undo
 from ringward.proto.ringward.v1 import undo_pb2 as pb
 from ringward.sdk.errors import Unavailable
 from ringward.text.escapes import one_line, printable
+from ringward.transfer.import_log import forget_import
 
 _EPILOG = """\b
 Examples:
@@ -123,6 +124,9 @@ def _ask(node: NodeClient) -> bool:
 
 def _apply(node: NodeClient, selection: pb.UndoRequest, plan: pb.UndoSummary) -> pb.UndoResponse:
     """Apply a plan; if the outcome is unknown, say how to find it out."""
+    # An unfinished import must not resume behind undone rows. Do this first, since the call may get no answer.
+    for call in plan.calls:
+        forget_import(call.author.request_id, node.tenant)
     try:
         with long_running(node, "undoing", if_cancelled="") as client:
             return apply_undo(client, selection, plan)
