@@ -502,7 +502,10 @@ class HistoryStore(Protocol):
         """
 
     async def complete_since(self) -> datetime | None:
-        """Return the time before which ``remove`` may have removed entries, on any node; None if it never has."""
+        """Return the time from which no entry is missing; None if none ever was.
+
+        Before it, ``remove`` may have removed entries on any node, or rows were changed by SQL.
+        """
 
     async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
         """Count the erasure of a subject as unfinished, until ``Storage.erase`` succeeds or the tenant is deleted.

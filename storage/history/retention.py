@@ -3,7 +3,8 @@
 The nodes of a database may have different retentions, and a retention can be raised. So a node's own setting doesn't
 tell it which entries are complete, but the *watermark* does. That is an entry of a placeholder tenant, whose column
 ``value`` has the time. Like the mark of an erasure, it is written by the trigger of ``deletions_of_tenants``, since a
-node's role may lack the right to insert entries.
+node's role may lack the right to insert entries. A reset on PostgreSQL adds such an entry too, since the history has no
+entries for changes by SQL (migration 9).
 """
 # ruff: noqa: S608 - names in statements are constants
 
@@ -17,7 +18,7 @@ from ringward.storage.history.entries import IS_HIDDEN, time_of
 from ringward.storage.history.scans import Sql, SqlRunner, windows
 from ringward.storage.tables import TUPLES
 
-WATERMARK_TENANT = "(retention)"  # no tenant's id has parentheses
+WATERMARK_TENANT = "(watermark)"  # no tenant's id has parentheses
 
 # OFFSET keeps PostgreSQL from hashing the whole table for each window.
 _IS_STORED = f"""EXISTS (

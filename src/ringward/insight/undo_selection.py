@@ -110,7 +110,7 @@ def ensure_complete(oldest: datetime, complete_since: datetime | None) -> None:
     if complete_since is not None and oldest < complete_since:
         raise FailedPrecondition(
             f"changes from {text_of_time(oldest)} cannot be undone: the history is complete only since"
-            f" {text_of_time(complete_since)}, because of database.history.retention"
+            f" {text_of_time(complete_since)}, because of database.history.retention or a change by SQL"
         )
 
 

@@ -137,8 +137,10 @@ async def test_a_moment_before_a_truncation_is_gone_and_a_later_one_is_not(site)
     await site.sql.execute(TRUNCATE)
     after = datetime.now(UTC)
     await write(site.store, BEN)
-    with pytest.raises(SnapshotExpired, match="the oldest is that of"):
+    with pytest.raises(SnapshotExpired, match="has been collected"):
         await site.store.times.snapshot_at(before)
+    assert before < await site.store.times.oldest_time("t1") < after
+    assert before < await site.store.history.complete_since() < after
     assert await tuples_at(site.store, await site.store.times.snapshot_at(after)) == []
     assert await tuples_at(site.store, await site.store.times.snapshot_at(datetime.now(UTC))) == [BEN]
 

@@ -1,8 +1,9 @@
 """Adds the triggers that record a TRUNCATE as a *reset*, after which all earlier snapshots have expired.
 
 A reset is a row of ``transactions`` with an empty tenant. Its trigger moves the horizon to a snapshot that sees that
-row, and stores it as a moment, by which ``read/times.py`` finds the states from then on. Users insert such a row
-themselves after other changes by SQL. See also ``truncation.py``.
+row, and stores it as a moment, by which ``read/times.py`` finds the states from then on. It also raises the
+history's watermark (``history/retention.py``), so that no earlier change is undone. Users insert such a row themselves
+after other changes by SQL. See also ``truncation.py``.
 
 All of this is in the existing function of the history's trigger, since a new function would make ``pg_restore --clean``
 of an earlier dump fail.
@@ -70,6 +71,9 @@ BEGIN
     IF moved IS NOT NULL THEN
         EXECUTE 'UPDATE ringward.horizon SET ' || quote_ident(({SNAPSHOT_COLUMN})) || ' = $1' USING moved;
         INSERT INTO ringward.moments (snapshot) VALUES (moved);
+        INSERT INTO ringward.history (changed_at, kind, is_deletion, tenant, value, caller, request_id, reason)
+        SELECT noted, 5, true, '(watermark)', lpad((extract(epoch FROM noted) * 1e6)::bigint::text, 20, '0'), '', '', ''
+        FROM clock_timestamp() AS noted;
     END IF;
 END
 """
