@@ -38,7 +38,7 @@ from ringward.storage.postgres.write.changes import (
 )
 from ringward.storage.postgres.write.filters import have_matches, read_matches
 from ringward.storage.postgres.write.history import authors_setting, decide_undo
-from ringward.storage.postgres.write.locks import MAX_STRIPES, locks_on_change, locks_on_tenant
+from ringward.storage.postgres.write.locks import locks_on_change, locks_on_tenant
 from ringward.storage.postgres.write.schedule import (
     FENCE,
     WITH_TIMES,
@@ -59,6 +59,7 @@ from ringward.storage.schedule import (
     transitions_of,
     with_additions,
 )
+from ringward.storage.stripes import MAX_STRIPES
 from ringward.storage.write_queue import MAX_GROUP_ROWS, QueuedWrite, QueueLimits, Regroup, WriteGroup, WriteQueue
 
 _NO_CHANGES = Changeset()

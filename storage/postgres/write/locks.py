@@ -17,17 +17,13 @@ from functools import lru_cache
 from hashlib import blake2b
 from itertools import product
 from typing import NamedTuple
-from zlib import crc32
 
 from ringward.model.attributes import EntityAttribute
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.reads import AttributeFilter
+from ringward.storage.stripes import MAX_STRIPES, stripe_of
 
-MAX_STRIPES = 32
-"""A write of more keys locks its whole tenant. PostgreSQL makes room for 64 locks per connection, tables included."""
-
-_STRIPES = 1000
 _SCHEMAS = 1001
 _PLACES = 1024  # the lock numbers of one tenant: for itself, its stripes and its schemas
 
@@ -44,12 +40,14 @@ NO_LOCKS = Locks((), ())
 
 def locks_on_keys(tenant: str, changesets: Sequence[Changeset]) -> Locks:
     """Return the locks for a write of these changesets."""
-    keys = [key for changes in changesets for key in changes.keys]
-    if len(keys) > MAX_STRIPES:
-        return locks_on_tenant(tenant)
-    stripes = sorted(set(map(_stripe_of, keys)))
+    stripes: set[int] = set()
+    for changes in changesets:
+        for key in changes.keys:
+            stripes.add(stripe_of(key))
+            if len(stripes) > MAX_STRIPES:
+                return locks_on_tenant(tenant)
     first = _first_number(tenant)
-    return Locks([first, *(first + stripe for stripe in stripes)], [True, *(False for _ in stripes)])
+    return Locks([first, *(first + 1 + stripe for stripe in sorted(stripes))], [True, *(False for _ in stripes)])
 
 
 def locks_on_change(tenant: str, change: AtomicChange) -> Locks:
@@ -93,10 +91,6 @@ def lock_statement(locks: Locks, *first: str) -> str:
         for key, is_shared in zip(*locks, strict=True)
     ]
     return f"SELECT {', '.join([*first, *calls])}" if calls else ""
-
-
-def _stripe_of(key: Sequence[str]) -> int:
-    return 1 + crc32("\0".join(key).encode(errors="surrogatepass")) % _STRIPES
 
 
 @lru_cache(1024)
