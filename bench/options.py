@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from ringward.bench.load.load import Arrivals
@@ -22,6 +22,7 @@ class BenchOptions:
     nodes: Sequence[int] = (1, 2, 3)
     baseline: Path | None = None
     database_delay: float = 1.0
+    postgres_settings: Mapping[str, str] = field(default_factory=dict)
     openfga: str = ""
     spicedb: str = ""
     spicedb_key: str = ""
@@ -53,7 +54,7 @@ class BenchOptions:
             "scale-out": self.scale_out,
             "overload": self.overload,
             "company": self.company,
-            "writes": self.writes,
+            "writes" if self.database_delay else "local-writes": self.writes,
             "large": self.large,
             "jobs": self.jobs,
         }

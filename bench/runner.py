@@ -10,9 +10,8 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
-from functools import cache
 from itertools import groupby, product
 from pathlib import Path
 from typing import Protocol, TypeAlias, TypeVar
@@ -30,9 +29,9 @@ from ringward.bench.report.figures import row_text
 from ringward.bench.report.overload import CAPACITY_S, overload_sample, overload_schedule
 from ringward.bench.report.scale_out import add_carried
 from ringward.bench.results import BenchRun, ResultRow, Sample, SystemRecord
-from ringward.bench.systems.distant_database import STANDBY_DELAY_MS, distant_database
 from ringward.bench.systems.permify import PermifyEndpoint
-from ringward.bench.systems.system import BenchSystem, NotStarted, RunningSystem, durable_server
+from ringward.bench.systems.shared_server import shared_server
+from ringward.bench.systems.system import BenchSystem, NotStarted, RunningSystem
 from ringward.bench.tenant_index import (
     IndexNotLoaded,
     limited_index,
@@ -43,7 +42,7 @@ from ringward.bench.tenant_index import (
 from ringward.bench.workloads.workload import Workload
 from ringward.bench.write_loads import ImportLoad, NeighbourLoad
 from ringward.cluster.task_group import all_results
-from ringward.local.postgres_server import PostgresMissing, PostgresServer
+from ringward.local.postgres_server import PostgresMissing
 
 _MAX_DIFFERENCES = 5  # shown for each workload
 _CALLERS_BESIDE = 4  # for the unmeasured operations of ``Workload.beside``
@@ -96,39 +95,21 @@ class Runner:
 
     async def run(self, workloads: Sequence[Workload], systems: Sequence[BenchSystem]) -> None:
         """Measure the workloads on the systems, and add failures to the problems."""
-        with ExitStack() as servers:
-            # Systems share one server, which starts only if one of them needs it.
-            @cache
-            def start_postgres() -> PostgresServer:
-                server = servers.enter_context(durable_server())
-                self._results.conditions["database"] = f"PostgreSQL {server.version} on the same machine, with fsync"
-                return server
-
-            try:
-                async with self._stack as stack:
-                    distant = await self._start_distant_database() if self._options.writes else None
-                    for system in systems:
-                        self._show_status(f"starting {_system_label(system)}")
-                        started = system.start(
-                            self._new_folder(_system_label(system)), lambda: distant or start_postgres()
-                        )
-                        self._add_system(system, await stack.enter_async_context(started))
-                    rows = sum(len(self._systems_for(each)) for each in workloads if not each.measures_loading)
-                    self._progress.set_total(self._options.runs * rows)
-                    for _, group in groupby(workloads, key=lambda workload: workload.dataset):
-                        await self._measure_group(list(group))
-                    self._results.complete = True
-            except (NotStarted, PostgresMissing) as error:
-                self._problems.append(str(error))
-
-    async def _start_distant_database(self) -> PostgresServer:
-        delay_ms = self._options.database_delay
-        server, self._overhead = await self._stack.enter_async_context(distant_database(self._folder, delay_ms))
-        self._results.conditions["database"] = (
-            f"PostgreSQL {server.version} with fsync, {delay_ms:g} ms away, "
-            f"and a synchronous standby {STANDBY_DELAY_MS:g} ms from it"
-        )
-        return server
+        try:
+            async with shared_server(self._options, self._folder) as postgres, self._stack as stack:
+                self._overhead = postgres.overhead
+                for system in systems:
+                    self._show_status(f"starting {_system_label(system)}")
+                    started = system.start(self._new_folder(_system_label(system)), postgres.start)
+                    self._add_system(system, await stack.enter_async_context(started))
+                self._results.conditions.update(postgres.conditions())
+                rows = sum(len(self._systems_for(each)) for each in workloads if not each.measures_loading)
+                self._progress.set_total(self._options.runs * rows)
+                for _, group in groupby(workloads, key=lambda workload: workload.dataset):
+                    await self._measure_group(list(group))
+                self._results.complete = True
+        except (NotStarted, PostgresMissing) as error:
+            self._problems.append(str(error))
 
     def _add_system(self, system: BenchSystem, running: RunningSystem) -> None:
         """Record a running system; of a cluster that runs in several sizes, the results describe only the first."""
@@ -318,7 +299,7 @@ class Runner:
             processes=processes,
             checks=after.since(before) if before and after else None,
             cpu_limit=cpu_limit,
-            figures=cores if cpu_limit or self._overhead else {},
+            figures=cores if cpu_limit or self._options.writes else {},
             ring={name: count - ring_before[name] for name, count in ring.items()},
         )
         return sample, result.calls

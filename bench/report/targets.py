@@ -9,6 +9,7 @@ A ``[[target]]`` limits figures (see ``FIGURES``) of the rows of one ``workload`
     against            Limits relative to another row of the same run; see ``RelativeLimit``.
     is_optional        Don't fail if the system or the size was not in the run.
     benchmark          Check the target only in that benchmark. Those of scale-out and overload need a CPU limit.
+                       ``local-writes`` is ``--writes --database-delay 0``.
     source             The reason for the limit.
 
 A ``[[measure]]`` limits a number that is measured once in a run; a ``*`` in its name stands for any text.
@@ -22,6 +23,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from fnmatch import fnmatchcase
 from pathlib import Path
+from statistics import median
 from typing import Literal
 
 from ringward.bench.report.figures import (
@@ -32,6 +34,7 @@ from ringward.bench.report.figures import (
     lateness_ms,
     load_text,
     medians_of,
+    sample_figures,
     size_text,
 )
 from ringward.bench.results import BenchRun, Parameter, ResultRow
@@ -54,6 +57,8 @@ class RelativeLimit:
         otherwise: An absolute limit that applies if that system was not in the run.
         parameters: Parameters in which the compared row differs.
         at_least: The lowest allowed ratio, for a figure of which more is better.
+        by_turn: Judge the median of the ratios within each turn, instead of the ratio of the medians. That cancels a
+            drift of the machine's speed.
     """
 
     system: str
@@ -62,6 +67,7 @@ class RelativeLimit:
     otherwise: float | None = None
     parameters: Mapping[str, Parameter] = field(default_factory=dict)
     at_least: float = 0.0
+    by_turn: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +86,7 @@ class PerformanceTarget:
     against: Sequence[RelativeLimit] = ()
     is_optional: bool = False
     in_every_sample: bool = False
-    benchmark: Literal["scale-out", "overload", "company", "writes"] | None = None
+    benchmark: Literal["scale-out", "overload", "company", "writes", "local-writes"] | None = None
 
     def applies_to(self, row: ResultRow) -> bool:
         """Return whether this target limits the row."""
@@ -315,11 +321,28 @@ def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterato
     text = FIGURES[name].text
     # Failed requests on either side make the ratio meaningless, which counts as a miss.
     note = _failure_note(row) or _failure_note(other)
-    is_met = value <= factor * reference if is_maximum else value >= factor * reference
-    outcome = Outcome.MISSED if note else _outcome(is_met)
-    yield _result(
-        row, name, wanted, outcome, f"{value / reference:.3g} times ({text(value)} against {text(reference)})", note
-    )
+    ratio = value / reference
+    if relative.by_turn:
+        ratios = _ratios_by_turn(row, other, name)
+        if not ratios:
+            yield _result(row, name, wanted, Outcome.NOT_MEASURED, note=note or "no turn has this figure of both")
+            return
+        ratio = median(ratios)
+        wanted = f"{wanted}, turn by turn"
+    outcome = Outcome.MISSED if note else _outcome(ratio <= factor if is_maximum else ratio >= factor)
+    yield _result(row, name, wanted, outcome, f"{ratio:.3g} times ({text(value)} against {text(reference)})", note)
+
+
+def _ratios_by_turn(row: ResultRow, other: ResultRow, name: str) -> Sequence[float]:
+    """Return the ratio of a figure in each turn in which both rows have it."""
+    ratios = []
+    # A system that fails has no samples for the remaining turns.
+    for sample, other_sample in zip(row.samples, other.samples, strict=False):
+        value = sample_figures(sample, row.items).get(name)
+        reference = sample_figures(other_sample, other.items).get(name)
+        if value is not None and reference:
+            ratios.append(value / reference)
+    return ratios
 
 
 def is_same_load(row: ResultRow, other: ResultRow) -> bool:

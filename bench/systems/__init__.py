@@ -10,5 +10,6 @@ interfaces and runs programs. choice.py turns the options into a list of systems
     spicedb.py           SpiceDB, and the translation of schemas for it
     openfga.py           the same for OpenFGA
     connections.py       gRPC and HTTP clients for encoded requests
+    shared_server.py     the PostgreSQL server of a run, local or distant
     distant_database.py  PostgreSQL with network latency and a standby; delay_proxy.py adds the latency
 """

@@ -62,9 +62,9 @@ def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
         raise ValueError(f"there is no system {name!r}; there are {', '.join((*RINGWARD, *PEERS, _STALE_SPICEDB))}")
     if is_baseline and options.baseline is None:
         raise ValueError(f"{name} needs the program of another build: --baseline")
-    # With --writes the runner puts a delay proxy before the shared server, so an -away system would be delayed twice.
+    # With --writes the runner puts the delay proxy before the shared server, so an -away system would be delayed twice.
     if options.writes and kind.endswith("-away"):
-        raise ValueError(f"with --writes the database of every system is away; use {name.replace('-away', '')}")
+        raise ValueError(f"with --writes, --database-delay applies to every system; use {name.replace('-away', '')}")
     transport = (f"--grpc-transport={options.transport}",) if options.transport else ()
     return [
         RingwardSystem(

@@ -22,7 +22,9 @@ END $$"""
 
 
 @asynccontextmanager
-async def distant_database(folder: Path, delay_ms: float) -> AsyncIterator[tuple[PostgresServer, Mapping[str, int]]]:
+async def distant_database(
+    folder: Path, delay_ms: float, settings: Mapping[str, str] | None = None
+) -> AsyncIterator[tuple[PostgresServer, Mapping[str, int]]]:
     """Run a primary and a standby; yield the primary at its delayed address, and the other processes' ids by name.
 
     A commit returns when both servers have flushed it. Raises NotStarted and PostgresMissing.
@@ -30,9 +32,10 @@ async def distant_database(folder: Path, delay_ms: float) -> AsyncIterator[tuple
     Args:
         folder: A folder for logs.
         delay_ms: The time that is added to each round trip of a client.
+        settings: The user's settings for both servers.
     """
     async with AsyncExitStack() as stack:
-        primary = stack.enter_context(durable_server())
+        primary = stack.enter_context(durable_server(settings))
         for_clients, proxy = await stack.enter_async_context(delayed_server(primary, delay_ms, folder=folder))
         for_standby, standby_proxy = await stack.enter_async_context(
             delayed_server(primary, STANDBY_DELAY_MS, folder=folder)

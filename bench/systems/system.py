@@ -10,13 +10,7 @@ import shutil
 import signal
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import (
-    AbstractAsyncContextManager,
-    AbstractContextManager,
-    asynccontextmanager,
-    contextmanager,
-    suppress,
-)
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import islice
@@ -40,6 +34,18 @@ from ringward.bench.results import CheckCounts, Parameter
 from ringward.config.sources import TARGET_VARIABLES
 from ringward.local.ports import free_port, wait_for_port
 from ringward.local.postgres_server import PostgresServer, postgres_server
+
+DURABLE_SETTINGS: Mapping[str, str] = {
+    "shared_buffers": "1GB",
+    "max_wal_size": "4GB",
+    "fsync": "on",
+    "synchronous_commit": "on",
+    "full_page_writes": "on",
+    "autovacuum": "off",  # it would add its CPU time to whichever sample it falls into
+    "max_connections": "600",
+    "track_commit_timestamp": "on",  # for SpiceDB's schema cache
+}
+"""The settings of the benchmark's PostgreSQL server; all others have PostgreSQL's defaults."""
 
 _CALLERS = 4
 _BATCHES_BEFORE_ANALYSIS = 4
@@ -152,16 +158,40 @@ class BenchDatabase:
             await asyncio.to_thread(self.server.execute, statement, self.name)
 
 
-def durable_server() -> AbstractContextManager[PostgresServer]:
-    """Run a PostgreSQL server with the durability and memory of one in production."""
-    return postgres_server(
-        shared_buffers="1GB",
-        max_wal_size="4GB",
-        fsync="on",
-        synchronous_commit="on",
-        full_page_writes="on",
-        track_commit_timestamp="on",  # for SpiceDB's schema cache
-    )
+@contextmanager
+def durable_server(settings: Mapping[str, str] | None = None) -> Iterator[PostgresServer]:
+    """Run a PostgreSQL server with the durability and memory of one in production.
+
+    Args:
+        settings: The user's settings, which override ``DURABLE_SETTINGS``. Their names must be plain identifiers.
+
+    Raises:
+        NotStarted: PostgreSQL refuses one of these settings.
+    """
+    with postgres_server(log_at=None, through=(), environment=(), **DURABLE_SETTINGS) as server:
+        if settings:
+            _restart_with(server, settings)
+        yield server
+
+
+def _restart_with(server: PostgresServer, settings: Mapping[str, str]) -> None:
+    for name, value in settings.items():
+        quoted = value.replace("'", "''")
+        try:
+            # Unlike a line in the file of settings, this statement validates the name and the value at once.
+            server.execute(f"ALTER SYSTEM SET {name} = '{quoted}'")
+        except RuntimeError as error:
+            reason = " ".join(str(error).rpartition("ERROR:")[2].split())
+            raise NotStarted(f"PostgreSQL refuses the setting {name}={value}: {reason}") from error
+    server.stop()
+    try:
+        server.start()
+    except RuntimeError as error:
+        reason = _last_output(server.folder / "log")
+        # The context of the server stops it at its end, which fails unless it runs.
+        (server.folder / "data" / "postgresql.auto.conf").unlink()
+        server.start()
+        raise NotStarted(f"PostgreSQL does not start with the given {', '.join(settings)}: {reason}") from error
 
 
 @asynccontextmanager

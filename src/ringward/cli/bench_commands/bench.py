@@ -5,6 +5,7 @@ The package ``ringward.bench`` needs the extra ``bench``. So each command import
 
 from __future__ import annotations
 
+import re
 import secrets
 from collections.abc import Mapping
 from pathlib import Path
@@ -32,6 +33,7 @@ Examples:
   ringward bench --overload --check                       up to three times the capacity, with deadlines
   ringward bench --company --check                        folders shared with 20 000 people, and lists in pages
   ringward bench --writes --permify ~/go/bin/permify      writes to a distant database with a standby
+  ringward bench --writes --database-delay 0 -w import    an import into a local database
   ringward bench --large --keep /var/tmp/large            one tenant of 5 and 50 million relationships
   ringward bench --jobs --check                           checks beside imports, exports and large deletes
   ringward bench compare before/ after/
@@ -55,6 +57,7 @@ _COMPANY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 7, "duration": 1
 _LARGE_DEFAULTS = {"systems": ("ringward-postgres",), "tuples": (100_000, 5_000_000, 50_000_000), "runs": 5}
 _JOBS_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "tuples": (1_100_000,)}
 _WRITES_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "generators": 1}
+_OWN_SETTINGS = ("port", "listen_addresses", "synchronous_standby_names")
 
 
 class _RunByDefault(click.Group):
@@ -66,6 +69,20 @@ class _RunByDefault(click.Group):
             names_cluster = any(word.partition("=")[0] in ("--address", "--context") for word in args)
             args = ["load" if names_cluster else _RUN, *args]
         return super().parse_args(context, args)
+
+
+def _parse_settings(_context: click.Context, _option: click.Parameter, texts: tuple[str, ...]) -> Mapping[str, str]:
+    """Return the settings of PostgreSQL by name; of two with the same name, the later one counts."""
+    settings = {}
+    for text in texts:
+        found = re.fullmatch(r"([A-Za-z_][A-Za-z0-9_.]*)=(.*)", text)
+        if found is None:
+            raise click.BadParameter(f"expected NAME=VALUE, such as max_wal_size=16GB, got {text!r}")
+        name = found[1].lower()
+        if name in _OWN_SETTINGS:
+            raise click.BadParameter(f"the benchmark sets {name} itself; leave it out")
+        settings[name] = found[2]
+    return settings
 
 
 @click.group(cls=_RunByDefault, no_args_is_help=False, epilog=_EPILOG, short_help="Measure how fast it is.")
@@ -137,11 +154,20 @@ def bench() -> None:
 )
 @click.option(
     "--database-delay",
-    type=click.FloatRange(0, min_open=True),
+    type=click.FloatRange(0),
     default=1.0,
     show_default=True,
     metavar="MS",
-    help="Delay of each round trip to the database of systems named …-away, or of all with --writes.",
+    help="Delay of each round trip to the database of systems named …-away, or of all with --writes. "
+    "With --writes, 0 means a local database without a standby.",
+)
+@click.option(
+    "--postgres-setting",
+    "postgres_settings",
+    multiple=True,
+    callback=_parse_settings,
+    metavar="NAME=VALUE",
+    help="Setting of the PostgreSQL server, such as max_wal_size=16GB.",
 )
 @click.option("--openfga", default="", metavar="WHERE", help="OpenFGA: its program, or host:port of a running server.")
 @click.option("--spicedb", default="", metavar="WHERE", help="SpiceDB, likewise.")
@@ -205,22 +231,7 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
 
     Exit code: 0 if everything was measured and, with --check, every target is met; 1 if not.
     """
-    if given["overload"] and (given["scale_out"] or given["rate"]):
-        raise click.UsageError("--overload excludes --scale-out and --rate")
-    if given["company"] and (given["overload"] or given["scale_out"]):
-        raise click.UsageError("--company excludes --overload and --scale-out")
-    if given["writes"] and (given["company"] or given["overload"] or given["scale_out"]):
-        raise click.UsageError("--writes excludes --company, --overload and --scale-out")
-    others = ("writes", "company", "overload", "scale_out", "cpu_limit")
-    if given["large"] and any(given[name] for name in others):
-        raise click.UsageError("--large excludes --writes, --company, --overload, --scale-out and --cpu-limit")
-    if given["jobs"] and any(given[name] for name in ("large", *others)):
-        raise click.UsageError("--jobs excludes --large, --writes, --company, --overload, --scale-out and --cpu-limit")
-    if given["keep"] and not given["large"]:
-        raise click.UsageError("--keep needs --large")
-    # "not >=" rather than "<", so that nan is refused too.
-    if given["cpu_limit"] and not given["cpu_limit"] >= _MIN_CPU_LIMIT:
-        raise click.UsageError(f"--cpu-limit must be 0 or at least {_MIN_CPU_LIMIT}, got {given['cpu_limit']}")
+    _refuse_conflicts(given)
     try:
         from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
         from ringward.bench.report import overload, scale_out  # noqa: PLC0415 - see above
@@ -339,6 +350,30 @@ def compare(before: Path, after: Path) -> None:
     if problems:
         give_up(*problems)
     click.echo(compare_runs(*runs))
+
+
+def _refuse_conflicts(given: Mapping[str, Any]) -> None:
+    """Raise UsageError if the options of ``run`` don't fit together."""
+    if given["overload"] and (given["scale_out"] or given["rate"]):
+        raise click.UsageError("--overload excludes --scale-out and --rate")
+    if given["company"] and (given["overload"] or given["scale_out"]):
+        raise click.UsageError("--company excludes --overload and --scale-out")
+    if given["writes"] and (given["company"] or given["overload"] or given["scale_out"]):
+        raise click.UsageError("--writes excludes --company, --overload and --scale-out")
+    others = ("writes", "company", "overload", "scale_out", "cpu_limit")
+    if given["large"] and any(given[name] for name in others):
+        raise click.UsageError("--large excludes --writes, --company, --overload, --scale-out and --cpu-limit")
+    if given["jobs"] and any(given[name] for name in ("large", *others)):
+        raise click.UsageError("--jobs excludes --large, --writes, --company, --overload, --scale-out and --cpu-limit")
+    if given["keep"] and not given["large"]:
+        raise click.UsageError("--keep needs --large")
+    if given["postgres_settings"] and (given["large"] or given["jobs"]):
+        raise click.UsageError("--postgres-setting excludes --large and --jobs, which set up their own servers")
+    if given["database_delay"] == 0 and not given["writes"]:
+        raise click.UsageError("--database-delay 0 needs --writes; for a local database, name a system without -away")
+    # "not >=" rather than "<", so that nan is refused too.
+    if given["cpu_limit"] and not given["cpu_limit"] >= _MIN_CPU_LIMIT:
+        raise click.UsageError(f"--cpu-limit must be 0 or at least {_MIN_CPU_LIMIT}, got {given['cpu_limit']}")
 
 
 def _give_up_without(error: ModuleNotFoundError) -> NoReturn:
