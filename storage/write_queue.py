@@ -3,6 +3,9 @@
 A write that finds its tenant idle starts at once. Those that arrive meanwhile form the next *group*. None of them reads
 or changes what an earlier one changes, so a store can test all preconditions first and then make all changes together.
 
+The next group starts as soon as the running ones have sent their COMMIT. So it is encoded meanwhile, and waits for its
+locks in the database, which then has work at once. It starts even earlier if it needs none of their locks.
+
     if the transaction …                     its writes …
     commits                                  get their results, except those whose preconditions failed
     finds a write's ``not_after`` passed     are queued again without that one, after a rollback
@@ -26,7 +29,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence, Set
 from contextvars import Context
 from dataclasses import dataclass, field
 from functools import partial
@@ -37,16 +40,18 @@ from typing import NamedTuple
 from ringward.model.current_call import CurrentCall, Phase, current_call, set_call, time_left_s, waiting_for
 from ringward.model.errors import AuthzError, DeadlineExceeded, ErrorCode, LimitExceeded, OutcomeUnknown, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import is_broad, size_of
 from ringward.storage.base import AppliedChange, AtomicChange, RequiredSchema
 from ringward.storage.changes import ensure_no_nul
+from ringward.storage.stripes import joined_stripes, stripes_of
 from ringward.storage.write_set import WriteSet
 
 MAX_GROUP_ROWS = 1000
 """A larger group would hold the locks longer and save little. One write may still be larger."""
 
 MAX_GROUP_WRITES = 100
+
+_MAX_SMALL_GROUPS = 2  # with more, each would have fewer writes, and the cost of a transaction would be shared less
 
 
 class QueueLimits(NamedTuple):
@@ -56,15 +61,13 @@ class QueueLimits(NamedTuple):
         max_waiting: How many writes may wait.
         patience_s: How long a write may wait for a group.
         max_group_size: The most writes in a group.
-        max_running: How many groups may run at a time, if all are small and have neither filters nor preconditions.
-        parallel_rows: The most rows of a group that counts as small.
+        max_running: How many groups may run at a time. Only two of them may be small.
     """
 
     max_waiting: int
     patience_s: float = inf
     max_group_size: int = MAX_GROUP_WRITES
     max_running: int = 1
-    parallel_rows: int = 0
 
 
 class Regroup(Exception):
@@ -83,6 +86,7 @@ class QueuedWrite:
         arrived_s: When it was queued, by ``time.monotonic``.
         deadline_s: The deadline of its call, by the same clock.
         rows: How many rows it changes, as far as the request shows.
+        stripes: See ``stripes_of``.
         max_group_size: The most writes of a group that includes it.
         outcome: The future that the caller awaits; None once the caller has left.
         group: The running group that includes it; None while it waits.
@@ -96,6 +100,7 @@ class QueuedWrite:
     arrived_s: float
     deadline_s: float
     rows: int
+    stripes: Set[int] | None
     max_group_size: int
     call: CurrentCall | None
     outcome: asyncio.Future[AppliedChange] | None
@@ -116,6 +121,11 @@ class QueuedWrite:
         This reads the clocks, since timers fire late after a pause of the node.
         """
         return self.is_awaited and time.time() < self.not_after and time.monotonic() < self.deadline_s
+
+    @property
+    def is_large(self) -> bool:
+        """Whether the write would gain little by waiting for others to join its group."""
+        return self.max_group_size == 1 or 2 * self.rows > MAX_GROUP_ROWS
 
     def may_take_long(self, deleted: int) -> bool:
         """Return whether the write is large, given how many rows its filters have deleted.
@@ -140,16 +150,22 @@ class WriteGroup:
     All writes that require a schema require the same one. In each attempt, a store calls ``begin`` once it holds its
     locks, and ``seal`` right before COMMIT. It may do so on any thread.
 
+    Args:
+        on_sealed: Called by ``seal`` if it succeeds.
+
     Attributes:
+        stripes: The stripes that it has to lock; None if it has to lock the tenant.
         has_begun: Whether a failure may be due to one of the writes, so that a smaller group might succeed.
         committing: The writes that were sealed.
         started_s: When the group was formed, by ``time.monotonic``.
         sealed_s: When it was last sealed, by the same clock; None before that.
     """
 
-    def __init__(self, tenant: str, writes: Sequence[QueuedWrite]) -> None:
+    def __init__(self, tenant: str, writes: Sequence[QueuedWrite], on_sealed: Callable[[], object]) -> None:
         self.tenant = tenant
         self.writes = writes
+        self.stripes = joined_stripes(write.stripes for write in writes)
+        self._on_sealed = on_sealed
         self.has_begun = False
         self.committing: Sequence[QueuedWrite] = ()
         self.started_s = time.monotonic()
@@ -178,6 +194,7 @@ class WriteGroup:
         now = time.time()
         if any(write.not_after <= now for write in writes) or not any(write.is_wanted for write in writes):
             raise Regroup
+        self._on_sealed()
 
 
 CommitGroup = Callable[[WriteGroup], Coroutine[object, None, Sequence[AppliedChange]]]
@@ -279,6 +296,7 @@ class WriteQueue:
             arrived_s=now_s,
             deadline_s=inf if left_s is None else now_s + left_s,
             rows=_rows_of(change),
+            stripes=stripes_of(change),
             max_group_size=1 if any(map(is_broad, change.deletes)) else self._limits.max_group_size,
             call=current_call(),
             outcome=None,
@@ -332,15 +350,24 @@ class WriteQueue:
         """Start the groups that may run now, and forget a tenant without writes."""
         if (queue := self._queues.get(tenant)) is None:
             return
+        loop = asyncio.get_running_loop()
+
+        def on_sealed() -> None:
+            # A store that runs one group at a time may call this on another thread.
+            if self._limits.max_running > 1 and queue.waiting:
+                loop.call_soon(self._dispatch, tenant)
+
         while queue.waiting and self._has_room(queue):
-            group = WriteGroup(tenant, _next_group(queue.candidates()))
+            group = WriteGroup(tenant, _next_group(queue.candidates()), on_sealed)
+            if not all(_can_follow(group, other) for other in queue.running):
+                break
             # A group serves several calls, so it must not inherit the deadline or the trace of any one of them.
             context = Context()
             for write in group.writes:
                 write.group = group
             queue.waiting = [write for write in queue.waiting if write.group is None]
             context.run(set_call, _GroupCall(group.writes))
-            task = asyncio.get_running_loop().create_task(self._commit(group), context=context)
+            task = loop.create_task(self._commit(group), context=context)
             queue.running[group] = task
             task.add_done_callback(partial(self._finish, group), context=context)
         if not queue.running:
@@ -349,17 +376,13 @@ class WriteQueue:
                 self._drained.set()
 
     def _has_room(self, queue: _TenantQueue) -> bool:
-        """Return whether another group can start without waiting in the database for the running ones."""
-        limits = self._limits
-        if not queue.running:
-            return True
-        if len(queue.running) >= limits.max_running:
+        """Return whether another group may start, if its locks allow that; forming it to find out costs more."""
+        running = queue.running
+        if len(running) >= self._limits.max_running:
             return False
-        # Groups run in parallel only if the running ones and the next are all small, and name their rows by key.
-        return all(
-            sum(write.rows for write in writes) <= limits.parallel_rows and all(map(_names_its_rows, writes))
-            for writes in (*(group.writes for group in queue.running), queue.waiting[: limits.max_group_size])
-        )
+        if any(group.stripes is None and not group.committing for group in running):
+            return False
+        return queue.waiting[0].is_large or sum(not group.writes[0].is_large for group in running) < _MAX_SMALL_GROUPS
 
     def _finish(self, group: WriteGroup, task: asyncio.Task[Sequence[AppliedChange]]) -> None:
         """End the writes of a group, or queue them again, as the table at the top says."""
@@ -448,9 +471,11 @@ def _rows_of(change: AtomicChange) -> int:
     return sum(map(size_of, filters)) + sum(len(each.keys) + len(each.attributes_written) for each in change.writes)
 
 
-def _names_its_rows(write: QueuedWrite) -> bool:
-    """Return whether a write names all its rows by key: it has no precondition and no filter."""
-    return not write.change.preconditions and all(isinstance(where, RelationTuple) for where in write.change.deletes)
+def _can_follow(group: WriteGroup, running: WriteGroup) -> bool:
+    """Return whether a group would wait for no more than the commit of a running one."""
+    if running.committing:
+        return True
+    return group.stripes is not None and running.stripes is not None and group.stripes.isdisjoint(running.stripes)
 
 
 def _expire(write: QueuedWrite) -> None:

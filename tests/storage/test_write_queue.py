@@ -18,6 +18,7 @@ from ringward.storage import write_queue
 from ringward.storage.atomic import Precondition
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.reads import TupleFilter
+from ringward.storage.stripes import band_of
 from ringward.storage.write_queue import QueueLimits, WriteQueue
 from ringward.storage.write_set import WriteSet
 from tests.support.leaping_loop import leaping
@@ -86,15 +87,41 @@ async def test_writes_that_arrive_during_a_commit_form_the_next_groups():
     assert store.committed == ["a", "bc", "bd", "e"]
 
 
-@pytest.mark.parametrize(("rows", "at_once"), [((1, 1, 1), "ab"), ((3, 1, 1), "a"), ((1, 3, 1), "a")])
-async def test_only_small_groups_run_side_by_side(rows, at_once):
-    store = Store(max_running=2, parallel_rows=2)
-    for name, count in zip("abc", rows, strict=True):
+@pytest.mark.parametrize(
+    ("names", "rows", "at_once"),
+    [("abc", (1, 1, 1), 2), ("abc", (50, 1, 1), 1), ("abc", (1, 50, 1), 1), ("aab", (1, 1, 1), 1)],
+)
+async def test_two_small_groups_run_side_by_side_unless_their_locks_conflict(names, rows, at_once):
+    store = Store(max_running=4)
+    for name, count in zip(names, rows, strict=True):
         store.write(name, rows=count)
         await store.step(0)
+    assert store.attempts == at_once
+    await store.step(9)
+
+
+async def test_the_next_group_starts_when_the_running_one_commits():
+    store = Store(max_running=4)
+    for name in "abc":
+        store.write(name, rows=50)
+        await store.step(0)
+    await store.step(1)
+    assert store.attempts == 1
+    await store.step(1)
+    assert (store.attempts, store.committed) == (2, [])
     await store.step(3)
-    assert store.committed == [*at_once]
-    await store.step(3)
+    assert store.committed == ["a", "bc"]
+
+
+async def test_large_writes_of_different_bands_run_side_by_side():
+    rows = [RelationTuple("doc", str(number), "r", "user", "1") for number in range(20_000)]
+    store = Store(max_running=4)
+    batches = [AtomicChange(writes=[Changeset([row for row in rows if band_of(row) == band])]) for band in range(5)]
+    writes = [asyncio.create_task(store.queue.apply("t1", batch)) for batch in batches]
+    await store.step(0)
+    assert store.attempts == 4
+    await store.step(6)
+    assert len(await asyncio.gather(*writes)) == 5
 
 
 def leaving_write(store, how):
@@ -230,7 +257,7 @@ async def successes(monkeypatch, limits_of, *, rate, timeout_s, limits, stall_s=
             return True
         return False
 
-    queue = WriteQueue(commit, QueueLimits(1000, parallel_rows=32, **limits))
+    queue = WriteQueue(commit, QueueLimits(1000, **limits))
     outcomes = await asyncio.gather(*map(write, range(10 * rate)))
     await queue.close()
     return outcomes[7 * rate :]

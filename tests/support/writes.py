@@ -1,6 +1,8 @@
 """Short forms of a store's ``apply``, which return the snapshot."""
 
 from ringward.storage.base import AtomicChange
+from ringward.storage.postgres.write.locks import locks_on_stripes
+from ringward.storage.stripes import stripes_of
 
 
 async def write_to(store, tenant, changesets, **options):
@@ -9,3 +11,8 @@ async def write_to(store, tenant, changesets, **options):
 
 async def delete_from(store, tenant, *filters, **options):
     return (await store.apply(tenant, AtomicChange(deletes=filters), **options)).snapshot
+
+
+def locks_on_keys(tenant, changesets):
+    """The locks that a write of these changesets takes on PostgreSQL."""
+    return locks_on_stripes(tenant, stripes_of(AtomicChange(writes=changesets)))

@@ -26,7 +26,7 @@ from ringward.model.errors import ErrorCode, LimitExceeded, OutcomeUnknown, Stor
 from ringward.storage.postgres.errors import DRIVER_ERRORS, is_lost_connection, translated
 from ringward.storage.postgres.pool.connection import PooledConnection, commit
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
-from ringward.storage.postgres.pool.sessions import POOLED
+from ringward.storage.postgres.pool.sessions import begin_in_pool
 from ringward.storage.postgres.pool.watchdog import Watchdog
 from ringward.storage.postgres.settings import PostgresSettings
 
@@ -39,7 +39,8 @@ _PROBE_COMMIT_S = 5  # keepalive during an unanswered COMMIT; a server that wait
 _HANGING_COMMIT_S = 1.0
 _RETRY_AFTER_S = 1.0
 _LATER_S = 1.0  # how long after our own time limit the server ends a statement
-_IDLE_MS = 10_000  # the server would keep the transaction of a node that has disappeared, and its locks, for hours
+_WRITING = "READ COMMITTED"
+_READING = "REPEATABLE READ READ ONLY"
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,11 +84,7 @@ class Pool:
         self._watchdog = Watchdog(connections, place=place)
         self._place = place
         self._settings = settings
-        statement_ms = round(1000 * (settings.statement_timeout_s + _LATER_S))
-        self._begin, self._begin_reading = (
-            POOLED.begin(mode, statement_timeout=statement_ms, idle_in_transaction_session_timeout=_IDLE_MS)
-            for mode in ("READ COMMITTED", "REPEATABLE READ READ ONLY")
-        )
+        self._statement_ms = round(1000 * (settings.statement_timeout_s + _LATER_S))
         self._slots = asyncio.Semaphore(settings.max_connections)
         self._waiting = 0
         self._uses = self._waits = self._refused = 0
@@ -153,7 +150,7 @@ class Pool:
         """
         async with self._connection(ErrorCode.DATASTORE) as connection:
             with waiting_for("lock" if first else "store"):
-                await connection.execute(f"{self._begin};{first}")
+                await connection.execute(f"{self._begin(connection, _WRITING)};{first}")
             yield connection
             await commit(connection, patience_s=self._settings.statement_timeout_s)
 
@@ -164,7 +161,7 @@ class Pool:
         """
 
         async def in_transaction(connection: PooledConnection) -> T:
-            await connection.execute(self._begin_reading)
+            await connection.execute(self._begin(connection, _READING))
             result = await work(connection)
             await connection.execute("COMMIT")
             return result
@@ -239,6 +236,9 @@ class Pool:
     def __repr__(self) -> str:
         connections = self._connections
         return f"Pool({self._place}, {connections.taken} in use, {connections.idle} idle, {self._waiting} waiting)"
+
+    def _begin(self, connection: PooledConnection, mode: str) -> str:
+        return begin_in_pool(mode, statement_ms=self._statement_ms, is_direct=connection.is_direct)
 
     async def _read(self, work: Callable[[PooledConnection], Awaitable[T]], *, is_retry: bool = False) -> T:
         """Run ``work`` on a connection, and once more if that connection was lost.

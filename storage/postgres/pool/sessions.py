@@ -1,9 +1,10 @@
 """Opens every session with PostgreSQL, with the settings that the code relies on.
 
 Settings are sent as start-up options, which override the defaults of server, database and role. A pooler in transaction
-mode refuses or ignores those, and may run each transaction in another session of the server. So transactions set what
-they need with SET LOCAL. A single statement gets such a transaction if the session is found to lack a required setting,
-which costs two more round trips. Nothing stays behind for the pooler's other clients, not even a prepared statement.
+mode refuses or ignores those, and may run each transaction in another session of the server. So behind a pooler,
+transactions set what they need with SET LOCAL. A single statement gets such a transaction if the session is found to
+lack a required setting, which costs two more round trips. Nothing stays behind for the pooler's other clients, not even
+a prepared statement.
 
 A pooler that accepts the options is recognised by the process id that it reports, which is not the server's.
 docs/reference/postgres.md lists the settings that are left to the operator.
@@ -43,6 +44,11 @@ _FOR_TRANSACTIONS = {
     "client_min_messages": "warning",  # only a warning says that no standby has confirmed a commit
     "lock_timeout": "0",  # writes queue for their locks, and end stalled holders meanwhile
 }
+_FOR_POOLS = {
+    "client_min_messages": _FOR_TRANSACTIONS["client_min_messages"],
+    # The server would keep the transaction of a node that has disappeared, and its locks, for hours.
+    "idle_in_transaction_session_timeout": "10s",
+}
 _STATEMENTS_KEPT = 256  # prepared per connection: the fixed ones and the forms of filters in use
 _FOREIGN_CONNECT_TIMEOUT_S = 10.0
 _FOREIGN_PROBE_AFTER_S = 20
@@ -80,6 +86,16 @@ MAINTENANCE = SessionKind(
 
 MONITORING = SessionKind({**_FOR_STATEMENTS, "role": "none"})
 """For seeing and ending other sessions, which belong to the role that logged in, whatever role they then take."""
+
+
+def begin_in_pool(mode: str, *, statement_ms: int, is_direct: bool) -> str:
+    """Return SQL that begins a transaction in a session of a pool.
+
+    The limits on statements and locks are never start-up options, since the operator's own apply to single reads.
+    """
+    if not is_direct:
+        return POOLED.begin(mode, statement_timeout=statement_ms, **_FOR_POOLS)
+    return f"BEGIN ISOLATION LEVEL {mode}; SET LOCAL statement_timeout = {statement_ms:d}; SET LOCAL lock_timeout = 0"
 
 
 class Opener:
@@ -144,6 +160,8 @@ class Opener:
         kind = self._kind
         settings = self._settings
         options = {**kind.preferred, **kind.required, **(keepalive_settings(self._silent_s) if kind.required else {})}
+        if kind is POOLED:
+            options |= _FOR_POOLS
         if settings.application_name:
             options["application_name"] = settings.application_name
         keeps_statements = kind is POOLED and (sends_options or settings.is_behind_pooler is False)

@@ -2,7 +2,7 @@
 
 Most groups take three round trips:
 
-1. BEGIN, the time limits and the locks of all writes (``locks.py``).
+1. BEGIN and the locks of all writes (``locks.py``).
 2. The transaction's row, the authors and the first change (``transaction_record.py``). This needs a snapshot taken
    after the locks. Each further statement of ``changes.py`` adds a round trip. So do preconditions, and the statements
    of ``schedule.py`` in a tenant with timed relationships.
@@ -17,11 +17,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from itertools import chain, zip_longest
+from typing import NamedTuple
 
 import asyncpg
 
 from ringward.model.attributes import EntityAttribute
-from ringward.model.errors import FailedPrecondition, LimitExceeded, NotFound, OutcomeUnknown, Unavailable
+from ringward.model.errors import Conflict, FailedPrecondition, LimitExceeded, NotFound, OutcomeUnknown, Unavailable
 from ringward.model.history import SCHEDULE_AUTHOR, Author
 from ringward.model.tuples import RelationTuple
 from ringward.model.undo import RowUndo, Undo
@@ -31,6 +32,7 @@ from ringward.storage.history.undo import changeset_of, parts_of
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.write.changes import (
     FIND_BY_KEY,
+    ChangeStatement,
     changeset_statements,
     deletion_statements,
     execute_changes,
@@ -38,7 +40,7 @@ from ringward.storage.postgres.write.changes import (
 )
 from ringward.storage.postgres.write.filters import have_matches, read_matches
 from ringward.storage.postgres.write.history import authors_setting, decide_undo
-from ringward.storage.postgres.write.locks import locks_on_change, locks_on_tenant
+from ringward.storage.postgres.write.locks import locks_on_stripes, locks_on_tenant
 from ringward.storage.postgres.write.schedule import (
     FENCE,
     WITH_TIMES,
@@ -59,10 +61,25 @@ from ringward.storage.schedule import (
     transitions_of,
     with_additions,
 )
-from ringward.storage.stripes import MAX_STRIPES
 from ringward.storage.write_queue import MAX_GROUP_ROWS, QueuedWrite, QueueLimits, Regroup, WriteGroup, WriteQueue
 
+_MAX_RUNNING = 4  # groups of one tenant; an import sends as many batches at once
 _NO_CHANGES = Changeset()
+
+
+class _Changes(NamedTuple):
+    """What a transaction changes.
+
+    Attributes:
+        authors: The result of ``authors_setting``.
+        statements: Those of the changesets, if they are encoded already.
+    """
+
+    changesets: Sequence[Changeset]
+    authors: str
+    deletions: Sequence[Deletion] = ()
+    schema: RequiredSchema | None = None
+    statements: Sequence[ChangeStatement] | None = None
 
 
 class GroupCommitter:
@@ -73,9 +90,9 @@ class GroupCommitter:
 
     def __init__(self, writer: PostgresWriter, settings: PostgresSettings) -> None:
         self._writer = writer
-        limits = QueueLimits(
-            settings.max_waiting, settings.statement_timeout_s, max_running=2, parallel_rows=MAX_STRIPES
-        )
+        # One tenant gets at most half of the turns (``turns.py``), if the pool has enough for that.
+        max_running = min(max(2, settings.max_connections // 4), _MAX_RUNNING)
+        limits = QueueLimits(settings.max_waiting, settings.statement_timeout_s, max_running=max_running)
         if not settings.group_commit:
             limits = limits._replace(max_group_size=1, max_running=max(1, settings.max_connections // 2))
         self.queue = WriteQueue(self._commit, limits)
@@ -91,7 +108,7 @@ class GroupCommitter:
             applied = len(due)
             if not applied:
                 raise NothingDue
-            return await _apply(connection, tenant, changesets=transitions_of(due), authors=authors)
+            return await _apply(connection, tenant, _Changes(transitions_of(due), authors))
 
         with suppress(NothingDue):
             # A full transaction may have left further transitions that are due.
@@ -106,7 +123,7 @@ class GroupCommitter:
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
             rows[:] = await decide_undo(connection, tenant, undo, parts)
-            record = await _apply(connection, tenant, changesets=[changeset_of(rows)], schema=schema, authors=authors)
+            record = await _apply(connection, tenant, _Changes([changeset_of(rows)], authors, schema=schema))
             return await finish_long(connection, record)
 
         kind = TransactionKind(locks_on_tenant(tenant), FIND_BY_KEY, is_unbounded=True)
@@ -120,7 +137,9 @@ class GroupCommitter:
         whole = _concatenated([write.change for write in group.writes])
         # Only a write that runs alone may delete any number of rows. A group with too many is split.
         is_unbounded = is_alone and not all(isinstance(where, RelationTuple) for where in whole.deletes)
-        kind = TransactionKind(locks_on_change(tenant, whole), planner_settings(whole), is_unbounded)
+        kind = TransactionKind(locks_on_stripes(tenant, group.stripes), planner_settings(whole), is_unbounded)
+        # Encode now, while the group before this one commits, and not under the locks.
+        prepared = _prepared(group)
         deleted: list[int] = []
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
@@ -128,8 +147,11 @@ class GroupCommitter:
             # Tested before the transaction gets its id, so that a failed precondition uses up none.
             if whole.preconditions:
                 writes = await _test_preconditions(connection, tenant, writes)
-            apply = _apply_alone if is_alone else _apply_together
-            record, counts = await apply(connection, tenant, writes)
+            if is_alone and prepared:
+                record, counts = await _apply_alone(connection, tenant, writes[0], prepared)
+            else:
+                is_complete = len(writes) == len(group.writes)
+                record, counts = await _apply_together(connection, tenant, writes, prepared if is_complete else None)
             # Replaced, not extended, since a retry runs this function again.
             deleted[:] = counts
             group.seal(writes)
@@ -172,42 +194,66 @@ async def _test_preconditions(
 
 
 async def _apply_alone(
-    connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
+    connection: asyncpg.Connection, tenant: str, write: QueuedWrite, changes: _Changes
 ) -> tuple[TransactionRecord, Sequence[int]]:
     """Apply a single write; return the record, and a list with how many items its filters deleted."""
-    (write,) = writes
-    change = write.change
-    authors = authors_setting([(write.author, ())])
-    deletions = list(deletions_of(change.deletes, change.tuples_written))
-    record = await _apply(
-        connection, tenant, deletions=deletions, changesets=change.writes, schema=write.schema, authors=authors
-    )
+    record = await _apply(connection, tenant, changes)
     if write.may_take_long(record.deleted):
         record = await finish_long(connection, record)
     return record, [record.deleted]
 
 
 async def _apply_together(
-    connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
+    connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite], prepared: _Changes | None
 ) -> tuple[TransactionRecord, Sequence[int]]:
     """Apply several writes; return the record, and how many items the filters of each write deleted."""
-    deletions = await _matched_keys(connection, tenant, writes)
-    # The steps of a write are its deletions and then its changesets. Writes have no key in common, so the first steps
-    # of all are merged, then the second, and so on: each write keeps its order, and they share statements.
-    # A write that deletes nothing by filter gets an empty first step, so ``steps[n][0]`` is always the deletions.
-    steps = [(deletions.get(write, _NO_CHANGES), *write.change.writes) for write in writes]
-    changesets = [*map(_merged, zip_longest(*steps, fillvalue=_NO_CHANGES))]
-    schema = next((write.schema for write in writes if write.schema), None)
-    authors = authors_setting([(write.author, own) for write, own in zip(writes, steps, strict=True)])
+    deletions = {} if prepared else await _matched_keys(connection, tenant, writes)
     try:
-        record = await _apply(connection, tenant, changesets=changesets, schema=schema, authors=authors)
+        record = await _apply(connection, tenant, prepared or _changes_together(writes, deletions))
     except NotFound as error:
         # This happens after each change of the schema. The writes that require a version all require the same, so all
         # of them are refused without splitting the group. The others are queued again.
         for write in writes:
             write.refusal = error if write.schema else None
         raise Regroup from error
-    return record, [len(own[0].keys) for own in steps]
+    return record, [len(deletions[write].keys) if write in deletions else 0 for write in writes]
+
+
+def _changes_alone(write: QueuedWrite) -> _Changes:
+    change = write.change
+    deletions = list(deletions_of(change.deletes, change.tuples_written))
+    return _Changes(change.writes, authors_setting([(write.author, ())]), deletions, write.schema)
+
+
+def _changes_together(writes: Sequence[QueuedWrite], deletions: Mapping[QueuedWrite, Changeset]) -> _Changes:
+    """Merge several writes, given the keys that their filters delete.
+
+    Raises as ``authors_setting``.
+    """
+    # The steps of a write are its deletions and then its changesets. Writes have no key in common, so the first steps
+    # of all are merged, then the second, and so on: each write keeps its order, and they share statements.
+    steps = [(deletions.get(write, _NO_CHANGES), *write.change.writes) for write in writes]
+    changesets = [*map(_merged, zip_longest(*steps, fillvalue=_NO_CHANGES))]
+    authors = authors_setting([(write.author, own) for write, own in zip(writes, steps, strict=True)])
+    return _Changes(changesets, authors, schema=next((write.schema for write in writes if write.schema), None))
+
+
+def _prepared(group: WriteGroup) -> _Changes | None:
+    """Return the changes of a group with their statements; None if that has to wait for the locks."""
+    if len(group.writes) == 1:
+        changes = _changes_alone(group.writes[0])
+    elif any(write.change.deletes for write in group.writes):
+        return None
+    else:
+        try:
+            changes = _changes_together(group.writes, {})
+        except Conflict:
+            # It is raised again once the group has begun, and then splits the group.
+            return None
+    # Times need the transaction's clock, and a very large write would block the event loop if it were encoded at once.
+    if has_periods(changes.changesets) or group.writes[0].rows > 2 * MAX_GROUP_ROWS:
+        return changes
+    return changes._replace(statements=list(changeset_statements(changes.changesets)))
 
 
 async def _matched_keys(
@@ -251,16 +297,9 @@ def _merged(changesets: Sequence[Changeset]) -> Changeset:
     )
 
 
-async def _apply(
-    connection: asyncpg.Connection,
-    tenant: str,
-    *,
-    changesets: Sequence[Changeset],
-    authors: str,
-    deletions: Sequence[Deletion] = (),
-    schema: RequiredSchema | None = None,
-) -> TransactionRecord:
+async def _apply(connection: asyncpg.Connection, tenant: str, wanted: _Changes) -> TransactionRecord:
     """Record the transaction, delete by filter, apply the changesets, and update the schedule."""
+    changesets, authors, deletions, schema, statements = wanted
     expiries = deletion_statements(deletions)
     is_timed = has_periods(changesets)
     if is_timed:
@@ -276,7 +315,7 @@ async def _apply(
         ]
         changes = chain(expiries, changeset_statements(effective_at(changesets, time)))
     else:
-        changes = chain(expiries, changeset_statements(changesets))
+        changes = chain(expiries, changeset_statements(changesets) if statements is None else statements)
         # Send the first change with the record, which saves a round trip.
         record = await record_transaction(
             connection, tenant, change=next(changes, None), schema=schema, authors=authors

@@ -382,11 +382,11 @@ async def test_unusable_and_unreachable_servers_raise_different_errors(
 
 @pytest.mark.parametrize("statement_timeout_s", [PostgresSettings("").statement_timeout_s])
 async def test_the_server_aborts_idle_transactions(pool: Pool) -> None:
-    """Were the node to vanish, its locks would stay for hours. Nothing of it is left for who comes next."""
+    """Were the node to vanish, its locks would stay for hours. Single reads keep the operator's time limit."""
     shown = "SELECT current_setting('idle_in_transaction_session_timeout'), current_setting('statement_timeout')"
     async with pool.transaction() as connection:
         assert [tuple(row) for row in await connection.fetch(shown)] == [("10s", "31s")]
-    assert [tuple(row) for row in await pool.fetch(shown)] == [("0", "0")]
+    assert [tuple(row) for row in await pool.fetch(shown)] == [("10s", "0")]
 
 
 async def test_a_transaction_the_server_gave_up_may_be_tried_again(pool: Pool) -> None:

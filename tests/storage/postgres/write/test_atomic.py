@@ -15,11 +15,11 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.write import changes
 from ringward.storage.postgres.write.filters import have_matches, read_matches
-from ringward.storage.postgres.write.locks import lock_statement, locks_on_keys
+from ringward.storage.postgres.write.locks import lock_statement
 from ringward.storage.postgres.write.transaction_record import record_transaction
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.storage.postgres.transactions import apply, connection
-from tests.support.writes import write_to
+from tests.support.writes import locks_on_keys, write_to
 
 __all__ = ("connection",)
 

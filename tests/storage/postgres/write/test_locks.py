@@ -9,8 +9,10 @@ from hypothesis import strategies as st
 
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.write.locks import MAX_STRIPES, Locks, locks_on_keys, locks_on_schemas, locks_on_tenant
+from ringward.storage.postgres.write.locks import Locks, locks_on_schemas, locks_on_tenant
+from ringward.storage.stripes import MAX_STRIPES, band_of
 from tests.support.store_examples import attributes, changesets, tuples
+from tests.support.writes import locks_on_keys
 
 
 def excludes(one: Locks, other: Locks) -> bool:
@@ -62,3 +64,10 @@ def test_a_write_of_many_keys_takes_the_tenant() -> None:
     many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(MAX_STRIPES + 1)]
     assert locks_on_keys("t1", [Changeset(many)]) == locks_on_tenant("t1")
     assert locks_on_keys("t1", [Changeset(many[:-1])]) != locks_on_tenant("t1")
+
+
+def test_any_number_of_keys_of_one_band_take_a_bounded_number_of_locks() -> None:
+    rows = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(20_000)]
+    one, other = (locks_on_keys("t1", [Changeset([row for row in rows if band_of(row) == band])]) for band in (0, 1))
+    assert len(one.keys) == MAX_STRIPES + 1
+    assert not excludes(one, other)

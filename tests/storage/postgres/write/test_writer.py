@@ -20,7 +20,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.write.changes import changeset_statements
 from ringward.storage.postgres.write.groups import GroupCommitter
-from ringward.storage.postgres.write.locks import Locks, lock_statement, locks_on_keys
+from ringward.storage.postgres.write.locks import Locks, lock_statement
 from ringward.storage.postgres.write.transaction_record import record_transaction
 from ringward.storage.postgres.write.writer import PostgresWriter
 from ringward.storage.reads import TupleFilter
@@ -28,7 +28,7 @@ from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import HOLD_COMMITS
 from tests.support.store_examples import head_of, tuples, tuples_at
-from tests.support.writes import delete_from, write_to
+from tests.support.writes import delete_from, locks_on_keys, write_to
 
 _ONE = [Changeset(tuples("doc:1#viewer@user:1"))]
 
@@ -148,12 +148,12 @@ async def test_blocked_writers_leave_connections_for_head_reads(database: str, r
 
 
 async def test_waiting_writes_are_limited(pool: Pool, raw: asyncpg.Connection) -> None:
-    writer = writer_of(pool, Pauses())  # two at once, two waiting
+    writer = writer_of(pool, Pauses())  # one at the lock, two waiting
     transaction = raw.transaction()
     await transaction.start()
     await raw.execute(lock_statement(locks_on_keys("t1", _ONE)))
     async with asyncio.TaskGroup() as group:
-        for _ in range(4):
+        for _ in range(3):
             group.create_task(write_to(writer, "t1", _ONE))
             await asyncio.sleep(0.001)
             await asyncio.sleep(0)
