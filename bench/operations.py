@@ -19,7 +19,7 @@ from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 BATCH = 500
 """The number of tuples in each write that loads a dataset."""
 
-Feature: TypeAlias = Literal["permify-api", "rest", "authzen", "restart", "index", "times", "changes"]
+Feature: TypeAlias = Literal["permify-api", "rest", "authzen", "restart", "index", "times", "changes", "import"]
 """A capability that only some systems have.
 
     permify-api  Permify's gRPC API. Systems without it get only plain checks, entity lookups and tuple writes.
@@ -28,7 +28,8 @@ Feature: TypeAlias = Literal["permify-api", "rest", "authzen", "restart", "index
     restart      The benchmark can restart the servers with other limits.
     index        The in-memory tenant index.
     times        Relationships that expire.
-    changes      Conditional writes and ``ringward import``.
+    changes      Conditional writes.
+    import       A way of its own to import many rows.
 """
 
 

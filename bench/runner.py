@@ -14,6 +14,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from itertools import groupby, product
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Protocol, TypeAlias, TypeVar
 
 from ringward.bench.cpu_limit import CpuLimitUnavailable, limited_cpu
@@ -49,7 +50,7 @@ _CALLERS_BESIDE = 4  # for the unmeasured operations of ``Workload.beside``
 _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
 # A lane is one workload on one system, and gives one row. The number is the position of the workload in its series.
 _Lane: TypeAlias = tuple[BenchSystem, int]
-_Generator: TypeAlias = LoadGenerator | H2load | NeighbourLoad | ImportLoad
+_Generator: TypeAlias = LoadGenerator | H2load | NeighbourLoad
 _FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded, CpuLimitUnavailable)
 
 T = TypeVar("T")
@@ -141,6 +142,8 @@ class Runner:
             try:
                 if workload.measures_loading:
                     await self._measure_loading(workload, endpoints)
+                elif workload.is_import:
+                    await self._measure_imports(workload, list(endpoints))
                 elif endpoints:
                     await self._compare_and_measure((workload, *others), endpoints)
             except _FAILURES as error:
@@ -164,6 +167,34 @@ class Runner:
                 name = f"{_system_label(system)}: {workload}: {figure}"
                 self._results.measures[name] = value
                 self._progress.print(f"{name} {value:.1f}")
+
+    async def _measure_imports(self, workload: Workload, systems: Sequence[BenchSystem]) -> None:
+        """Take all samples of an import, rotating the order of the systems with each turn."""
+        files = self._new_folder(str(workload))
+        rows = {system: self._row(workload, system) for system in systems}
+        for turn in range(self._options.runs):
+            for system in _rotated(rows, turn):
+                where = f"{workload} on {_system_label(system)}"
+                self._show_status(f"{where}, {turn + 1} of {self._options.runs}")
+                try:
+                    self._add_sample(rows[system], await self._import_sample(system, workload, files))
+                except (*_FAILURES, NotStarted) as error:
+                    self._problems.append(f"{where}: {error}")
+                    del rows[system]
+
+    async def _import_sample(self, system: BenchSystem, workload: Workload, files: Path) -> Sample:
+        """Start the system over a new server, import, and verify the number of rows.
+
+        On a shared server, an import would inherit the dirty pages and the recycled WAL files of the previous one.
+        """
+        async with AsyncExitStack() as stack:
+            folder = Path(stack.enter_context(TemporaryDirectory(dir=self._folder)))
+            postgres = await stack.enter_async_context(shared_server(self._options, folder))
+            running = await stack.enter_async_context(system.start(folder, postgres.start))
+            load = await ImportLoad.prepare(workload, running=running, folder=files)
+            sample, _ = await self._send_load(running, load, postgres.overhead)
+            await load.verify()
+        return replace(sample, figures={**sample.figures, **load.figures})
 
     async def _compare_and_measure(self, series: Sequence[Workload], endpoints: _Endpoints) -> None:
         """Apply the limits that a series sets for the nodes, and measure the workloads on which all systems agree."""
@@ -229,8 +260,6 @@ class Runner:
         if workload.uses_h2load:
             return H2load(endpoint, next(workload.source.warm_up()), self._new_folder(folder_name))
         running = self._running[system]
-        if workload.is_import:
-            return ImportLoad(workload, running=running, folder=self._new_folder(folder_name))
         if lane in self._generators:
             self._generators[lane].assign(workload.source, endpoint)
         else:
@@ -254,7 +283,7 @@ class Runner:
         if workload.offered:
             schedule = replace(schedule, duration_s=min(options.duration, CAPACITY_S))
         await generator.warm_up(schedule, options.warm_up)
-        sample, _ = await self._send_load(self._running[system], generator)
+        sample, _ = await self._send_load(self._running[system], generator, self._overhead)
         if not workload.offered:
             return sample
         # A capacity that is too low would flatter the system.
@@ -264,10 +293,12 @@ class Runner:
         schedule = Schedule(options.duration, arrivals=options.arrivals, seed=turn)
         schedule = overload_schedule(schedule, offered=workload.offered, capacity_per_s=capacity_per_s)
         await generator.warm_up(schedule, 0.0)
-        sample, calls = await self._send_load(self._running[system], generator)
+        sample, calls = await self._send_load(self._running[system], generator, self._overhead)
         return overload_sample(sample, calls, schedule=schedule, capacity_per_s=capacity_per_s)
 
-    async def _send_load(self, running: RunningSystem, generator: _Generator) -> tuple[Sample, Sequence[CallResult]]:
+    async def _send_load(
+        self, running: RunningSystem, generator: _Generator | ImportLoad, overhead_pids: Mapping[str, int]
+    ) -> tuple[Sample, Sequence[CallResult]]:
         """Measure the load that the generator has prepared, with the CPU limit applied only during the load."""
         servers = running.server_pids
         # A system that was not started here has no processes to limit.
@@ -278,7 +309,7 @@ class Runner:
         ring_before = await read_ring_counts(running.metrics) if cpu_limit else {}
         with limited_cpu(servers, cpu_limit):
             meter = CpuMeter(running.processes)
-            overhead = CpuMeter(self._overhead)
+            overhead = CpuMeter(overhead_pids)
             idle_before_s = idle_s()
             began_s = time.monotonic()
             result = await generator.measure()

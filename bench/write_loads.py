@@ -1,30 +1,30 @@
 """Generates the loads of ``--writes`` that need a new tenant for each sample: a busy neighbour, and an import.
 
-Both have the interface of ``LoadGenerator``: ``warm_up`` prepares a sample, and only ``measure`` is timed.
+As with ``LoadGenerator``, only ``measure`` is timed.
 """
 
 from __future__ import annotations
 
 import asyncio
+import resource
 import time
 from array import array
-from collections.abc import Iterable
+from contextlib import nullcontext
 from dataclasses import replace
 from itertools import islice, takewhile
 from pathlib import Path
 
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
-from ringward.bench.load.load import LoadResult, Schedule, generate_load
-from ringward.bench.operations import BenchEndpoint, Write
-from ringward.bench.systems.permify import PermifyEndpoint
-from ringward.bench.systems.system import NotStarted, RunningSystem, run_program
+from ringward.bench.growth import growth_figures, record_growth
+from ringward.bench.load.load import WRONG, LoadResult, Schedule, generate_load
+from ringward.bench.operations import BenchEndpoint, RequestFailed, Write
+from ringward.bench.systems.system import BulkImport, RunningSystem
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.drive_operations import DriveWrites
 from ringward.bench.workloads.workload import Workload
 from ringward.cluster.task_group import all_results
-from ringward.model.tuples import RelationTuple
 
-MAX_S = 1_800.0  # the time limit for an import or a delete
+MAX_S = 1_800.0  # the time limit for a delete, or for each million rows of an import
 
 _FLOOD_CALLERS = 32
 _NEW_TENANT = DriveData(100)
@@ -88,35 +88,51 @@ class NeighbourLoad:
 
 
 class ImportLoad:
-    """Runs the system's own ``ringward import`` on a CSV file of the workload's tuples, counted as one request."""
+    """Imports the workload's tuples in the system's own way, counted as one request.
 
-    def __init__(self, workload: Workload, *, running: RunningSystem, folder: Path) -> None:
-        self._running = running
-        self._file = folder / "relationships.csv"
+    Attributes:
+        figures: After ``measure``, the client's CPU time for a row and, over PostgreSQL, those of ``growth_figures``.
+    """
+
+    def __init__(self, workload: Workload, *, running: RunningSystem, bulk_import: BulkImport) -> None:
+        self._rows = workload.items
+        self._database = running.database
+        self._import = bulk_import
+        self._within_s = MAX_S * max(1.0, self._rows / 1e6)
+        self.figures: dict[str, float] = {}
+
+    @classmethod
+    async def prepare(cls, workload: Workload, *, running: RunningSystem, folder: Path) -> ImportLoad:
+        """Prepare an import into a system that has no data, or raise RequestFailed.
+
+        Args:
+            folder: A folder for files, which all samples of the workload share.
+        """
+        assert running.prepare_import is not None
         rows = (row for each in workload.source.operations(0, 1) if isinstance(each, Write) for row in each.tuples)
-        write_csv(self._file, islice(rows, workload.items))
-
-    async def warm_up(self, schedule: Schedule, warm_up_s: float) -> None:  # noqa: ARG002
-        """Create a tenant that has none of the tuples, or raise RequestFailed."""
-        endpoint = await self._running.load(_NEW_TENANT)
-        assert isinstance(endpoint, PermifyEndpoint)
-        self._options = (f"--address={endpoint.addresses[0]}", f"--tenant={endpoint.tenant}")
+        bulk_import = await running.prepare_import(workload.dataset, islice(rows, workload.items), folder)
+        return cls(workload, running=running, bulk_import=bulk_import)
 
     async def measure(self) -> LoadResult:
-        """Run the import and time it; raise GeneratorFailed unless all rows are imported."""
-        assert self._running.program is not None
-        command = (self._running.program, "import", self._file, *self._options)
-        began_s = time.monotonic()
-        try:
-            await run_program(command, log=self._file.with_suffix(".log"), within_s=MAX_S)
-        except NotStarted as error:
-            raise GeneratorFailed(str(error)) from error
-        ended_s = time.monotonic()
+        """Run the import and time it, or raise RequestFailed or NotStarted."""
+        async with record_growth(self._database.uri) if self._database else nullcontext(()) as readings:
+            before_s = _client_cpu_s()
+            began_s = time.monotonic()
+            await self._import.run(self._within_s)
+            ended_s = time.monotonic()
+            self.figures["client_cpu_us"] = (_client_cpu_s() - before_s) * 1e6 / self._rows
+        if readings:
+            self.figures |= growth_figures(readings, self._rows)
         return LoadResult(began_s, ended_s, sent=1, latencies_s=array("d", [ended_s - began_s]))
 
+    async def verify(self) -> None:
+        """Raise RequestFailed unless the system has exactly the imported rows, or NotStarted if it cannot count."""
+        stored = await self._import.count(self._within_s)
+        if stored != self._rows:
+            raise RequestFailed(WRONG, f"{self._rows} rows were imported, but {stored} are stored")
 
-def write_csv(path: Path, rows: Iterable[RelationTuple]) -> None:
-    """Write a file for ``ringward import``."""
-    with path.open("w", encoding="utf-8") as file:
-        file.write("entity,relation,subject\n")
-        file.writelines(f"{row.entity},{row.relation},{row.subject}\n" for row in rows)
+
+def _client_cpu_s() -> float:
+    """Return the CPU time of this process, which is SpiceDB's client, and of its ended children, such as Ringward's."""
+    usages = map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+    return sum(usage.ru_utime + usage.ru_stime for usage in usages)

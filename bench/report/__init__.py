@@ -9,6 +9,7 @@ Start at report.py, which writes the files of a report.
     targets.py    reads targets.toml, and decides which targets a run meets
     compare.py    shows what changed between two runs
     shares.py     compares the CPU time of each request shape with the baseline's
+    imports.py    the table of an import's rate as the database grows
     overload.py   the schedule, figures and table of --overload
     scale_out.py  the figures and tables of --scale-out
 """

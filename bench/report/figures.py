@@ -46,6 +46,9 @@ FIGURES: Mapping[str, Figure] = {
     "cpu_us": Figure("CPU of server and database, µs", 0),
     "server_cpu_us": Figure("CPU of server, µs", 0),
     "database_cpu_us": Figure("CPU of database, µs", 0),
+    "client_cpu_us": Figure("CPU of importing client, µs", 1),
+    "wal_mb": Figure("WAL, MB", 0),
+    "checkpoints": Figure("checkpoints", 0),
     "round_trips": Figure("round trips to the database a check", 2),
     "hit_ratio": Figure("share of checks answered from a cache", 3, more_is_better=True),
     "server_mb": Figure("memory of server, MB", 0),
@@ -70,6 +73,7 @@ by all systems. ``hit_ratio`` comes from each system's own counters, which for a
 ``round_trips`` exists only for Ringward, and leaves out head reads, since many checks share one.
 """
 
+_OF_AN_IMPORT = ("items_per_s", "client_cpu_us", "server_cpu_us", "database_cpu_us", "wal_mb", "checkpoints")
 _PERCENTILES = {"p50_ms": 50.0, "p90_ms": 90.0, "p99_ms": 99.0, "p99_9_ms": 99.9, "max_ms": 100.0}
 
 
@@ -116,6 +120,9 @@ def row_text(row: ResultRow) -> str:
     """Format the most important figures of a row on one line."""
     medians = medians_of(row)
     shown = [name for name in ("goodput", "p50_ms", "p99_ms", "per_s", "items_per_s", "cpu_us") if name in medians]
+    # An import is a single request, so its latency says nothing. It shows where the CPU time goes instead.
+    if "client_cpu_us" in medians:
+        shown = [name for name in _OF_AN_IMPORT if name in medians]
     figures = [f"{FIGURES[name].title} {FIGURES[name].text(medians[name])}" for name in shown]
     if ratio := failure_ratio(row):
         figures.append(f"{ratio:.2%} failed or dropped")

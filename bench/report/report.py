@@ -18,6 +18,7 @@ from ringward.bench.report.figures import (
     medians_of,
     system_text,
 )
+from ringward.bench.report.imports import growth_table
 from ringward.bench.report.overload import overload_table
 from ringward.bench.report.plots import draw_overview, draw_plots
 from ringward.bench.report.scale_out import scale_out_tables
@@ -101,6 +102,8 @@ def _tables(run: BenchRun, results: Sequence[TargetResult]) -> Iterator[ReportTa
     columns = ("load", "system", "load generator", *(FIGURES[name].title for name in shown), "failed or dropped")
     rows = sorted(run.rows, key=lambda row: row.workload)
     yield ReportTable("Figures", columns, [tuple(_row_cells(row, shown)) for row in rows], _FIGURES_TEXT)
+    if growth := growth_table(run.rows):
+        yield growth
     systems = [(system.name, system.version, system.note) for system in run.systems]
     yield ReportTable("Systems", ("system", "version", "settings"), systems)
     # The suites have only measures. In a run with rows, most measures are about starting and idling.

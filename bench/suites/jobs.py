@@ -18,12 +18,13 @@ from ringward.bench.node_metrics import read_metric
 from ringward.bench.operations import Request
 from ringward.bench.priorities import LOWEST_PRIORITY, give_lowest_priority
 from ringward.bench.suites.large_database import TENANT, USER_RELATIONS, LargeDatabase
+from ringward.bench.systems.import_command import write_csv
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import NotStarted, RunningSystem, run_program
 from ringward.bench.tenant_index import IndexNotLoaded, wait_until_loaded
 from ringward.bench.workloads.drive import DriveData
-from ringward.bench.write_loads import MAX_S, write_csv
+from ringward.bench.write_loads import MAX_S
 from ringward.cluster.task_group import kept_running
 from ringward.proto.base.v1.service_pb2 import SchemaWriteRequest
 

@@ -17,11 +17,12 @@ from ringward.bench.machine import CpuMeter
 from ringward.bench.node_metrics import read_metric
 from ringward.bench.operations import Operation, RequestFailed
 from ringward.bench.suites.large_database import TENANT, LargeDatabase
+from ringward.bench.systems.import_command import write_csv
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import RunningSystem, run_program
 from ringward.bench.tenant_index import IndexNotLoaded, wait_until_loaded
-from ringward.bench.write_loads import MAX_S, write_csv
+from ringward.bench.write_loads import MAX_S
 from ringward.local.processes import peak_bytes, reset_peak, resident_bytes
 
 LOAD_TIME = "time to load, s"

@@ -9,12 +9,14 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Literal
 
 from ringward.bench.node_metrics import MetricsUnavailable, read_metric
 from ringward.bench.operations import Dataset, Feature
 from ringward.bench.results import Parameter
+from ringward.bench.systems.import_command import CommandImport
 from ringward.bench.systems.permify import CACHE_OPTIONS, PermifyEndpoint, load_tenant
 from ringward.bench.systems.system import (
     BenchDatabase,
@@ -155,6 +157,8 @@ class RingwardSystem:
                 restart,
                 program=self._program,
                 addresses=grpc,
+                prepare_import=partial(CommandImport.prepare, self._program, grpc[0]),
+                database=database,
             )
 
     async def _version(self, folder: Path) -> str:
@@ -168,12 +172,12 @@ class RingwardSystem:
         """Return the features of the build, judging by the help text of ``serve``, which is saved as ``help.log``."""
         await run_program((self._program, "serve", "--help"), log=folder / "help.log")
         features: frozenset[Feature] = frozenset(
-            {"permify-api", "rest", "authzen", "restart", "index", "times", "changes"}
+            {"permify-api", "rest", "authzen", "restart", "index", "times", "changes", "import"}
         )
         if _INDEX_SIZE in (folder / "help.log").read_text(encoding="utf-8"):
             return features
         # A build from before the index would refuse its option, and lacks the later features too.
-        return features - {"authzen", "index", "times", "changes"}
+        return features - {"authzen", "index", "times", "changes", "import"}
 
     @property
     def _program(self) -> Path:

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
+from itertools import islice
 from pathlib import Path
-from typing import Literal
+from typing import BinaryIO, Literal
 
+import grpc.aio
 from google.protobuf.message import DecodeError, Message
 
 from ringward.bench.operations import (
@@ -22,6 +25,7 @@ from ringward.bench.operations import (
     Operation,
     Reply,
     Request,
+    RequestFailed,
     Write,
     only_message,
 )
@@ -39,6 +43,7 @@ sys.modules.setdefault("validate", validate)
 sys.modules.setdefault("validate.validate_pb2", validate_pb2)
 
 from authzed.api import v1  # noqa: E402
+from authzed.api.v1 import permission_service_pb2 as pb  # noqa: E402
 
 KEY = "the-key-of-a-benchmark"
 
@@ -46,6 +51,10 @@ KEY = "the-key-of-a-benchmark"
 _QUANTIZATION_S = 30
 # SpiceDB spreads the change to a new revision over a tenth of that interval.
 _MAX_STALENESS_S = _QUANTIZATION_S * 1.1
+# The defaults of ``zed backup restore``: --batch-size and --batches-per-transaction.
+_IMPORT_ROWS_PER_REQUEST = 1_000
+_IMPORT_REQUESTS_PER_TRANSACTION = 10
+_LENGTH_BYTES = 4
 _PERMISSIONS = "/authzed.api.v1.PermissionsService/"
 _HAS = v1.CheckPermissionResponse.PERMISSIONSHIP_HAS_PERMISSION
 _HAS_NOT = v1.CheckPermissionResponse.PERMISSIONSHIP_NO_PERMISSION
@@ -79,6 +88,8 @@ def spicedb(where: Path | str, key: str = "", *, is_exact: bool = True) -> PeerP
         ),
         connect=partial(_connect, key, is_exact),
         cache_metrics=("spicedb_dispatch_client_check_total", "spicedb_dispatch_client_check_from_cache_total"),
+        features=frozenset({"import"} if is_exact else ()),
+        importer=lambda load: partial(SpiceDbImport.prepare, load),
     )
 
 
@@ -163,6 +174,79 @@ class SpiceDbEndpoint:
                     raise ValueError(f"{type(operation).__name__} is not measured on SpiceDB")
         except DecodeError as error:
             raise ValueError(f"expected a response of {type(operation).__name__}") from error
+
+
+@dataclass(frozen=True, slots=True)
+class SpiceDbImport:
+    """Implements ``BulkImport`` as ``zed backup restore`` does by default: one stream after the other.
+
+    The requests are encoded beforehand, so that Python's speed does not count against SpiceDB.
+
+    Attributes:
+        file: The requests, each after its length.
+    """
+
+    endpoint: SpiceDbEndpoint
+    file: Path
+
+    @classmethod
+    async def prepare(cls, load: Load, dataset: Dataset, rows: Iterable[RelationTuple], folder: Path) -> SpiceDbImport:
+        """Load the dataset, and create the file unless the folder has it; raise RequestFailed."""
+        file = folder / "spicedb-requests"
+        if not file.exists():
+            _write_import_requests(file, iter(rows))
+        endpoint = await load(dataset)
+        assert isinstance(endpoint, SpiceDbEndpoint)
+        return cls(endpoint, file)
+
+    async def run(self, within_s: float) -> None:
+        """Send all requests, or raise RequestFailed."""
+        async with self._channel(within_s) as channel:
+            method: grpc.aio.StreamUnaryMultiCallable[bytes, bytes]
+            method = channel.stream_unary(f"{_PERMISSIONS}ImportBulkRelationships")
+            with self.file.open("rb") as file:
+                requests = _read_import_requests(file)
+                while transaction := list(islice(requests, _IMPORT_REQUESTS_PER_TRANSACTION)):
+                    await method(iter(transaction), metadata=tuple(self.endpoint.headers.items()))
+
+    async def count(self, within_s: float) -> int:
+        """Export all relationships and return their number, or raise RequestFailed."""
+        request = pb.ExportBulkRelationshipsRequest(
+            consistency=v1.Consistency(fully_consistent=True), optional_limit=_IMPORT_ROWS_PER_REQUEST
+        )
+        rows = 0
+        async with self._channel(within_s) as channel:
+            method: grpc.aio.UnaryStreamMultiCallable[bytes, bytes]
+            method = channel.unary_stream(f"{_PERMISSIONS}ExportBulkRelationships")
+            async for page in method(request.SerializeToString(), metadata=tuple(self.endpoint.headers.items())):
+                rows += len(pb.ExportBulkRelationshipsResponse.FromString(page).relationships)
+        return rows
+
+    @asynccontextmanager
+    async def _channel(self, within_s: float) -> AsyncIterator[grpc.aio.Channel]:
+        """Open a channel for streams, which ``BenchConnection`` lacks, and turn its errors into RequestFailed."""
+        try:
+            async with asyncio.timeout(within_s), grpc.aio.insecure_channel(self.endpoint.addresses[0]) as channel:
+                yield channel
+        except grpc.aio.AioRpcError as error:
+            raise RequestFailed(error.code().name, error.details() or "") from error
+        except TimeoutError:
+            raise RequestFailed("DEADLINE_EXCEEDED", f"SpiceDB did not finish within {within_s:g} s") from None
+
+
+def _write_import_requests(path: Path, rows: Iterator[RelationTuple]) -> None:
+    with path.open("wb") as file:
+        while batch := list(islice(rows, _IMPORT_ROWS_PER_REQUEST)):
+            body = pb.ImportBulkRelationshipsRequest(relationships=map(_relationship, batch)).SerializeToString()
+            file.write(len(body).to_bytes(_LENGTH_BYTES) + body)
+        # The disk must be idle when the import starts.
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def _read_import_requests(file: BinaryIO) -> Iterator[bytes]:
+    while length := file.read(_LENGTH_BYTES):
+        yield file.read(int.from_bytes(length))
 
 
 def _message(operation: Operation, consistency: v1.Consistency) -> tuple[str, Message]:

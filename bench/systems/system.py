@@ -34,6 +34,7 @@ from ringward.bench.results import CheckCounts, Parameter
 from ringward.config.sources import TARGET_VARIABLES
 from ringward.local.ports import free_port, wait_for_port
 from ringward.local.postgres_server import PostgresServer, postgres_server
+from ringward.model.tuples import RelationTuple
 
 DURABLE_SETTINGS: Mapping[str, str] = {
     "shared_buffers": "1GB",
@@ -71,6 +72,23 @@ class Restart(Protocol):
     async def __call__(self, index_bytes: int | None, /, cached_answers: int | None = None) -> None: ...  # noqa: D102
 
 
+class BulkImport(Protocol):
+    """A prepared import. Its methods raise RequestFailed or NotStarted, also when their time is up."""
+
+    async def run(self, within_s: float) -> None:
+        """Import all rows."""
+
+    async def count(self, within_s: float) -> int:
+        """Return the number of stored relationships."""
+
+
+PrepareImport: TypeAlias = Callable[[Dataset, Iterable[RelationTuple], Path], Awaitable[BulkImport]]
+"""Stores a dataset, and prepares the import of more rows.
+
+It writes them to a file in the folder, unless an earlier call has. So a folder must always get the same rows.
+"""
+
+
 @dataclass(frozen=True, slots=True)
 class RunningSystem:
     """A system that accepts requests.
@@ -85,6 +103,8 @@ class RunningSystem:
         peer_counts: Reads the cache counters of a peer.
         program: The ``ringward`` command of its build.
         addresses: The addresses of Ringward's gRPC ports.
+        prepare_import: Set if it has the feature ``import``.
+        database: Its database, if the benchmark has created one in PostgreSQL.
     """
 
     version: str
@@ -98,6 +118,8 @@ class RunningSystem:
     peer_counts: Callable[[], Awaitable[CheckCounts]] | None = None
     program: Path | None = None
     addresses: Sequence[str] = ()
+    prepare_import: PrepareImport | None = None
+    database: BenchDatabase | None = None
 
     @property
     def server_pids(self) -> Sequence[int]:
@@ -358,6 +380,7 @@ class PeerProgram:
         migrate: The arguments that create its tables, if that is a separate step.
         environment: Environment variables for both commands.
         cache_metrics: The names of its counters of cache lookups and of hits.
+        importer: Given the function that loads datasets, returns the one that prepares an import.
     """
 
     name: str
@@ -371,6 +394,7 @@ class PeerProgram:
     parameters: Mapping[str, Parameter] = field(default_factory=dict)
     features: frozenset[Feature] = frozenset()
     cache_metrics: tuple[str, str] | None = None
+    importer: Callable[[Load], PrepareImport] | None = None
 
     @asynccontextmanager
     async def start(self, folder: Path, start_postgres: StartPostgres) -> AsyncIterator[RunningSystem]:
@@ -381,7 +405,7 @@ class PeerProgram:
         """
         if isinstance(self.where, str):
             async with self.connect(self.where, None) as load:
-                yield RunningSystem("unknown", f"at {self.where}, with unknown settings", load, features=self.features)
+                yield self._running("unknown", f"at {self.where}, with unknown settings", load)
             return
         server = start_postgres()
         port = free_port()
@@ -406,7 +430,12 @@ class PeerProgram:
                 if self.cache_metrics:
                     lookups, hits = self.cache_metrics
                     counts = partial(read_cache_counts, f"127.0.0.1:{metrics_port}", lookups=lookups, hits=hits)
-                yield RunningSystem(version, self.note, load, processes, features=self.features, peer_counts=counts)
+                running = self._running(version, self.note, load)
+                yield replace(running, processes=processes, peer_counts=counts, database=database)
+
+    def _running(self, version: str, note: str, load: Load) -> RunningSystem:
+        prepare_import = self.importer(load) if self.importer else None
+        return RunningSystem(version, note, load, features=self.features, prepare_import=prepare_import)
 
 
 def _go_version(program: Path, module: str) -> str:

@@ -24,7 +24,7 @@ from ringward.bench.workloads.company import (
     ManyGroupsChecks,
     TenfoldCompanyData,
 )
-from ringward.bench.workloads.drive import DriveData
+from ringward.bench.workloads.drive import DriveData, EmptyDrive
 from ringward.bench.workloads.drive_operations import (
     PARTS,
     DriveChecks,
@@ -34,6 +34,7 @@ from ringward.bench.workloads.drive_operations import (
     DriveWrites,
 )
 from ringward.bench.workloads.expiring import ExpiringData
+from ringward.bench.workloads.large import LargeData, LargeWrites
 from ringward.bench.workloads.long_lists import LongListData, LongLookups, root_changes
 from ringward.bench.workloads.requests import LookupRequests, NewRequests, RepeatedChecks, SingleWrites, UnevenChecks
 from ringward.bench.workloads.sessions import Sessions
@@ -182,7 +183,8 @@ def _write_workloads(size: int) -> Iterator[Workload]:
         source = DriveWrites(data, 1, activity)
         yield replace(other, parameters={**tuples, "neighbour": activity}, source=source, neighbour=activity)
     rows = 10 * size
-    yield Workload("import", {"rows": rows}, data, DriveWrites(data, 1), items=rows, callers=1, nodes=1, is_import=True)
+    imported = LargeWrites(LargeData(rows))
+    yield Workload("import", {"rows": rows}, EmptyDrive(), imported, items=rows, callers=1, nodes=1, is_import=True)
 
 
 def _company_workloads() -> Iterator[Workload]:

@@ -180,6 +180,14 @@ class DriveData:
         return f"g{rng.randrange(self.groups)}"
 
 
+class EmptyDrive(DriveData):
+    """The schema without any tuples."""
+
+    def tuples(self) -> Iterator[RelationTuple]:
+        """Yield nothing."""
+        return iter(())
+
+
 def folder_chain(depth: int, name: str = "deep") -> Iterator[RelationTuple]:
     """Yield nested folders, ``<name>0`` to ``<name><depth>``; ``user:top`` owns the outermost."""
     yield RelationTuple("folder", f"{name}0", "owner", "user", "top")

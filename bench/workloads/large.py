@@ -9,10 +9,11 @@ import hashlib
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import count
+from functools import cache, partial
+from itertools import count, islice
 from uuid import UUID
 
-from ringward.bench.operations import BulkCheck, Check, LookupEntities
+from ringward.bench.operations import BATCH, BulkCheck, Check, LookupEntities, Operation, Write
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.requests import BULK
 from ringward.model.check import Question
@@ -53,8 +54,9 @@ class LargeData:
     def new_tuples(self) -> Iterator[RelationTuple]:
         """Yield the tuples of additional copies, without end."""
         for copy in count(self.copies):
+            uuid = cache(partial(uuid_of, copy))
             for row in self.drive.tuples():
-                yield row._replace(entity_id=uuid_of(copy, row.entity_id), subject_id=uuid_of(copy, row.subject_id))
+                yield row._replace(entity_id=uuid(row.entity_id), subject_id=uuid(row.subject_id))
 
     def checks(self) -> Iterator[Check]:
         """Yield the drive's questions with their answers, each in a random copy and none twice."""
@@ -84,6 +86,27 @@ class LargeData:
         for number in range(self.drive.users):
             user = SubjectRef("user", uuid_of(rng.randrange(self.copies), f"u{number}"))
             yield LookupEntities("document", "view", user)
+
+
+@dataclass(frozen=True, slots=True)
+class LargeWrites:
+    """Writes of the tuples that ``LargeData.new_tuples`` yields."""
+
+    data: LargeData
+
+    def warm_up(self) -> Iterator[Operation]:
+        """Yield nothing, since writes have no answers to cache."""
+        return iter(())
+
+    def operations(self, process: int, processes: int) -> Iterator[Operation]:
+        """Yield writes without end."""
+        rows = islice(self.data.new_tuples(), process, None, processes)
+        while True:
+            yield Write(tuple(islice(rows, BATCH)))
+
+    def sample(self) -> Iterator[Operation]:
+        """Yield nothing, since writes have no results to compare."""
+        return iter(())
 
 
 def _in_copy(copy: int, question: Question) -> Question:

@@ -57,7 +57,8 @@ class Workload:
         alternates: Whether it takes turns with adjacent workloads of the same name and dataset. They must all set the
             same limits for the nodes.
         neighbour: What another tenant does meanwhile.
-        is_import: Whether ``ringward import`` writes the first ``items`` tuples, instead of a load generator.
+        is_import: Whether the system's own import writes the first ``items`` tuples, instead of a load generator.
+            Each sample then starts the system anew, over a new database server.
         has_preconditions: Whether its writes are conditional.
     """
 
@@ -101,7 +102,8 @@ class Workload:
             "restart": self.index_share is not None or self.measures_loading or self.cached_answers is not None,
             "index": self.measures_loading or self.beside is not None,
             "times": self.has_times,
-            "changes": self.has_preconditions or self.is_import,
+            "changes": self.has_preconditions,
+            "import": self.is_import,
         }
         return frozenset(feature for feature, is_needed in needed.items() if is_needed)
 

@@ -22,6 +22,7 @@ from ringward.bench.key_cost import KEY_COST, scoped_key_cost_us
 from ringward.bench.machine import machine, machine_state
 from ringward.bench.options import BenchOptions
 from ringward.bench.report.figures import FIGURES, medians_of
+from ringward.bench.report.imports import growth_table
 from ringward.bench.report.overload import overload_table
 from ringward.bench.report.scale_out import scale_out_tables
 from ringward.bench.report.shares import share_tables
@@ -80,7 +81,9 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
     for table in share_tables(results, targets):
         say(f"\n{table.title}")
         TextTable(table.columns, table.rows, right_aligned=frozenset(range(2, len(table.columns) - 1))).print()
-    for table in filter(None, (*scale_out_tables(results.rows), overload_table(results.rows))):
+    for table in filter(
+        None, (*scale_out_tables(results.rows), overload_table(results.rows), growth_table(results.rows))
+    ):
         say(f"\n{table.title}")
         TextTable(table.columns, table.rows, right_aligned=frozenset(range(2, len(table.columns)))).print()
     if is_check:
