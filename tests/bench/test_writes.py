@@ -1,21 +1,27 @@
-"""Each write of ``--writes`` changes data, and commits wait for a standby."""
+"""Each write of ``--writes`` changes data, commits wait for a standby, and imports are verified."""
 
 from __future__ import annotations
 
 from itertools import islice
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+from uuid import UUID
 
 import pytest
 from click.testing import CliRunner
 
 from ringward.bench.operations import Check, RequestFailed, Write
 from ringward.bench.options import BenchOptions
+from ringward.bench.report.figures import figures_of
+from ringward.bench.report.targets import read_targets
 from ringward.bench.results import from_json
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.distant_database import distant_database
 from ringward.bench.systems.ringward import RingwardSystem
+from ringward.bench.systems.system import NotStarted, durable_server
 from ringward.bench.workloads.catalogue import choose_workloads
 from ringward.bench.workloads.drive import DriveData
+from ringward.bench.write_loads import ImportLoad
 from ringward.cli.bench_commands.bench import bench
 from ringward.model.check import Question
 from ringward.model.tuples import RelationTuple
@@ -31,6 +37,75 @@ def test_writes_add_new_tuples_and_deletes_remove_stored_ones() -> None:
         assert stored.isdisjoint(write.tuples)
         stored.update(write.tuples)
         stored.discard(write.deletes)
+
+
+def test_an_import_has_distinct_rows_with_uuids() -> None:
+    (workload,) = (each for each in WORKLOADS if each.is_import)
+    # More than the 2 000 rows of one copy of the drive.
+    rows = [each for write in islice(workload.source.operations(0, 1), 6) for each in write.tuples]
+    assert len(set(rows)) == 3_000
+    assert {UUID(each.entity_id).hex for each in rows} & {UUID(each.subject_id).hex for each in rows}
+    assert not list(workload.dataset.tuples())
+
+
+async def test_an_import_that_loses_a_row_fails() -> None:
+    bulk_import = Mock(count=AsyncMock(return_value=1_999))
+    load = ImportLoad(WORKLOADS[-1], running=Mock(), bulk_import=bulk_import)
+    with pytest.raises(RequestFailed, match="2000 rows were imported, but 1999 are stored"):
+        await load.verify()
+
+
+def test_a_local_database_has_its_own_targets() -> None:
+    local = BenchOptions(writes=True, database_delay=0)
+    workloads = {each.workload for each in read_targets().of_benchmark(local.benchmark).target}
+    assert workloads == {"import", "bulk-write", "single-write-one-caller"}
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ("--database-delay=0", "needs --writes"),
+        ("--postgres-setting=max_wal_size", "expected NAME=VALUE"),
+        ("--postgres-setting=a;b=1", "expected NAME=VALUE"),
+        ("--postgres-setting=Port=1", "sets port itself"),
+        ("--postgres-setting=work_mem=8MB --jobs", "excludes --large and --jobs"),
+    ],
+)
+def test_database_options_that_cannot_apply_are_rejected(options: str, said: str) -> None:
+    result = CliRunner().invoke(bench, ["--list", *options.split()])
+    assert result.exit_code == 2
+    assert said in result.output
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("settings", "said"),
+    [
+        ({"max_wal_sise": "1GB"}, "refuses the setting max_wal_sise=1GB: unrecognized"),
+        ({"max_wal_size": "it's large"}, "invalid value"),
+        ({"wal_level": "minimal"}, "does not start with the given wal_level: .*max_wal_senders"),
+    ],
+)
+def test_a_wrong_setting_is_reported_with_its_reason(settings: dict[str, str], said: str) -> None:
+    with pytest.raises(NotStarted, match=said), durable_server(settings):
+        pytest.fail("the server has started")
+
+
+@pytest.mark.extended
+def test_imports_run_on_a_local_server_with_the_given_settings(tmp_path: Path) -> None:
+    # With so small a limit, each import needs a checkpoint.
+    settings = ("--postgres-setting=max_wal_size=32MB", "--postgres-setting=min_wal_size=32MB")
+    systems = ("-s", "ringward-postgres", "-s", "ringward", "--database-delay=0")
+    sizes = ("--tuples=3000", "--runs=2")
+    result = CliRunner().invoke(bench, ["--writes", "-w", "import", *systems, *settings, *sizes, "-o", str(tmp_path)])
+    assert result.exit_code == 0, result.output
+    run = from_json((tmp_path / "results.json").read_text(encoding="utf-8"))
+    assert "on the same machine" in run.conditions["database"]
+    assert "max_wal_size=32MB" in run.conditions["database settings"]
+    postgres, sqlite = map(figures_of, run.rows)
+    assert min(*postgres["client_cpu_us"], *sqlite["client_cpu_us"], *postgres["checkpoints"]) > 0
+    assert "wal_mb" not in sqlite
+    assert "Import as the database grows" in result.output
 
 
 def test_a_cluster_has_a_baseline() -> None:

@@ -17,7 +17,7 @@ from ringward.bench.report.targets import (
     Targets,
     compare_with_targets,
 )
-from ringward.bench.results import BenchRun
+from ringward.bench.results import BenchRun, ResultRow
 from tests.support.bench_results import bench_run, row, sample
 
 CPU = RelativeLimit("openfga", "cpu_us", 0.5)
@@ -212,3 +212,14 @@ def test_missed_omits_met_targets_and_keeps_the_order() -> None:
 
 def test_targets_of_the_company_need_no_cpu_limit() -> None:
     assert outcomes(bench_run(row()), target(benchmark="company", at_most={"cpu_us": 76.0})) == [Outcome.MET]
+
+
+def test_ratios_by_turn_cancel_a_drift() -> None:
+    def costing(system: str, *costs_us: float) -> ResultRow:
+        return row(system=system, samples=[sample(server_us=each, database_us=0) for each in costs_us])
+
+    # The machine becomes half as fast between the two samples of the second turn.
+    run = bench_run(costing("ringward", 40, 80, 80), costing("openfga", 100, 100, 200))
+    assert only(run, target(against=(CPU,))).outcome is Outcome.MISSED
+    result = only(run, target(against=(replace(CPU, by_turn=True),)))
+    assert (result.outcome, result.measured) == (Outcome.MET, "0.4 times (80 against 100)")

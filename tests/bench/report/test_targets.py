@@ -131,9 +131,10 @@ def test_shipped_targets_are_valid_and_name_known_systems() -> None:
     assert others <= {*RINGWARD, *(f"{name}-baseline" for name in RINGWARD), *PEERS}
 
 
-@pytest.mark.parametrize("name", [None, "scale-out", "overload", "company", "writes"])
+@pytest.mark.parametrize("name", [None, "scale-out", "overload", "company", "writes", "local-writes"])
 def test_each_of_our_targets_selects_something_a_run_measures(name: str | None) -> None:
-    options = BenchOptions(tuples=(100_000, 10_000_000), **({name.replace("-", "_"): True} if name else {}))
+    flags = [name.removeprefix("local-").replace("-", "_")] if name else []
+    options = BenchOptions(tuples=(100_000, 10_000_000), **dict.fromkeys(flags, True))
     rows = [
         row(
             each.name,

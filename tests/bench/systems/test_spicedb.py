@@ -13,12 +13,13 @@ import grpc.aio
 import pytest
 
 from ringward.bench.operations import Check, RequestFailed, Write, is_expected
-from ringward.bench.systems.spicedb import SpiceDbEndpoint, spicedb, spicedb_schema, v1
-from ringward.bench.systems.system import RunningSystem
+from ringward.bench.systems.spicedb import SpiceDbEndpoint, pb, spicedb, spicedb_schema, v1
+from ringward.bench.systems.system import RunningSystem, batches
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from tests.bench.systems.answering import ANN, PLAN, agrees, answers_all, status_of, takes_writes
 from tests.bench.systems.small_dataset import SCHEMA, SmallDataset, Store
+from tests.support.patience import PATIENCE_S
 
 # Not by import statements, which would come first: authzed can be imported after bench.systems.spicedb.
 authzed_grpc: Any = import_module("authzed.api.v1.permission_service_pb2_grpc")
@@ -35,6 +36,24 @@ class FakePermissions(authzed_grpc.PermissionsServiceServicer):  # type: ignore[
     def __init__(self, store: Store) -> None:
         self.store = store
         self.updates: list[int] = []
+        self.imports: list[list[int]] = []  # the sizes of the requests of each stream
+
+    async def ImportBulkRelationships(self, requests: Any, context: Any) -> Any:
+        await _admit(context)
+        self.imports.append([])
+        async for request in requests:
+            self.imports[-1].append(len(request.relationships))
+            for found in request.relationships:
+                row = RelationTuple(*_entity(found.resource), found.relation, *_subject(found.subject))
+                if row in self.store.rows:
+                    await context.abort(grpc.StatusCode.ALREADY_EXISTS, "it is stored")
+                self.store.write(row)
+        return pb.ImportBulkRelationshipsResponse()
+
+    async def ExportBulkRelationships(self, request: Any, context: Any) -> AsyncIterator[Any]:  # noqa: ARG002
+        await _admit(context)
+        for batch in batches(self.store.rows):
+            yield pb.ExportBulkRelationshipsResponse(relationships=[v1.Relationship() for _ in batch])
 
     async def WriteRelationships(self, request: Any, context: Any) -> Any:
         await _admit(context)
@@ -146,6 +165,20 @@ async def test_many_relationships_are_written_in_batches(tmp_path: Path) -> None
         await system.load(SmallDataset(rows=rows))
         assert sorted(fake.permissions.updates) == [200, 500, 500]
         assert set(fake.permissions.store.rows) == set(rows)
+
+
+async def test_an_import_sends_ten_requests_in_each_stream(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ringward.bench.systems.spicedb._IMPORT_ROWS_PER_REQUEST", 3)
+    rows = [RelationTuple("group", "all", "member", "user", f"u{number}") for number in range(34)]
+    async with FakeSpiceDb.serving() as fake, running(fake, tmp_path) as system:
+        assert system.prepare_import is not None
+        bulk_import = await system.prepare_import(SmallDataset(rows=()), rows, tmp_path)
+        await bulk_import.run(PATIENCE_S)
+        assert fake.permissions.imports == [[3] * 10, [3, 1]]
+        assert list(fake.permissions.store.rows) == rows
+        assert await bulk_import.count(PATIENCE_S) == 34
+        with pytest.raises(RequestFailed):
+            await bulk_import.run(PATIENCE_S)
 
 
 async def test_a_wrong_key_reports_the_status_name() -> None:
