@@ -1,20 +1,24 @@
-"""Builds the requests of the Changes service from patterns and items, as commands and validation files give them."""
+"""Builds the requests that change data from patterns and items, as commands and validation files give them."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 
-from ringward.convert import attribute_to_proto, period_to_proto, tuple_to_proto
+from ringward.convert import attribute_to_proto, fill_period, fill_tuple, tuple_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.node_access.data_text import DataItem, DataPattern
+from ringward.proto.base.v1.service_pb2 import DataWriteRequest, DataWriteRequestMetadata
 from ringward.proto.ringward.v1 import changes_pb2 as pb
 
 APPLY = "/ringward.v1.Changes/Apply"
 ADD = "/ringward.v1.Changes/Add"
 DELETE = "/ringward.v1.Changes/Delete"
+
+_MAX_FRAMES = 20_000  # combinations of names and lengths of ids whose encoding is cached
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,19 +58,35 @@ def apply_request(tenant: str, change: PatternChange) -> pb.ApplyRequest:
     """
     required = [pb.Precondition(must_exist=_filters(pattern)[0]) for pattern in change.require]
     forbidden = [pb.Precondition(must_not_exist=where) for pattern in change.forbid for where in _filters(pattern)]
-    return pb.ApplyRequest(
+    request = pb.ApplyRequest(
         tenant_id=tenant,
         preconditions=required + forbidden,
         deletes=[where for pattern in change.delete for where in _filters(pattern)],
-        relationships=[_write_of(item) for item in change.write if not isinstance(item, Attribute)],
-        attributes=[attribute_to_proto(item) for item in change.write if isinstance(item, Attribute)],
     )
+    _fill_writes(request, change.write)
+    return request
 
 
 def add_request(tenant: str, items: Sequence[DataItem]) -> pb.AddRequest:
     """Return the request that writes items without shortening the period of a stored relationship."""
-    written = apply_request(tenant, PatternChange(write=items))
-    return pb.AddRequest(tenant_id=tenant, relationships=written.relationships, attributes=written.attributes)
+    request = pb.AddRequest(tenant_id=tenant)
+    _fill_writes(request, items)
+    return request
+
+
+def write_request(tenant: str, items: Sequence[DataItem], version: str = "") -> DataWriteRequest:
+    """Return the request of ``base.v1`` that writes items, which must have no times.
+
+    Args:
+        version: The schema version that must admit them; empty for the latest.
+    """
+    request = DataWriteRequest(
+        tenant_id=tenant,
+        metadata=DataWriteRequestMetadata(schema_version=version),
+        attributes=[attribute_to_proto(item) for item in items if isinstance(item, Attribute)],
+    )
+    request.MergeFromString(_encoded_tuples([item.key for item in items if isinstance(item, Relationship)]))
+    return request
 
 
 def delete_request(tenant: str, patterns: Sequence[DataPattern]) -> pb.DeleteRequest:
@@ -74,9 +94,56 @@ def delete_request(tenant: str, patterns: Sequence[DataPattern]) -> pb.DeleteReq
     return pb.DeleteRequest(tenant_id=tenant, filters=[where for each in patterns for where in _read_filters(each)])
 
 
-def _write_of(item: Relationship) -> pb.RelationshipWrite:
-    starts_at, ends_at = period_to_proto(item.period)
-    return pb.RelationshipWrite(tuple=tuple_to_proto(item.key), starts_at=starts_at, ends_at=ends_at)
+def _fill_writes(request: pb.ApplyRequest | pb.AddRequest, items: Sequence[DataItem]) -> None:
+    for item in items:
+        if isinstance(item, Attribute):
+            request.attributes.append(attribute_to_proto(item))
+        else:
+            write = request.relationships.add()
+            fill_tuple(write.tuple, item.key)
+            fill_period(write, item.period)
+
+
+def _encoded_tuples(rows: Iterable[RelationTuple]) -> bytes:
+    """Return the field ``tuples`` of a DataWriteRequest in protobuf's wire format.
+
+    Parsing this takes half the time of setting the fields one by one, and imports have millions of rows.
+    """
+    pieces: list[bytes] = []
+    for entity_type, entity_id, relation, subject_type, subject_id, subject_relation in rows:
+        entity = entity_id.encode()
+        subject = subject_id.encode()
+        head, middle, tail = _frame(entity_type, len(entity), relation, subject_type, len(subject), subject_relation)
+        pieces += (head, entity, middle, subject, tail)
+    return b"".join(pieces)
+
+
+@lru_cache(_MAX_FRAMES)
+def _frame(
+    entity_type: str, entity_bytes: int, relation: str, subject_type: str, subject_bytes: int, subject_relation: str
+) -> tuple[bytes, bytes, bytes]:
+    """Return the bytes of an encoded tuple before, between and after its two ids, given their lengths."""
+    entity = _text_field(1, entity_type) + _field_start(2, entity_bytes)
+    subject = _text_field(1, subject_type) + _field_start(2, subject_bytes)
+    tail = _text_field(3, subject_relation)
+    head = _field_start(1, len(entity) + entity_bytes) + entity
+    middle = _text_field(2, relation) + _field_start(3, len(subject) + subject_bytes + len(tail)) + subject
+    size = len(head) + entity_bytes + len(middle) + subject_bytes + len(tail)
+    return _field_start(DataWriteRequest.TUPLES_FIELD_NUMBER, size) + head, middle, tail
+
+
+def _text_field(number: int, text: str) -> bytes:
+    content = text.encode()
+    return _field_start(number, len(content)) + content
+
+
+def _field_start(number: int, size: int) -> bytes:
+    """Return the tag of a length-delimited field with a number below 16, and its length as a varint."""
+    start = [number << 3 | 2]
+    while size > 0x7F:
+        start.append(size & 0x7F | 0x80)
+        size >>= 7
+    return bytes([*start, size])
 
 
 def _filters(pattern: DataPattern) -> list[pb.DataFilter]:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from ringward.model.attributes import MISTYPED_LIST, Attribute
 from ringward.model.errors import InvalidRequest
-from ringward.model.periods import Relationship
+from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import CompiledSchema
 from ringward.transfer.files.condition_cells import VALUES_ADVICE
@@ -18,12 +18,11 @@ from ringward.transfer.foreign.grants import Grants
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.source import Conditional, Rejected, Row, RowItem, has_ended
 
-# The name of each group is a key of _REJECTIONS or _WARNINGS. ``unicode`` matches any id that is not ASCII, which
-# _SUSPECT_CHARACTERS then examines.
+# The name of each group is a key of _REJECTIONS or _WARNINGS.
 _SUSPECT_ID = re.compile(
     r"(?P<wildcard>\*)|(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d+[.,]0+)"
     r"|(?P<missing>NaN|nan|NULL|null|None|N/A|NA|undefined)"
-    r"|(?P<quoted>'.*'|'\d+)|(?P<unicode>[\x00-\x7f]*+.+)"
+    r"|(?P<quoted>'.*'|'\d+)"
 ).fullmatch
 _SUSPECT_CHARACTERS = re.compile(
     r"(?P<misread>[\xc2\xc3][\xa1-\xbf]|\xe2\u20ac)|(?P<typographic>[\u2010-\u2015\u2018-\u201f])"
@@ -106,7 +105,7 @@ class FileSource(FileReader):
         for row in self._reader.rows(0 if self._grants else after):
             self.columns = self._reader.columns
             checked = self.checked(row)
-            if checked.position > after:
+            if row.position > after:
                 yield checked
         if row is None and not after:
             content = "has only a schema" if self.has_schema() else "is empty"
@@ -114,29 +113,32 @@ class FileSource(FileReader):
 
     def checked(self, row: Row) -> Row:
         """Return a row with the schema's names, and with its suspect items rejected or warned about."""
-        items = [self._checked(item, row.line or row.position) for item in row.items]
+        line = row.line or row.position
+        items = []
+        for item in row.items:
+            items.append(self._checked(item, line))  # noqa: PERF401 - a comprehension costs a call in Python 3.11
         return row if items == row.items else Row(row.position, items, row.cells, row.line)
 
     def _checked(self, item: RowItem, line: int | str) -> RowItem:
         try:
             if isinstance(item, Relationship):
-                item = self._renamed_relationship(item)
-                if not (self._grants and self._grants.takes_condition(item.key)):
-                    if has_ended(item):
-                        self.warnings.add(_ENDED, line, str(item))
-                    return self._check_ids(item.key, line) or item
-                # The relation takes conditions, so even a row without one must replace the relationship's other forms.
-                return self._change(self._grants, Conditional(item), line)
+                key = self._names.relationship(item.key) if self._names else item.key
+                if key is not item.key:
+                    item = Relationship(key, item.period)
+                if self._grants and self._grants.takes_condition(key):
+                    # Even a row without a condition must replace the relationship's other forms.
+                    return self._change(self._grants, Conditional(item), line)
+                if item.period is not ALWAYS and has_ended(item):
+                    self.warnings.add(_ENDED, line, str(item))
+                return self._check_ids(key, line) or item
             if isinstance(item, Conditional):
-                renamed = item._replace(relationship=self._renamed_relationship(item.relationship))
+                key, period = item.relationship
+                key = self._names.relationship(key) if self._names else key
+                renamed = item._replace(relationship=Relationship(key, period))
                 return self._change(self._grants, renamed, line) if self._grants else Rejected(item.reason)
         except InvalidRequest as error:
             return Rejected(str(error))
         return self._checked_attribute(item, line) if isinstance(item, Attribute) else item
-
-    def _renamed_relationship(self, item: Relationship) -> Relationship:
-        key = self._names.relationship(item.key) if self._names else item.key
-        return item if key is item.key else Relationship(key, item.period)
 
     def _change(self, grants: Grants, item: Conditional, line: int | str) -> RowItem:
         """Return the change that stores a relationship whose relation takes conditions.
@@ -164,7 +166,9 @@ class FileSource(FileReader):
         return self._check_id(item.entity_id, line) or item
 
     def _check_ids(self, item: RelationTuple, line: int | str) -> Rejected | None:
-        if not (_SUSPECT_ID(item.entity_id) or _SUSPECT_ID(item.subject_id)):
+        entity_id = item.entity_id
+        subject_id = item.subject_id
+        if entity_id.isascii() and subject_id.isascii() and not (_SUSPECT_ID(entity_id) or _SUSPECT_ID(subject_id)):
             return None
         entity = self._schema.entities.get(item.entity_type) if self._schema else None
         if entity and entity.is_wildcard(item.relation, item.subject):
@@ -189,7 +193,7 @@ class FileSource(FileReader):
 def _suspicion(text: str) -> str | None:
     """Return the key of the rejection or warning for an id; None if it looks intact."""
     found = _SUSPECT_ID(text)
-    if found and found.lastgroup == "unicode":
+    if not (found or text.isascii()):
         found = _SUSPECT_CHARACTERS(text)
         if not (found or unicodedata.is_normalized("NFC", text)):
             return "decomposed"

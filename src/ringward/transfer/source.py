@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple, Protocol
 
+from ringward.model.attributes import Attribute
 from ringward.model.errors import AuthzError
-from ringward.model.identifiers import id_fault, name_fault
+from ringward.model.identifiers import MAX_ID_BYTES, has_id_characters, id_fault, name_fault
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.node_access.change_request import PatternChange
@@ -16,6 +18,13 @@ from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 
 _MAX_SHAPES = 10_000  # bounds the cache of outcomes by shape; a schema admits fewer shapes
+_SHORT_ID = MAX_ID_BYTES // 4  # so many characters are never too long
+
+# An id here is printable ASCII without # and $.
+_PLAIN_TEXT = re.compile(r'(\w++):([!"%-~]++)#(\w++)@(\w++):([!"%-~]++)(?:#(\w++))?', re.ASCII).fullmatch
+
+new_tuple = tuple.__new__
+"""Creates a named tuple from all its fields, in half the time of its constructor."""
 
 
 class Rejected(NamedTuple):
@@ -107,8 +116,27 @@ class RowRules:
 
     def fault_of(self, item: RowItem) -> str:
         """Return why an item cannot be stored, or "" if it can."""
-        if isinstance(item, Relationship):
-            return self._fault_of_relationship(item.key)
+        if not isinstance(item, Relationship):
+            return self._fault_of_other(item)
+        entity_type, entity_id, relation, subject_type, subject_id, subject_relation = item.key
+        shape = (entity_type, relation, subject_type, subject_relation, subject_id == WILDCARD)
+        fault = self._by_shape.get(shape)
+        if fault is None:
+            fault = self._fault_of_shape(item.key)
+            if len(self._by_shape) < _MAX_SHAPES:
+                self._by_shape[shape] = fault
+        if fault:
+            return fault
+        # One test of both ids passes nearly all rows.
+        ids = entity_id + subject_id
+        are_ids_valid = entity_id and subject_id and len(ids) <= _SHORT_ID and has_id_characters(ids)
+        if not are_ids_valid and (fault := id_fault(entity_id) or id_fault(subject_id)):
+            return fault
+        if subject_id == entity_id and subject_type == entity_type and subject_relation == relation:
+            return f"entity and subject are the same: {item.key}"
+        return ""
+
+    def _fault_of_other(self, item: Attribute | PatternChange | Conditional | Rejected) -> str:
         if isinstance(item, Rejected | Conditional):
             return item.reason
         if isinstance(item, PatternChange):
@@ -120,22 +148,6 @@ class RowRules:
                 admit_attribute(self._schema, item)
         except AuthzError as error:
             return str(error)
-        return ""
-
-    def _fault_of_relationship(self, item: RelationTuple) -> str:
-        entity_type, entity_id, relation, subject_type, subject_id, subject_relation = item
-        shape = (entity_type, relation, subject_type, subject_relation, subject_id == WILDCARD)
-        fault = self._by_shape.get(shape)
-        if fault is None:
-            fault = self._fault_of_shape(item)
-            if len(self._by_shape) < _MAX_SHAPES:
-                self._by_shape[shape] = fault
-        if fault:
-            return fault
-        if fault := id_fault(entity_id) or id_fault(subject_id):
-            return fault
-        if subject_id == entity_id and subject_type == entity_type and subject_relation == relation:
-            return f"entity and subject are the same: {item}"
         return ""
 
     def _fault_of_shape(self, item: RelationTuple) -> str:
@@ -150,6 +162,20 @@ class RowRules:
         except AuthzError as error:
             return str(error)
         return ""
+
+
+def plain_relationship(text: str) -> Relationship | None:
+    """Parse the usual text of a relationship, in ASCII and without times; return None for any other text.
+
+    It is several times as fast as ``parse_item``, which gives the same result.
+    """
+    found = _PLAIN_TEXT(text)
+    return found and new_tuple(Relationship, (new_tuple(RelationTuple, found.groups("")), ALWAYS))
+
+
+def are_permanent(items: Iterable[RowItem]) -> bool:
+    """Return whether all items are relationships without a start or an end."""
+    return all(isinstance(item, Relationship) and item.period == ALWAYS for item in items)
 
 
 def has_ended(item: RowItem) -> bool:

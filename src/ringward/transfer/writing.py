@@ -9,10 +9,9 @@ from typing import TypeVar
 
 import grpc
 
-from ringward.convert import attribute_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.periods import ALWAYS, Relationship
-from ringward.node_access.change_request import ADD, APPLY, PatternChange, add_request, apply_request
+from ringward.node_access.change_request import ADD, APPLY, PatternChange, add_request, apply_request, write_request
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern, Stored
 from ringward.node_access.retries import RetryingCaller
@@ -163,21 +162,11 @@ def write_items(
     Args:
         only_adds: Whether to merge times with the stored ones instead of replacing them.
     """
-    if any(isinstance(item, Relationship) and item.period != ALWAYS for item in items):
+    if any(item.period != ALWAYS for item in items if isinstance(item, Relationship)):
         change = add_request(tenant, items) if only_adds else apply_request(tenant, PatternChange(write=items))
         change.schema_version = version
         return caller.call(ADD if only_adds else APPLY, change, ApplyResponse).snap_token
-    request = pb.DataWriteRequest(tenant_id=tenant, metadata=pb.DataWriteRequestMetadata(schema_version=version))
-    for item in items:
-        if isinstance(item, Attribute):
-            request.attributes.append(attribute_to_proto(item))
-            continue
-        # Filling the message in place takes a third of the time of `tuple_to_proto`, and imports have millions of rows.
-        message = request.tuples.add()
-        entity = message.entity
-        subject = message.subject
-        entity.type, entity.id, message.relation, subject.type, subject.id, subject.relation = item.key
-    return caller.call("/base.v1.Data/Write", request, pb.DataWriteResponse).snap_token
+    return caller.call("/base.v1.Data/Write", write_request(tenant, items, version), pb.DataWriteResponse).snap_token
 
 
 def delete_by_pattern(caller: NodeClient | RetryingCaller, tenant: str, pattern: DataPattern) -> str:

@@ -10,4 +10,4 @@ from ringward.transfer.files.columns import template_of
 )
 def test_text_and_cells_are_taken_literally(part: str, expected: str) -> None:
     template = template_of(f"doc:{part}#owner@user:ann", ["a", "b"], lambda *_: None)
-    assert str(template(["%s", "{0}"])) == f"doc:{expected}#owner@user:ann"
+    assert str(template.item_of(["%s", "{0}"])) == f"doc:{expected}#owner@user:ann"

@@ -17,8 +17,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime
 from hashlib import sha256
+from itertools import chain, islice
 from tempfile import NamedTemporaryFile
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from google.protobuf import json_format
 
@@ -37,7 +38,7 @@ from ringward.text.text_file import Emit, TextFile
 from ringward.transfer.backup.catalog import parse_time
 from ringward.transfer.backup.state import Omission, TenantState
 from ringward.transfer.files.reading import InputWarnings
-from ringward.transfer.source import Row
+from ringward.transfer.source import Row, new_tuple, plain_relationship
 
 _FORMAT = "ringward-export-1"
 _START = f'{{"format": "{_FORMAT}"'
@@ -47,6 +48,9 @@ _DEFINITION_KEYS = frozenset(
 )
 _ROW_KEYS = frozenset({"timed", "entity", "attribute", "kind", "value"})
 _GAPS_OF_OLD_FILES = (Omission.REGISTRATION, Omission.SCHEMA_LAYOUT)  # assumed if the header has no "gaps"
+
+_LINES_AT_ONCE = 200
+_START_LENGTH = 11  # so many characters show the kind of a line
 
 _encode = json.JSONEncoder(ensure_ascii=False).encode
 
@@ -153,7 +157,11 @@ class ExportFile:
 
     def rows(self, after: int) -> Iterator[Row]:
         """See ``ImportSource``."""
-        return (Row(number, [item], [line.rstrip()]) for number, item, line in self._decoded(after))
+        with self._decoding():
+            for number, line in enumerate(self._verified_lines(), 1):
+                if number > after and not line.startswith(_DEFINITIONS):
+                    item = _unescaped_relationship(line) or _decode_row(self._parse(number, line, _ROW_KEYS))
+                    yield new_tuple(Row, (number, [item], [line.rstrip()], ""))
 
     def _copy_of(self, stream: TextFile) -> TextFile:
         """Copy a stream to a temporary file, since an export is read twice.
@@ -165,12 +173,6 @@ class ExportFile:
             weakref.finalize(self, os.unlink, copy.name)
             copy.writelines(line.encode(errors="surrogateescape") for line in stream.lines(text))
         return TextFile(copy.name)
-
-    def _decoded(self, after: int) -> Iterator[tuple[int, DataItem, str]]:
-        with self._decoding():
-            for number, line in enumerate(self._verified_lines(), 1):
-                if number > after and not line.startswith(_DEFINITIONS):
-                    yield number, _decode_row(self._parse(number, line, _ROW_KEYS)), line
 
     def _parse(self, number: int, line: str, known: frozenset[str]) -> Any:
         try:
@@ -197,26 +199,32 @@ class ExportFile:
                 if "schema" in value
             ],
             bundles=[json_format.ParseDict(value["bundle"], DataBundle()) for value in values if "bundle" in value],
-            read_rows=lambda: (item for _, item, _ in self._decoded(0)),
+            read_rows=lambda: (cast("DataItem", row.items[0]) for row in self.rows(0)),
             snap_token=header["snap_token"],
             gaps=frozenset(map(Omission, header.get("gaps", _GAPS_OF_OLD_FILES))),
         )
 
     def _verified_lines(self) -> Iterator[str]:
         """Yield all lines but the trailer, then raise UnusableFile if the trailer does not match them."""
+        return chain.from_iterable(self._verified_blocks())
+
+    def _verified_blocks(self) -> Iterator[list[str]]:
         digest = sha256()
         relationships = attributes = timed = 0
         with self._file.opened() as text:
             lines = self._file.lines(text)
             # Stay one line behind, since only the end of the file shows which line is the trailer.
             last = next(lines, "")
-            for line in lines:
-                digest.update(last.encode(errors="surrogateescape"))
-                relationships += last.startswith('"')
-                attributes += last.startswith('{"entity":')
-                timed += last.startswith('{"timed": "')
-                yield last
-                last = line
+            while following := list(islice(lines, _LINES_AT_ONCE)):
+                block = [last, *following]
+                last = block.pop()
+                content = "".join(block)
+                digest.update(content.encode(errors="surrogateescape"))
+                starts = "\n" + "\n".join([line[:_START_LENGTH] for line in block])
+                relationships += starts.count('\n"')
+                attributes += starts.count('\n{"entity":')
+                timed += starts.count('\n{"timed": "')
+                yield block
         expected = _trailer(digest.hexdigest(), relationships=relationships, attributes=attributes, timed=timed)
         if last.rstrip() != expected:
             raise UnusableFile(f"{self._place}: the checksum at its end is missing or another: it is not whole")
@@ -234,6 +242,13 @@ class ExportFile:
 def _trailer(checksum: str, *, relationships: int, attributes: int, timed: int) -> str:
     fields = {"sha256": checksum, "relationships": relationships, "attributes": attributes}
     return json.dumps({"timed": timed, **fields} if timed else fields)
+
+
+def _unescaped_relationship(line: str) -> Relationship | None:
+    """Return the relationship of a line that is a JSON string without escapes, as most are; else None."""
+    text = line[1:-2]
+    is_string = line[0] == '"' and line.endswith('"\n') and '"' not in text and "\\" not in text
+    return plain_relationship(text) if is_string else None
 
 
 def _decode_row(value: Any) -> DataItem:

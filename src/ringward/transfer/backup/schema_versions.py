@@ -14,17 +14,20 @@ from contextlib import suppress
 from functools import lru_cache
 
 from ringward.api.convert_schema import schema_to_proto
+from ringward.model.attributes import Attribute
 from ringward.model.errors import AuthzError, InvalidSchema, LimitExceeded
+from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.node_access.cel_text import NotPrintable
-from ringward.node_access.data_text import DataItem, Stored, without_times
+from ringward.node_access.change_request import PatternChange
+from ringward.node_access.data_text import DataItem, Stored
 from ringward.node_access.schema_text import print_definition
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.rules.cel_library import HAS_CEL
 from ringward.storage.base import SchemaRecord
-from ringward.transfer.source import RowItem, RowRules, with_placeholder_ids
+from ringward.transfer.source import Conditional, Rejected, RowRules, with_placeholder_ids
 
 _MAX_SHAPES = 10_000
 
@@ -32,7 +35,7 @@ _compile = lru_cache(32)(compile_schema)
 
 
 class VersionRules(RowRules):
-    """Accepts the rows that any of a tenant's schema versions admits.
+    """Accepts the rows that any of a tenant's schema versions admits; a fault is in terms of the latest.
 
     It is thread-safe.
 
@@ -54,15 +57,16 @@ class VersionRules(RowRules):
             return _compile(self._versions[-1].text) if self._versions else None
         return None
 
-    def fault_of(self, item: RowItem) -> str:
-        """Return why no version admits the item, in terms of the latest, or "" if it can be stored."""
-        if not isinstance(item, DataItem):
-            return super().fault_of(item)
-        return super().fault_of(item) or self._admission(without_times(item))[1]
-
     def version_for(self, item: DataItem) -> str:
         """Return the id of the newest version that admits the item, or "" if none does."""
-        return self._admission(without_times(item))[0]
+        return self._admission(item.key if isinstance(item, Relationship) else item)[0]
+
+    def _fault_of_shape(self, item: RelationTuple) -> str:
+        return super()._fault_of_shape(item) or self._admission(item)[1]
+
+    def _fault_of_other(self, item: Attribute | PatternChange | Conditional | Rejected) -> str:
+        fault = super()._fault_of_other(item)
+        return self._admission(item)[1] if isinstance(item, Attribute) and not fault else fault
 
     def _admission(self, item: Stored) -> tuple[str, str]:
         """Return the id of the newest version that admits the item and "", or else "" and the reason why none does.
@@ -71,8 +75,8 @@ class VersionRules(RowRules):
         cached.
         """
         if isinstance(item, RelationTuple):
-            names = (item.entity_type, item.relation, item.subject_type, item.subject_relation)
-            shape: tuple[object, ...] = (*names, item.subject_id == WILDCARD)
+            entity_type, _, relation, subject_type, subject_id, subject_relation = item
+            shape: tuple[object, ...] = (entity_type, relation, subject_type, subject_relation, subject_id == WILDCARD)
         else:
             shape = (item.entity_type, item.name, item.value.kind)
         found = self._admissions.get(shape)

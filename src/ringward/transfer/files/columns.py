@@ -19,6 +19,7 @@ from ringward.model.suggestions import closest_name
 from ringward.model.tuples import ELLIPSIS_RELATION, EntityRef, RelationTuple, SubjectRef
 from ringward.node_access.data_text import DataItem, parse_item
 from ringward.text.limits import parse_json
+from ringward.transfer.source import new_tuple, plain_relationship
 
 KindOf = Callable[[str, str], AttributeKind | None]
 """Returns the kind that the schema declares for an entity type and attribute name, or None if it has none."""
@@ -37,8 +38,6 @@ _WHOLE = ("relationship", "tuple")
 _DECIMAL_COMMA = re.compile(r"[+-]?(?![1-9]\d{0,2},\d{3}$)\d+,\d+")  # not 1,234, which may be a thousand
 _ARRAY_ITEM = re.compile(r'\s*+(?:"((?:[^"\\]|\\.)*+)"\s*|([^",{}]++)),', re.DOTALL)
 
-_new_tuple = tuple.__new__  # creates a named tuple in half the time of its constructor
-
 
 @dataclass(frozen=True, slots=True)
 class RowTemplate:
@@ -54,7 +53,7 @@ class RowTemplate:
     needed: Sequence[int]
     used: Sequence[int]
 
-    def __call__(self, cells: Cells) -> DataItem | None:
+    def item_of(self, cells: Cells) -> DataItem | None:
         """Return the row's item, or None if a needed cell is empty, raising as ``make`` does."""
         for place in self.needed:
             if not cells[place]:
@@ -145,17 +144,29 @@ def _maker(pattern: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataIt
         return _attribute_maker(pattern, text, kind_of)
     if not hash_sign and len(pattern) == 1:
         whole = _part(pattern)
-        return lambda cells: parse_item(whole(cells))
+        return lambda cells: plain_relationship(whole(cells)) or parse_item(whole(cells))
     relation_text, at_sign, subject_text = rest.partition("@")
     if not (owner and at_sign and relation_text and subject_text):
         raise InvalidRequest(f"expected {SHAPE}, got {text!r}")
-    entity = _entity(owner)
-    relation = _part(relation_text)
-    subject = _subject(subject_text)
+    return _relationship_maker(owner, relation_text, subject_text)
+
+
+def _relationship_maker(entity: str, relation: str, subject: str) -> Callable[[Cells], Relationship]:
+    subject, _, userset = subject.partition("#")
+    entity_type, has_entity_id, entity_id = entity.partition(":")
+    subject_type, has_subject_id, subject_id = subject.partition(":")
+    parts = _parts([entity_type, entity_id, relation, subject_type, subject_id, userset])
 
     def make(cells: Cells) -> Relationship:
-        key = _new_tuple(RelationTuple, (*entity(cells), relation(cells), *subject(cells)))
-        return _new_tuple(Relationship, (key, ALWAYS))
+        entity_type, entity_id, relation, subject_type, subject_id, userset = parts(cells)
+        if not has_entity_id:
+            entity_type, entity_id = _split_entity(entity_type)
+        if userset == ELLIPSIS_RELATION:
+            userset = ""
+        if not has_subject_id:
+            subject_type, subject_id, userset = _split_subject(subject_type, userset)
+        key = new_tuple(RelationTuple, (entity_type, entity_id, relation, subject_type, subject_id, userset))
+        return new_tuple(Relationship, (key, ALWAYS))
 
     return make
 
@@ -238,36 +249,41 @@ def _part(pattern: str) -> Callable[[Cells], str]:
     return lambda cells: form % pick(cells)
 
 
+def _parts(patterns: Sequence[str]) -> Callable[[Cells], Sequence[str]]:
+    """Return a function that builds several parts at once, by picking them from the cells and the other parts."""
+    mixed = [pattern for pattern in patterns if _places_in(pattern) and len(pattern) > 1]
+    constants = [pattern for pattern in patterns if not _places_in(pattern)]
+    others = [*mixed, *constants]
+    # The other parts follow the cells, whose number varies, so they are counted from the end.
+    places = [others.index(each) - len(others) if each in others else _places_in(each)[0] for each in patterns]
+    pick = itemgetter(*places)
+    if not mixed:
+        return lambda cells: pick([*cells, *constants])
+    makers = [_part(pattern) for pattern in mixed]
+    return lambda cells: pick([*cells, *[make(cells) for make in makers], *constants])
+
+
 def _entity(pattern: str) -> Callable[[Cells], tuple[str, str]]:
     kind_text, colon, id_text = pattern.partition(":")
     kind = _part(kind_text)
     name = _part(id_text)
     if colon:
         return lambda cells: (kind(cells), name(cells))
-    return lambda cells: EntityRef.part_of_text(kind(cells))
+    return lambda cells: _split_entity(kind(cells))
 
 
-def _subject(pattern: str) -> Callable[[Cells], tuple[str, str, str]]:
-    owner, _, relation_text = pattern.partition("#")
-    kind_text, colon, id_text = owner.partition(":")
-    kind = _part(kind_text)
-    name = _part(id_text)
-    relation = _part(relation_text)
-    if not (colon or relation_text):
-        return lambda cells: SubjectRef.part_of_text(kind(cells))
-    if not colon:
-        return lambda cells: _with_relation(SubjectRef.part_of_text(kind(cells)), relation(cells))
-
-    def subject(cells: Cells) -> tuple[str, str, str]:
-        userset = relation(cells)
-        return kind(cells), name(cells), "" if userset == ELLIPSIS_RELATION else userset
-
-    return subject
+def _split_entity(text: str) -> tuple[str, str]:
+    """Return the parts of ``type:id``, or raise InvalidRequest."""
+    kind, _, name = text.partition(":")
+    return (kind, name) if kind and name and "#" not in name else EntityRef.part_of_text(text)
 
 
-def _with_relation(subject: SubjectRef, relation: str) -> SubjectRef:
-    if relation in ("", ELLIPSIS_RELATION, subject.relation):
-        return subject
-    if subject.relation:
-        raise InvalidRequest(f"the subject {subject} has a second relation, {relation!r}")
-    return subject._replace(relation=relation)
+def _split_subject(text: str, relation: str) -> tuple[str, str, str]:
+    """Return the parts of ``type:id[#relation]``, whose relation may be given apart, or raise InvalidRequest."""
+    owner, hash_sign, own_relation = text.partition("#")
+    kind, _, name = owner.partition(":")
+    if not (kind and name and (own_relation.isidentifier() or not hash_sign)):
+        kind, name, own_relation = SubjectRef.part_of_text(text)
+    if relation and own_relation and relation != own_relation:
+        raise InvalidRequest(f"the subject {text} has a second relation, {relation!r}")
+    return kind, name, relation or own_relation

@@ -12,7 +12,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.node_access.data_text import DataItem, parse_item
 from ringward.schema.rules.rule_functions import parse_values
 from ringward.transfer.files.unmapped_columns import words_of
-from ringward.transfer.source import Conditional
+from ringward.transfer.source import Conditional, plain_relationship
 
 VALUES_ADVICE = "a condition's values belong in condition_context, or under context in the object condition"
 
@@ -28,9 +28,9 @@ def parse_limited_item(text: str) -> DataItem | Conditional:
 
     A relationship may end in ``[caveat:{"a": 1}][expiration:TIME]``, or in either part.
     """
-    limited = _LIMITED.fullmatch(text)
+    limited = _LIMITED.fullmatch(text) if text.endswith("]") else None
     if limited is None:
-        return parse_item(text)
+        return plain_relationship(text) or parse_item(text)
     limits = _LIMITS.fullmatch(limited[2])
     if limits is None:
         raise InvalidRequest(f"expected [caveat], [caveat:{{…}}] or [expiration:TIME], got {limited[2]!r}")

@@ -82,7 +82,7 @@ def body_of(value: object, named: Set[str]) -> Body | None:
     """
     if not isinstance(value, dict):
         return None
-    if value.keys().isdisjoint(_BODY_KEYS):
+    if _BODY_KEYS.isdisjoint(value):
         return Body(()) if _is_comment(value, named) else None
     fields = _without_comments(value, named)
     _refuse_other_calls(fields, named)
@@ -221,7 +221,12 @@ def _tuple_keys(name: str, part: Any) -> Sequence[object]:
 
 def _is_comment(value: object, named: Set[str] = frozenset()) -> bool:
     """Return whether a value is an object that has nothing but comments."""
-    return isinstance(value, dict) and bool(value) and all(is_comment_key(key) and key not in named for key in value)
+    if not (isinstance(value, dict) and value):
+        return False
+    for key in value:  # noqa: SIM110 - a generator is slower, and this runs for every row
+        if not is_comment_key(key) or key in named:
+            return False
+    return True
 
 
 def _without_comments(value: Mapping[str, Any], named: Set[str] = frozenset()) -> dict[str, Any]:

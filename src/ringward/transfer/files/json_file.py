@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any
@@ -21,7 +21,7 @@ from ringward.transfer.files.json_bodies import Body, InvalidSchemaBody, Refused
 from ringward.transfer.files.json_values import json_texts
 from ringward.transfer.files.reading import FileReader, ReadContext, checked_schema, with_unique_positions
 from ringward.transfer.files.row_mapping import FirstRow, RowMapper, restriction_of
-from ringward.transfer.source import Rejected, Row, RowItem
+from ringward.transfer.source import Rejected, Row, RowItem, new_tuple
 
 _MAX_NAME_LENGTH = 200  # of a nested column, which bounds the depth
 _MAX_SHAPES = 1000  # sets of keys whose mappers are cached
@@ -88,7 +88,9 @@ class JsonMapper:
         self._named_columns = set(map(column_name, named))
         # Keys whose object stays one column in ``_unnest``.
         self._whole = {"value", *self._named_columns, *map(column_name, options.ignored_columns)}
-        self._decode = json.JSONDecoder(object_pairs_hook=_unique_keys).decode
+        self._decode = _decoding(json.JSONDecoder(object_pairs_hook=_unique_keys))
+        self._decode_leniently = _decoding(json.JSONDecoder())
+        self._padding = [""] * len(self._named)
         self._first_row = FirstRow()
         self._mapper_for = lru_cache(_MAX_SHAPES)(self._new_mapper)
 
@@ -103,7 +105,7 @@ class JsonMapper:
             advice = why_not_json(text) or "each line holds one value"
             return [Row(line, [Rejected(f"is no JSON: {error}; {advice}")], [text])]
         if body is None:
-            return [Row(line, self._items(value, line), [text])]
+            return [new_tuple(Row, (line, self._items(value, line), [text], ""))]
         for warning in body.warnings:
             self._context.warnings.add(warning, line)
         rows = [self.row(each, line) for each in body.rows]
@@ -155,9 +157,9 @@ class JsonMapper:
     def _objects_in(self, text: str, place: str, line: int) -> Sequence[Mapping[str, Any]]:
         """Return the object of a JSON text, or the objects that it lists, raising as ``check`` does."""
         try:
-            # json.loads is faster, but does not notice duplicate keys. That is harmless for a row, which ``rows``
+            # The lenient decoder is faster, but overlooks duplicate keys. That is harmless for a row, which ``rows``
             # decodes again and rejects. A schema is taken from this pass, so it needs the strict decoder.
-            value = parse_json(text, self._decode if '"schema"' in text else json.loads)
+            value = parse_json(text, self._decode if '"schema"' in text else self._decode_leniently)
             body = self._body_of(value, line)
         except InvalidSchemaBody as error:
             raise UnusableFile(f"{place}:{line}: {error}") from error
@@ -193,11 +195,15 @@ class JsonMapper:
         columns: list[str] = []
         cells: list[str] = []
         for key, item in _flatten(value):
-            for column, each in self._unnest(key, item, value) if isinstance(item, dict) else ((key, item),):
+            if isinstance(item, str):
+                columns.append(key)
+                cells.append(item)
+                continue
+            for column, each in self._unnest(key, item, value):
                 columns.append(column)
                 cells.append(_cell(each))
         # Pad for the columns that ``_new_mapper`` adds: those that the options name and the object lacks.
-        return self._mapper_for(tuple(columns)), cells + [""] * len(self._named)
+        return self._mapper_for(tuple(columns)), cells + self._padding
 
     def _unnest(self, key: str, item: Any, row: Mapping[str, Any]) -> list[tuple[str, Any]]:
         """Return columns such as ``employment_status`` for the keys of an object, with their values.
@@ -226,6 +232,19 @@ class JsonMapper:
         return mapper
 
 
+def _decoding(decoder: json.JSONDecoder) -> Callable[[str], Any]:
+    """Return a function like the decoder's ``decode``, but faster for a text without surrounding whitespace."""
+
+    def decode(text: str) -> Any:
+        try:
+            value, end = decoder.raw_decode(text)
+        except json.JSONDecodeError:
+            return decoder.decode(text)
+        return value if end == len(text) else decoder.decode(text)
+
+    return decode
+
+
 def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     value = dict(pairs)
     if len(value) < len(pairs):
@@ -239,22 +258,24 @@ def _is_deletion(value: Mapping[str, Any]) -> bool:
     return "operation" in value and value["operation"] not in ("OPERATION_CREATE", "OPERATION_SCHEDULE")
 
 
-def _flatten(value: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
-    """Yield a column and a value for each key: ``{"entity": {"type": …}}`` has the column ``entity_type``.
+def _flatten(value: Mapping[str, Any]) -> list[tuple[str, Any]]:
+    """Return a column and a value for each key: ``{"entity": {"type": …}}`` has the column ``entity_type``.
 
     Raises InvalidRequest for a deletion.
     """
-    if _is_deletion(value):
-        raise InvalidRequest("is a deletion, which cannot be imported; delete it with `ringward data delete`")
     if "operation" in value:
+        if _is_deletion(value):
+            raise InvalidRequest("is a deletion, which cannot be imported; delete it with `ringward data delete`")
         value = {key: item for key, item in value.items() if key not in ("operation", "snap_token")}
+    pairs = []
     for key, item in value.items():
         if not isinstance(item, dict):
-            yield key, item
+            pairs.append((key, item))
         elif key in ("tuple", "attribute", "key") and ("relation" in item or "attribute" in item):
-            yield from _flatten(item)
+            pairs += _flatten(item)
         else:
-            yield from _nested_cells(key, item).items()
+            pairs += _nested_cells(key, item).items()
+    return pairs
 
 
 def _nested_cells(key: str, item: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -201,6 +201,6 @@ def with_unique_positions(rows: Iterable[Row], after: int) -> Iterator[Row]:
     """Give increasing positions to rows that may share a line, and yield those after a position."""
     position = 0
     for row in rows:
-        position = max(position + 1, row.position)
+        position = row.position if row.position > position else position + 1
         if position > after:
             yield row if position == row.position else Row(position, row.items, row.cells, row.line or row.position)

@@ -147,7 +147,11 @@ class RowMapper:
         try:
             if self._is_text and cells[0].endswith("]"):
                 return [parse_limited_item(cells[0])]
-            items = [item for template in self.templates if (item := template(cells)) is not None]
+            items = []
+            for template in self.templates:
+                item = template.item_of(cells)
+                if item is not None:
+                    items.append(item)
             period = self._period(cells, line) if items and self.has_times else ALWAYS
         except InvalidRequest as error:
             return [Rejected(str(error))]
@@ -173,6 +177,9 @@ class RowMapper:
 
     def check(self, cells: Cells, line: int) -> dict[str, str]:
         """Return an error for each unmapped column that stops the import at this row, unless it has done so before."""
+        first = self._first_row
+        if not (self.unmapped or first.granting or first.line is None):
+            return {}
         errors = {}
         granting = {}
         is_strict = self._context.options.strict
@@ -188,7 +195,6 @@ class RowMapper:
             elif (limit or is_strict) and self._is_imported(cells):
                 errors[name] = f"line {line}: {describe_unmapped(name, number=place + 1, cell=cell, limit=limit)}"
                 self._reported.add(name)
-        first = self._first_row
         # A column that grants in only some rows is empty or unknown in the others, which may mean no access.
         if (first.line is None or granting.keys() != first.granting.keys()) and self._is_imported(cells):
             errors |= self._compare_with_first(granting, line)

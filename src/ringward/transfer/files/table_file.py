@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import csv
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import chain, islice, product
@@ -19,7 +19,7 @@ from ringward.transfer.files.condition_cells import parse_limited_item
 from ringward.transfer.files.json_file import JsonMapper
 from ringward.transfer.files.reading import FileReader, ReadContext
 from ringward.transfer.files.row_mapping import RowMapper
-from ringward.transfer.source import Rejected, Row, RowItem
+from ringward.transfer.source import Rejected, Row, RowItem, new_tuple
 
 _DELIMITERS = (",", ";", "\t", "|")
 _NO_DELIMITER = "\x1f"
@@ -61,11 +61,14 @@ class _TableLayout:
     first_cell: int = 0
     mapped_names: frozenset[str] = frozenset()
 
-    def items(self, cells: Cells, line: int) -> Sequence[RowItem]:
-        """Return the items of a row."""
-        if isinstance(self.mapper, RowMapper):
-            return self.mapper.items(cells, line)
-        # This is a rejected row of a JSON file, which has its JSON text in one cell.
+    @property
+    def items(self) -> Callable[[Cells, int], Sequence[RowItem]]:
+        """The function that returns the items of a row, given its cells and its line."""
+        return self.mapper.items if isinstance(self.mapper, RowMapper) else self._json_items
+
+    def _json_items(self, cells: Cells, line: int) -> Sequence[RowItem]:
+        """Return the items of a rejected row of a JSON file, which has its JSON text in one cell."""
+        assert isinstance(self.mapper, JsonMapper)
         self.mapper.schemas.clear()
         rows = self.mapper.rows(cells[0], line)
         if len(rows) == 1 and not self.mapper.schemas:
@@ -74,12 +77,8 @@ class _TableLayout:
 
     def is_other_header(self, cells: Cells) -> bool:
         """Return whether a row is a header whose columns, or their order, differ from the first."""
-        if not self.mapped_names:
+        if not (self.mapped_names and self.mapped_names.issubset(map(str.lower, cells))):
             return False
-        # A data row fails at the first name, whereas ``issubset`` would hash every cell.
-        for name in self.mapped_names:
-            if name not in map(str.lower, cells):
-                return False
         names = [*map(column_name, cells)]
         first = [*map(column_name, self.columns)]
         return len({*names} & {*first} - {""}) > 1 and names[: len(first)] != first
@@ -130,8 +129,9 @@ class TableFile(FileReader):
             if layout is None:
                 return
             self.columns = layout.columns
+            items_of = layout.items
             for line, cells, fault in self._records(layout, lines, after):
-                yield Row(line, [Rejected(fault)] if fault else layout.items(cells, line), cells)
+                yield new_tuple(Row, (line, [Rejected(fault)] if fault else items_of(cells, line), cells, ""))
 
     def _begin(self, text: Iterator[str]) -> tuple[_TableLayout | None, Iterator[str]]:
         """Return the layout, or None for an empty file, and all lines."""
@@ -152,7 +152,7 @@ class TableFile(FileReader):
         # A cell \N among tabs marks the text format of COPY, which escapes with backslashes and does not quote.
         if layout.delimiter == "\t" and any(_NULL in line.rstrip("\r\n").split("\t") for line in head):
             layout = replace(layout, is_escaped=True)
-        return layout, self._tracking_last_line(chain(head, text))
+        return layout, chain(head, text)
 
     def _record_shape(self, layout: _TableLayout) -> None:
         shape = self._context.shape
@@ -162,47 +162,63 @@ class TableFile(FileReader):
             shape.columns.update(map(column_name, layout.columns))
             shape.has_times |= layout.mapper.has_times
 
-    def _tracking_last_line(self, lines: Iterable[str]) -> Iterator[str]:
-        for line in lines:
+    def _records(self, layout: _TableLayout, lines: Iterator[str], after: int) -> Iterator[_Record]:
+        handed: list[str] = []
+        reader = layout.reader(self._lines_for_reader(handed, lines))
+        max_cell = csv.field_size_limit()
+        # Only a row that has this text can be a second header.
+        header_word = max(layout.mapped_names, key=len, default="\n").casefold()
+        line = 0
+        for text in lines:
+            line += 1
+            self._last_line = text
+            # Splitting is several times as fast as the csv module, which is needed only for quotes.
+            if '"' not in text and len(text) < max_cell:
+                cells = text.split(layout.delimiter)
+            else:
+                handed.append(text)
+                line, cells, fault = self._read_quoted(reader, line)
+                if fault:
+                    if line > after:
+                        yield line, cells, fault
+                    continue
+            if line > after and line != layout.header_line:
+                record = self._record(line, cells, layout, header_word)
+                if record:
+                    yield record
+
+    def _lines_for_reader(self, handed: list[str], lines: Iterator[str]) -> Iterator[str]:
+        """Yield each line that is handed over, and the following lines for as long as a quoted cell goes on."""
+        while line := handed.pop() if handed else next(lines, ""):
             self._last_line = line
             yield line
 
-    def _records(self, layout: _TableLayout, lines: Iterator[str], after: int) -> Iterator[_Record]:
-        reader = layout.reader(lines)
-        begins = 1
-        while True:
-            try:
-                cells = next(reader, None)
-            except csv.Error as error:
-                # A stray quote within one line spoils only that row. Any other error may have swallowed later rows.
-                if "expected after" not in str(error) or reader.line_num > begins:
-                    message = f"{self._file.place}:{begins}: a quoted cell does not end; is the file whole?"
-                    raise UnusableFile(message) from error
-                if begins > after:
-                    yield begins, [self._last_line.strip()], "a quote within a quoted cell must be doubled"
-                begins += 1
-                continue
-            if cells is None:
-                return
-            line = reader.line_num
-            if line > begins:
-                self._context.warnings.add("a quoted cell spans several lines, which are read as one row", begins)
-            begins = line + 1
-            if line <= after or line == layout.header_line:
-                continue
-            if record := self._record(line, cells, layout):
-                yield record
+    def _read_quoted(self, reader: Any, begins: int) -> _Record:
+        """Read the row that begins in a line, or raise UnusableFile."""
+        before = reader.line_num
+        try:
+            cells = next(reader)
+        except csv.Error as error:
+            # A stray quote within one line spoils only that row. Any other error may have swallowed later rows.
+            if "expected after" not in str(error) or reader.line_num > before + 1:
+                message = f"{self._file.place}:{begins}: a quoted cell does not end; is the file whole?"
+                raise UnusableFile(message) from error
+            return begins, [self._last_line.strip()], "a quote within a quoted cell must be doubled"
+        further_lines = reader.line_num - before - 1
+        if further_lines:
+            self._context.warnings.add("a quoted cell spans several lines, which are read as one row", begins)
+        return begins + further_lines, cells, ""
 
-    def _record(self, line: int, cells: list[str], layout: _TableLayout) -> _Record | None:
+    def _record(self, line: int, cells: list[str], layout: _TableLayout, header_word: str) -> _Record | None:
         """Return the record for some cells; None for a blank row or a title."""
         cells = [*map(str.strip, cells)]
-        if not any(cells):
-            return None
-        del cells[: layout.first_cell]
         text = "".join(cells)
-        if "\\" in text or "'" in text:
-            cells = _unescaped(cells, is_escaped=layout.is_escaped)
-        if line > layout.header_line and layout.is_other_header(cells):
+        if not text:
+            return None
+        if layout.first_cell or "\\" in text or "'" in text:
+            cells = _unescaped(cells[layout.first_cell :], is_escaped=layout.is_escaped)
+            text = "".join(cells)
+        if header_word in text.casefold() and line > layout.header_line and layout.is_other_header(cells):
             raise UnusableFile(f"{self._file.place}:{line}: a second header has other columns; split the file there")
         width = len(layout.columns)
         # A short row is padded, unless the file may be truncated or a missing cell could limit access.
@@ -221,7 +237,7 @@ class TableFile(FileReader):
         elif cells == layout.columns:
             fault = "repeats the header"
         else:
-            fault = "" if is_text(text) else NO_TEXT
+            fault = "" if text.isascii() or is_text(text) else NO_TEXT
         return line, cells, fault
 
     def _warn_if_suspect(self, line: int, cells: Cells, text: str) -> None:

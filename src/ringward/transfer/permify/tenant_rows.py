@@ -12,12 +12,12 @@ from google.protobuf import any_pb2, json_format
 
 from ringward.convert import value_from_any
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
-from ringward.model.periods import Relationship
+from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.tuples import ELLIPSIS_RELATION, RelationTuple
 from ringward.node_access.data_text import DataItem
 from ringward.schema.compiled import CompiledSchema, RelationTarget
 from ringward.transfer.permify.database import ATTRIBUTES, RELATIONSHIPS, PermifySnapshot, PermifyTable
-from ringward.transfer.source import Rejected, Row
+from ringward.transfer.source import Rejected, Row, new_tuple
 
 COPIED = 1 << 64
 """The position after all rows."""
@@ -62,7 +62,7 @@ class PermifyRows:
         if after < _FIRST_ATTRIBUTE:
             for record in self._read(RELATIONSHIPS, after):
                 item = relationship_of(record)
-                yield Row(record[0], (item,), item.key)
+                yield new_tuple(Row, (record[0], (item,), item.key, ""))
         if after < COPIED:
             for record in self._read(ATTRIBUTES, max(after - _FIRST_ATTRIBUTE, 0)):
                 yield Row(_FIRST_ATTRIBUTE + record[0], (attribute_of(record),), _cells(record))
@@ -84,8 +84,10 @@ def live_items(snapshot: PermifySnapshot, tenant: str) -> Iterator[DataItem | Re
 
 def relationship_of(record: Sequence[Any]) -> Relationship:
     """Return the relationship in a record, which has an id and then the key columns."""
-    item = RelationTuple._make(record[1:])
-    return Relationship(item._replace(subject_relation="") if item.subject_relation == ELLIPSIS_RELATION else item)
+    key = new_tuple(RelationTuple, record[1:])
+    if key.subject_relation == ELLIPSIS_RELATION:
+        key = key._replace(subject_relation="")
+    return new_tuple(Relationship, (key, ALWAYS))
 
 
 def attribute_of(record: Sequence[Any]) -> Attribute | Rejected:

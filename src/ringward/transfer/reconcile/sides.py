@@ -151,7 +151,7 @@ class ApplicationSide:
             for cells in self._database.rows(source.query.sql, where):
                 # No checks here: the keys either passed them in ``read_all``, or are stored.
                 try:
-                    if item := template(cells):
+                    if item := template.item_of(cells):
                         row = _row_of(item)
                         if row[6] not in _EMPTY_VALUES:
                             yield row
@@ -164,7 +164,7 @@ class ApplicationSide:
         Raises:
             InvalidRequest: The row cannot be stored.
         """
-        item = template(cells)
+        item = template.item_of(cells)
         if item is None:
             return None
         if fault := self._rules.fault_of(item):
