@@ -7,7 +7,8 @@ it would widen access.
 A *row* is one record of the input, such as a line of CSV, and yields *items*: relationships and attributes. A *fault*
 is the reason why an item cannot be stored, and a *place* is a file name or address, perhaps with a line, for messages.
 
-    import       source.py defines rows, importing.py batches them, writing.py sends them, import_log.py saves progress
+    import       source.py defines rows, importing.py checks them, batch_queue.py batches them, writing.py sends them,
+                 import_log.py saves progress
     files        opening.py detects the format, files/ reads CSV and JSON, foreign/ translates SpiceDB and OpenFGA;
                  file_source.py checks their rows, and unused_options.py warns of options without effect
     databases    permify/ imports from Permify, reconcile/ compares with an application's own tables

@@ -2,26 +2,37 @@
 
 Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request or with a warning.
 Batches may be written in any order, since a write either adds, or replaces a relationship that no other row names. The
-exception is attributes: the last value counts, so batches with attributes are written one after another.
+exception is attributes: the last value counts, so batches that may set the same one are written one after another.
+
+The calling thread reads chunks of rows into a ``BatchQueue``, and records them in order once they are written. Writer
+threads take batches from that queue, also while the source blocks.
 """
 
 from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass, field
-from itertools import groupby
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from itertools import chain, groupby
+from operator import attrgetter
+from threading import Condition
 from typing import Protocol
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
+from ringward.storage.stripes import BANDS
+from ringward.transfer.batch_queue import MIN_BACKLOG, BatchQueue, ImportBatch, RowChunk
 from ringward.transfer.import_log import ImportProgress
-from ringward.transfer.source import ImportSource, Row, RowRules, Writable, has_ended
+from ringward.transfer.source import ImportSource, Row, RowRules, Writable, are_permanent, has_ended
 
 BATCH_SIZE = 1000
 """The most items in one write, which is the default limit of nodes."""
+
+# The limits of the chunks that are held to fill bands. It takes one chunk for each band to fill them all, and they fill
+# at about the same time. So there is room for a second set, which is read while the first is written.
+MAX_BACKLOG = 2 * BANDS
+MAX_BACKLOG_CHARACTERS = 32 << 20
 
 
 class Writer(Protocol):
@@ -50,27 +61,6 @@ class ProgressLog(Protocol):
         ...
 
 
-@dataclass(slots=True)
-class _ImportBatch:
-    """Consecutive rows that are written together.
-
-    Attributes:
-        end: The position of the last row.
-        read: The number of rows.
-        skipped: The number of rows that are skipped.
-        rows: The row of each item, in the order of ``items``.
-        rejected: The rows that failed the checks, once for each reason.
-    """
-
-    end: int = 0
-    read: int = 0
-    skipped: int = 0
-    items: list[Writable] = field(default_factory=list)
-    rows: list[Row] = field(default_factory=list)
-    rejected: list[tuple[Row, str]] = field(default_factory=list)
-    has_attributes: bool = False
-
-
 def import_rows(
     source: ImportSource,
     rules: RowRules,
@@ -89,66 +79,168 @@ def import_rows(
         calls: The number of concurrent writes.
         on_progress: Called whenever the log has advanced.
     """
-    pending: deque[tuple[_ImportBatch, Future[Mapping[Writable, str]]]] = deque()
+    run = _ImportRun(writer, calls=calls)
 
-    def settle_first() -> None:
-        batch, written = pending[0]
-        refused = written.result()
-        failed = [(row, refused[item]) for item, row in _pairs(batch) if item in refused] if refused else []
-        rejected = _once_per_row([*batch.rejected, *failed])
-        pending.popleft()
-        log.settle(batch.end, len(batch.items) - len(failed), rejected, source.columns)
-        log.progress.read += batch.read
-        log.progress.skipped += batch.skipped
-        on_progress()
+    def record_written() -> None:
+        for chunk in run.pop_written():
+            log.settle(chunk.end, chunk.size - chunk.refused, _once_per_row(chunk.rejected), source.columns)
+            log.progress.read += chunk.read
+            log.progress.skipped += chunk.skipped
+            on_progress()
 
+    def record_while(is_waiting: Callable[[], bool]) -> None:
+        while is_waiting():
+            run.wait_for_oldest()
+            record_written()
+
+    chunks = _UntilError(_chunks(source, rules, log.progress.position))
     with ThreadPoolExecutor(calls) as pool:
-        last_attributes: Future[Mapping[Writable, str]] | None = None
         try:
-            for batch in _batches(source, rules, log.progress.position):
-                # The last value of an attribute counts, so a batch with attributes waits for the previous such batch.
-                after = last_attributes if batch.has_attributes else None
-                pending.append((batch, pool.submit(_write_batch, writer, batch, after)))
-                if batch.has_attributes:
-                    last_attributes = pending[-1][1]
-                # Bound the number of batches in memory.
-                if len(pending) > 2 * calls:
-                    settle_first()
-            while pending:
-                settle_first()
+            for _ in range(calls):
+                pool.submit(run.write_batches)
+            for chunk in chunks:
+                run.add(chunk)
+                record_written()
+                record_while(run.is_full)
+            record_while(run.has_chunks)
+            chunks.raise_error()
         except BaseException:
+            run.close()
             writer.stop()
-            _settle_done(pending, settle_first)
+            pool.shutdown()
+            record_written()
             raise
         finally:
+            run.close()
             log.save()
 
 
-def _settle_done(
-    pending: deque[tuple[_ImportBatch, Future[Mapping[Writable, str]]]], settle_first: Callable[[], None]
-) -> None:
-    """Cancel the batches that have not begun, wait for the others, and record them up to the first failure."""
-    for _, written in pending:
-        written.cancel()
-    while pending and not pending[0][1].cancelled() and pending[0][1].exception() is None:
-        settle_first()
+class _UntilError:
+    """Yields chunks, and keeps an error of the source for later, so that the backlog before it is still written."""
+
+    def __init__(self, chunks: Iterable[RowChunk]) -> None:
+        self._chunks = chunks
+        self._error: Exception | None = None
+
+    def __iter__(self) -> Iterator[RowChunk]:
+        try:
+            yield from self._chunks
+        except Exception as error:  # raised again by raise_error
+            self._error = error
+
+    def raise_error(self) -> None:
+        """Raise the source's error, if it had one."""
+        if self._error:
+            raise self._error
 
 
-def _write_batch(
-    writer: Writer, batch: _ImportBatch, after: Future[Mapping[Writable, str]] | None
-) -> Mapping[Writable, str]:
-    """Write a batch, and return the refused items, each with its reason.
+class _ImportRun:
+    """Passes rows from the reading thread to the writing threads, and their outcomes back."""
 
-    Args:
-        after: A write to wait for first, whether it succeeds or not.
-    """
-    if after is not None:
-        after.exception()
-    refused: dict[Writable, str] = {}
+    def __init__(self, writer: Writer, *, calls: int) -> None:
+        self._writer = writer
+        self._calls = calls
+        # The chunks that are not yet recorded, with their characters. Only the reading thread uses these two.
+        self._chunks: deque[tuple[RowChunk, int]] = deque()
+        self._characters = 0
+        self._changed = Condition()  # guards the fields below, and the chunks that have been added
+        self._queue = BatchQueue(BATCH_SIZE)
+        self._running: list[ImportBatch] = []
+        self._failure: BaseException | None = None
+        self._is_closed = False
+
+    def add(self, chunk: RowChunk) -> None:
+        """Queue a chunk, or raise the error of a failed write."""
+        if self._calls > 1 and len(self._queue) >= MIN_BACKLOG:
+            chunk.divide()
+        rows = chain(chunk.rows, (row for row, _ in chunk.rejected))
+        characters = sum(map(len, chain.from_iterable(map(attrgetter("cells"), rows))))
+        with self._changed:
+            if self._failure:
+                raise self._failure
+            self._chunks.append((chunk, characters))
+            self._characters += characters
+            self._queue.add(chunk)
+            self._changed.notify_all()
+
+    def has_chunks(self) -> bool:
+        """Return whether any chunk is not yet recorded."""
+        return bool(self._chunks)
+
+    def is_full(self) -> bool:
+        """Return whether the reading must pause, to bound the memory and the lag of the recorded position."""
+        may_fill_bands = self._calls > 1 and self._characters <= MAX_BACKLOG_CHARACTERS
+        return len(self._chunks) > 2 * self._calls + (MAX_BACKLOG if may_fill_bands else 0)
+
+    def wait_for_oldest(self) -> None:
+        """Wait until the oldest chunk is written, or raise the error of a failed write."""
+        oldest, _ = self._chunks[0]
+        with self._changed:
+            self._changed.wait_for(lambda: self._failure or not oldest.unwritten)
+            if self._failure:
+                raise self._failure
+
+    def pop_written(self) -> Iterator[RowChunk]:
+        """Remove and yield the chunks before the first one that has unwritten rows."""
+        while self._chunks and not self._chunks[0][0].unwritten:
+            chunk, characters = self._chunks.popleft()
+            self._characters -= characters
+            yield chunk
+
+    def close(self) -> None:
+        """Let the writers end after the writes that they have begun."""
+        with self._changed:
+            self._is_closed = True
+            self._changed.notify_all()
+
+    def write_batches(self) -> None:
+        """Write batches until the run is closed, which a failure does too."""
+        try:
+            while batch := self._next_batch():
+                self._finish(batch, _write_batch(self._writer, batch))
+        except BaseException as error:  # the reading thread raises it
+            with self._changed:
+                self._failure = self._failure or error
+            self.close()
+
+    def _next_batch(self) -> ImportBatch | None:
+        with self._changed:
+            self._changed.wait_for(lambda: self._is_closed or self._queue)
+            if self._is_closed:
+                return None
+            batch = self._queue.take()
+            earlier = set(filter(batch.must_follow, self._running))
+            self._running.append(batch)
+            self._changed.wait_for(lambda: self._is_closed or earlier.isdisjoint(self._running))
+            return None if self._is_closed else batch
+
+    def _finish(self, batch: ImportBatch, refused: Mapping[Writable, str]) -> None:
+        with self._changed:
+            for chunk, part in batch.parts:
+                if refused:
+                    failed = [(row, refused[item]) for row in part.rows for item in row.items if item in refused]
+                    chunk.rejected += failed
+                    chunk.refused += len(failed)
+                # This comes last, since ``pop_written`` reads it without the lock.
+                chunk.unwritten -= part.size
+            self._running.remove(batch)
+            self._changed.notify_all()
+
+
+def _write_batch(writer: Writer, batch: ImportBatch) -> Mapping[Writable, str]:
+    """Write a batch, and return the refused items, each with its reason."""
+    items = batch.items
+    if batch.band is not None:
+        # The source's order is lost anyway, and the database inserts neighbouring keys faster.
+        items = sorted(items, key=attrgetter("key.entity_id"))
+        items.sort(key=attrgetter("key.entity_type"))
+    if are_permanent(items):
+        return writer.write(list(dict.fromkeys(items)))
     # A relationship has only one period, so of two periods with a gap between them the node refuses the second that
     # it gets. Sort by start, so that it keeps the earlier.
     now = time.time()
-    items = sorted(batch.items, key=lambda item: _start_of(item, now))
+    items = sorted(items, key=lambda item: _start_of(item, now))
+    refused: dict[Writable, str] = {}
     while items:
         latest = {item.key if isinstance(item, Attribute) else item: item for item in items}
         newly_refused = writer.write(list(latest.values()))
@@ -166,36 +258,34 @@ def _start_of(item: Writable, now: float) -> float:
     return max(start, now) if start else now
 
 
-def _batches(source: ImportSource, rules: RowRules, after: int) -> Iterator[_ImportBatch]:
-    batch = _ImportBatch()
+def _chunks(source: ImportSource, rules: RowRules, after: int) -> Iterator[RowChunk]:
+    chunk = RowChunk()
     fault_of = rules.fault_of
     for row in source.rows(after):
         items = row.items
-        batch.read += 1
-        # Reject the whole row, since the faulty item may restrict the others.
-        if any(map(fault_of, items)):
-            batch.rejected += [(row, fault) for fault in map(fault_of, items) if fault]
-        elif all(map(has_ended, items)):
-            batch.skipped += 1
+        count = len(items)
+        for item in items:
+            # Reject the whole row, since the faulty item may restrict the others.
+            if fault_of(item):
+                chunk.rejected += [(row, fault) for fault in map(fault_of, items) if fault]
+                break
         else:
-            for item in items:
-                batch.items.append(item)  # type: ignore[arg-type]  # what is Rejected has a fault
-                batch.rows.append(row)
-                batch.has_attributes = batch.has_attributes or isinstance(item, Attribute)
-        batch.end = row.position
-        limit = BATCH_SIZE - (len(items) or 1)  # leaves room for another row like this one
-        if len(batch.items) > limit or len(batch.rejected) > limit:
-            yield batch
-            batch = _ImportBatch()
-    if batch.read:
-        yield batch
+            if not items or (has_ended(item) and all(map(has_ended, items))):
+                chunk.skipped += 1
+            else:
+                chunk.rows.append(row)
+                chunk.size += count
+        chunk.read += 1
+        chunk.end = row.position
+        limit = BATCH_SIZE - (count or 1)  # leaves room for another row like this one
+        if chunk.size > limit or len(chunk.rejected) > limit:
+            yield chunk
+            chunk = RowChunk()
+    if chunk.read:
+        yield chunk
 
 
 def _once_per_row(faults: Sequence[tuple[Row, str]]) -> list[tuple[Row, str]]:
     """Return the rejected rows in order, each with all its reasons."""
     by_row = groupby(sorted(faults, key=lambda each: each[0].position), key=lambda each: each[0])
     return [(row, "; ".join(dict.fromkeys(reason for _, reason in group))) for row, group in by_row]
-
-
-def _pairs(batch: _ImportBatch) -> Iterator[tuple[Writable, Row]]:
-    return zip(batch.items, batch.rows, strict=True)

@@ -1,0 +1,185 @@
+"""Forms the batches of an import from the rows that wait to be written.
+
+A node locks the whole tenant for an *ordinary* batch, which has the oldest waiting rows in the source's order. Batches
+of one band each (``storage/stripes.py``) run side by side, but it takes a backlog to fill them. So a free writer gets a
+full band if there is one, and otherwise an ordinary batch. No row waits for its band while a writer is idle, and bands
+form only while the source is faster than the node.
+
+Rows arrive in *chunks* of consecutive rows, each the size of a batch. Behind a backlog, a chunk is divided into *parts*
+by band. Every batch takes the oldest parts of its bands, so the rows of one key leave in the source's order.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import takewhile
+from operator import attrgetter
+from typing import NamedTuple, cast
+
+from ringward.model.attributes import Attribute
+from ringward.model.periods import ALWAYS, Relationship
+from ringward.node_access.change_request import PatternChange
+from ringward.storage.stripes import band_of
+from ringward.transfer.source import Row, RowItem, Writable
+
+MIN_BACKLOG = 8
+"""The number of waiting chunks behind which further ones are divided."""
+
+
+class BandRows(NamedTuple):
+    """The rows of a chunk that are in one band, or in none, and the number of their items."""
+
+    rows: Sequence[Row]
+    size: int
+
+
+@dataclass(slots=True, eq=False)
+class RowChunk:
+    """Consecutive rows, whose outcomes are recorded together.
+
+    Attributes:
+        end: The position of the last row.
+        read: The number of rows.
+        skipped: The number of rows that are skipped.
+        rows: The rows to write.
+        size: The number of their items.
+        rejected: The rows that failed the checks or that the node refused, once for each reason.
+        refused: The number of items that the node refused.
+        unwritten: The number of items whose write has not ended.
+        parts: The waiting rows by band, with the key None for those that have none.
+    """
+
+    end: int = 0
+    read: int = 0
+    skipped: int = 0
+    rows: list[Row] = field(default_factory=list)
+    size: int = 0
+    rejected: list[tuple[Row, str]] = field(default_factory=list)
+    refused: int = 0
+    unwritten: int = 0
+    parts: dict[int | None, BandRows] = field(default_factory=dict)
+    is_divided: bool = False
+
+    def divide(self) -> None:
+        """Divide the rows by band, unless that could change their outcome.
+
+        A row with several items has no band, so it may overtake rows with the same keys. That matters for attributes,
+        whose last value counts, and for periods, which are merged in the order of their starts.
+        """
+        by_band: defaultdict[int | None, list[Row]] = defaultdict(list)
+        for row in self.rows:
+            items = row.items
+            if len(items) == 1 and not isinstance(items[0], PatternChange):
+                by_band[band_of(items[0].key)].append(row)  # type: ignore[union-attr]  # it has passed the checks
+            else:
+                by_band[None].append(row)
+        has_several_items = self.size > len(self.rows)
+        if has_several_items and any(_depends_on_order(item) for row in self.rows for item in row.items):
+            return
+        self.parts = {band: BandRows(rows, len(rows)) for band, rows in by_band.items()}
+        if has_several_items:
+            self.parts[None] = BandRows(by_band[None], sum(len(row.items) for row in by_band[None]))
+        self.is_divided = True
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class ImportBatch:
+    """Rows that are written together.
+
+    Attributes:
+        band: The band of all its items; None for an ordinary batch.
+        parts: Its rows, with the chunk of each.
+        items: Their items, in the source's order.
+    """
+
+    band: int | None
+    parts: Sequence[tuple[RowChunk, BandRows]]
+    items: list[Writable]
+    has_attributes: bool
+
+    @classmethod
+    def of(cls, band: int | None, parts: Sequence[tuple[RowChunk, BandRows]]) -> ImportBatch:
+        """Return the batch of some parts, which are given oldest first."""
+        rows = [row for _, part in parts for row in part.rows]
+        if band is None:
+            rows.sort(key=attrgetter("position"))
+        items = cast("list[Writable]", [item for row in rows for item in row.items])
+        return cls(band, parts, items, has_attributes=Attribute in map(type, items))
+
+    def must_follow(self, earlier: ImportBatch) -> bool:
+        """Return whether both batches may set the same attribute, whose last value counts."""
+        may_share_keys = self.band is None or earlier.band is None or self.band == earlier.band
+        return may_share_keys and self.has_attributes and earlier.has_attributes
+
+
+class BatchQueue:
+    """Holds the chunks that have waiting rows; it is not thread-safe.
+
+    Args:
+        batch_size: The most items in a batch, unless one chunk has more.
+    """
+
+    def __init__(self, batch_size: int) -> None:
+        self._batch_size = batch_size
+        self._chunks: list[RowChunk] = []
+
+    def __len__(self) -> int:
+        """Return the number of chunks with waiting rows."""
+        return len(self._chunks)
+
+    def add(self, chunk: RowChunk) -> None:
+        """Append a chunk, which may have been divided."""
+        chunk.unwritten = chunk.size
+        if not chunk.is_divided:
+            chunk.parts = {None: BandRows(chunk.rows, chunk.size)}
+        if chunk.size:
+            self._chunks.append(chunk)
+
+    def take(self) -> ImportBatch:
+        """Remove and return the full band with the oldest row, or else the oldest rows; there must be some."""
+        # No band reaches past an undivided chunk, which may have the same keys.
+        divided = list(takewhile(attrgetter("is_divided"), self._chunks))
+        batch = self._take_full_band(divided) or self._take_oldest(divided or self._chunks[:1])
+        self._chunks = [chunk for chunk in self._chunks if chunk.parts]
+        return batch
+
+    def _take_full_band(self, chunks: Sequence[RowChunk]) -> ImportBatch | None:
+        for band in _oldest_first(chunks):
+            holders = [chunk for chunk in chunks if band in chunk.parts]
+            sizes = [chunk.parts[band].size for chunk in holders]
+            if sum(sizes) >= self._batch_size:
+                taken = holders[: self._count_fitting(sizes)]
+                return ImportBatch.of(band, [(chunk, chunk.parts.pop(band)) for chunk in taken])
+        return None
+
+    def _take_oldest(self, chunks: Sequence[RowChunk]) -> ImportBatch:
+        sizes = [sum(part.size for part in chunk.parts.values()) for chunk in chunks]
+        taken = chunks[: self._count_fitting(sizes)]
+        parts = [(chunk, part) for chunk in taken for part in chunk.parts.values()]
+        for chunk in taken:
+            chunk.parts.clear()
+        return ImportBatch.of(None, parts)
+
+    def _count_fitting(self, sizes: Sequence[int]) -> int:
+        """Return how many of the first sizes fit into a batch, but at least one."""
+        total = 0
+        for count, size in enumerate(sizes):
+            total += size
+            if total > self._batch_size:
+                return max(count, 1)
+        return len(sizes)
+
+
+def _oldest_first(chunks: Sequence[RowChunk]) -> Iterator[int | None]:
+    """Yield each band that has waiting rows once."""
+    seen: set[int | None] = set()
+    for chunk in chunks:
+        if not seen.issuperset(chunk.parts):
+            yield from [band for band in chunk.parts if band not in seen]
+            seen.update(chunk.parts)
+
+
+def _depends_on_order(item: RowItem) -> bool:
+    return isinstance(item, Attribute) or (isinstance(item, Relationship) and item.period != ALWAYS)
