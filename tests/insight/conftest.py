@@ -6,8 +6,8 @@ import pytest
 from ringward.api.settings import InsightSettings, KeyFileSettings, PresharedSettings
 from ringward.node.settings import DatabaseEngine, DatabaseSettings
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.api.insight_calls import client_of
 from tests.insight.nodes import running
+from tests.support.insight_calls import client_of
 
 _ROLES = ("admin", "insight", "insight,check", "insight,read", "check,read", "write-data", "insight,write-data")
 

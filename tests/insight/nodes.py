@@ -9,8 +9,8 @@ import pytest
 
 from ringward.node.node import Node, open_node
 from ringward.node.settings import DatabaseSettings
-from tests.api.insight_calls import SETTINGS, client_of
 from tests.support.client import Client, explanation
+from tests.support.insight_calls import SETTINGS, client_of
 
 SCHEMA = """
 entity user {}

@@ -12,9 +12,9 @@ from ringward.node.node import open_node
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2, past_pb2
-from tests.api.insight_calls import SETTINGS, client_of, explain, logged, post
 from tests.insight.nodes import SCHEMA, refusal
 from tests.support.client import check_request
+from tests.support.insight_calls import SETTINGS, client_of, explain, logged, post
 
 ANN = "doc:1#view@user:ann"
 
@@ -104,6 +104,20 @@ async def test_a_list_of_the_present_cannot_be_continued_in_the_past(memory_node
     assert (last_page.entity_ids, last_page.continuous_token) == (["2"], "")
     lookup.continuous_token = of_present
     assert "of another moment" in (await refusal(ask(client, then, lookup_entity=lookup)))[1]
+
+
+async def test_a_list_of_attributes_is_continued_only_at_its_own_moment(memory_node):
+    client = memory_node.client
+    await client.write_schema(SCHEMA)
+    notes = ["doc:1$note|string:a", "doc:2$note|string:b"]
+    then, later = [await client.write(attributes=notes) for _ in range(2)]
+    read = pb.AttributeReadRequest(tenant_id="t1", metadata={}, filter={}, page_size=1)
+    of_present = (await client.call("Data.ReadAttributes", read)).continuous_token
+    read.continuous_token = (await ask(client, then, read_attributes=read)).read_attributes.continuous_token
+    assert (await ask(client, then, read_attributes=read)).read_attributes.attributes[0].entity.id == "2"
+    assert "of another moment" in (await refusal(ask(client, later, read_attributes=read)))[1]
+    read.continuous_token = of_present
+    assert (await refusal(ask(client, then, read_attributes=read)))[0] is grpc.StatusCode.INVALID_ARGUMENT
 
 
 async def test_rest_takes_the_tenant_from_the_path_and_refuses_unknown_fields(memory_node):

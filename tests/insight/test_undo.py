@@ -20,10 +20,10 @@ from ringward.storage.history import undo as undo_parts
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.sqlite import SqliteStorage
-from tests.api.insight_calls import history
 from tests.insight.nodes import SCHEMA, refusal, running
 from tests.support.client import Client, tuple_message
 from tests.support.eventually import eventually
+from tests.support.insight_calls import history
 from tests.support.releases import RELEASE_0_5, node_running, program_of
 
 BAN = "doc:1#blocked@user:ann"
@@ -173,7 +173,22 @@ async def test_changes_that_any_retention_has_passed_are_refused(stored_in):
         assert code is grpc.StatusCode.FAILED_PRECONDITION
         assert "database.history.retention" in text
         await as_call(endless.client, "later").write(attributes=["doc:1$note|string:newer"])
-        assert (await undo(endless.client, request_id="later")).rows[0].earlier == "doc:1$note|string:new"
+        plan = await call(endless.client, "Plan", request_id="later")
+        assert plan.rows[0].earlier == "doc:1$note|string:new"
+        (warning,) = plan.summary.warnings
+        assert "If this request id was used before then" in warning
+        assert not (await undo(endless.client, request_id="later", since=plan.summary.since)).summary.warnings
+
+
+async def test_the_plan_warns_of_a_later_erasure(memory_node):
+    client = memory_node.client
+    await client.write_schema(SCHEMA)
+    await client.write(BAN, "doc:1#viewer@group:all#member")
+    await as_call(client).call("Changes.Delete", ALL_DOCS)
+    assert not (await call(client, "Plan")).summary.warnings
+    await client.call("Erasure.Erase", erasure_pb2.EraseSubjectRequest(**ERASE_ANN, keep_bans=True))
+    (warning,) = (await call(client, "Plan")).summary.warnings
+    assert "A subject was erased since" in warning
 
 
 async def test_a_time_before_the_retention_is_refused(memory_node):

@@ -80,7 +80,7 @@ class UndoRow(_message.Message):
     def __init__(self, action: _Optional[_Union[UndoAction, str]] = ..., earlier: _Optional[str] = ..., current: _Optional[str] = ..., key: _Optional[str] = ..., obstacle: _Optional[_Union[UndoObstacle, str]] = ..., changed_by: _Optional[_Union[_insight_pb2.HistoryEntry, _Mapping[str, object]]] = ..., lifts_ban: _Optional[str] = ...) -> None: ...
 
 class UndoSummary(_message.Message):
-    __slots__ = ("calls", "call_count", "restored", "removed", "left", "ended", "other_changes", "since", "until", "plan_id", "snap_token", "request_id")
+    __slots__ = ("calls", "call_count", "restored", "removed", "left", "ended", "other_changes", "since", "until", "plan_id", "snap_token", "request_id", "warnings")
     CALLS_FIELD_NUMBER: _ClassVar[int]
     CALL_COUNT_FIELD_NUMBER: _ClassVar[int]
     RESTORED_FIELD_NUMBER: _ClassVar[int]
@@ -93,6 +93,7 @@ class UndoSummary(_message.Message):
     PLAN_ID_FIELD_NUMBER: _ClassVar[int]
     SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     calls: _containers.RepeatedCompositeFieldContainer[UndoneCall]
     call_count: int
     restored: int
@@ -105,7 +106,8 @@ class UndoSummary(_message.Message):
     plan_id: str
     snap_token: str
     request_id: str
-    def __init__(self, calls: _Optional[_Iterable[_Union[UndoneCall, _Mapping[str, object]]]] = ..., call_count: _Optional[int] = ..., restored: _Optional[int] = ..., removed: _Optional[int] = ..., left: _Optional[int] = ..., ended: _Optional[int] = ..., other_changes: _Optional[int] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., plan_id: _Optional[str] = ..., snap_token: _Optional[str] = ..., request_id: _Optional[str] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, calls: _Optional[_Iterable[_Union[UndoneCall, _Mapping[str, object]]]] = ..., call_count: _Optional[int] = ..., restored: _Optional[int] = ..., removed: _Optional[int] = ..., left: _Optional[int] = ..., ended: _Optional[int] = ..., other_changes: _Optional[int] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., plan_id: _Optional[str] = ..., snap_token: _Optional[str] = ..., request_id: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UndoneCall(_message.Message):
     __slots__ = ("author", "since", "until", "written", "deleted")

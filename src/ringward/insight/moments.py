@@ -148,7 +148,9 @@ class Moments:
         if version := version_at(versions, time):
             return version
         when = "at the snap token" if time == _LONG_AGO else f"at {text_of_time(time)}"
-        message = f"tenant {tenant!r} had no schema {when}: it was created, created again or restored later"
+        message = (
+            f"tenant {tenant!r} had no schema {when}: it was created or restored later, and got its data after that"
+        )
         raise NotFound(message + await self._earliest_text(tenant), ErrorCode.SCHEMA_NOT_FOUND)
 
     async def _last_unfinished_erasure(self, tenant: str) -> datetime:

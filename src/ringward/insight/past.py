@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from copy import deepcopy
 from datetime import datetime
 from functools import partial
 from typing import Any, NamedTuple
@@ -30,6 +31,7 @@ from ringward.proto.base.v1 import service_pb2 as base
 from ringward.proto.ringward.v1 import past_pb2 as pb
 from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest, ExplainResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
+from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
 
 class PresentServices(NamedTuple):
@@ -79,9 +81,7 @@ class PastService:
                 "/ringward.v1.Relationships/Count",
                 lambda request, _, at: present.relationships.count_as_of(request, at.snapshot),
             ),
-            "read_attributes": _QuestionKind(
-                "/base.v1.Data/ReadAttributes", lambda request, _, at: present.data.attributes_at(request, at.snapshot)
-            ),
+            "read_attributes": _QuestionKind("/base.v1.Data/ReadAttributes", self._attributes),
             "explain": _QuestionKind("/ringward.v1.Insight/Explain", self._explain),
         }
 
@@ -131,6 +131,21 @@ class PastService:
     ) -> ReadRelationshipsResponse:
         _ensure_same_state(snap_token_of(request), at)
         return await self._present.relationships.read_as_of(request, at.snapshot)
+
+    async def _attributes(
+        self, request: base.AttributeReadRequest, moment: Moment, at: ResolvedRequest
+    ) -> base.AttributeReadResponse:
+        """Return a page of attributes, with a continuous token that names the state too, unlike the store's."""
+        page = deepcopy(request)
+        if request.continuous_token:
+            snap_token, _, page.continuous_token = lower_bound_of(request.continuous_token).partition(" ")
+            if not (snap_token and page.continuous_token):
+                raise bad_token(request.continuous_token)
+            _ensure_same_state(snap_token, at)
+        response = await self._present.data.attributes_at(page, at.snapshot)
+        if response.continuous_token:
+            response.continuous_token = token_of(f"{moment.snap_token} {response.continuous_token}")
+        return response
 
     async def _explain(self, request: ExplainRequest, moment: Moment, at: ResolvedRequest) -> ExplainResponse:
         return explanation_to_proto(await self._present.explainer.explain_at(explain_request_of(request), moment, at))

@@ -20,7 +20,7 @@ from ringward.convert import time_from_proto, time_to_proto
 from ringward.engine.plan import Plan
 from ringward.insight.bans import BanFinder, FactReader, SubjectFact
 from ringward.insight.history import author_to_proto, entry_to_proto
-from ringward.insight.undo_selection import SelectedChanges, doubtful_rows, ensure_complete, select
+from ringward.insight.undo_selection import SelectedChanges, doubtful_rows, ensure_complete, possible_gaps, select
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.caller import Role, current_caller
 from ringward.model.erasure import REDACTED
@@ -49,6 +49,7 @@ class _PreparedUndo(NamedTuple):
     selection: SelectedChanges
     head: Head
     plan: Plan
+    warnings: Sequence[str]
 
 
 class UndoService:
@@ -123,7 +124,8 @@ class UndoService:
         doubtful = await doubtful_rows(self._storage, self._invoker, tenant, selection, complete_since=complete_since)
         keys = list(reversed(selection.first_entries))
         undo = Undo(selection.ids, keys, doubtful, partial(_admits, plan.schema))
-        return _PreparedUndo(undo, selection, head, plan)
+        warnings = await possible_gaps(self._storage, tenant, where, selection)
+        return _PreparedUndo(undo, selection, head, plan, warnings)
 
     async def _complete_since(self) -> datetime | None:
         """Return from when on the retention has certainly removed no entry; None if it never removes any."""
@@ -257,5 +259,6 @@ def _summary_of(prepared: _PreparedUndo, rows: Sequence[RowUndo]) -> pb.UndoSumm
         other_changes=selection.other_changes,
         since=time_to_proto(selection.since),
         until=time_to_proto(selection.until),
+        warnings=prepared.warnings,
         plan_id=selection.plan_id(prepared.head.schema_version),
     )

@@ -16,7 +16,7 @@ from ringward.model.periods import ALWAYS, Period, text_of_time
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way, in_turns
 from ringward.model.undo import RowKey, key_of_entry
-from ringward.storage.base import HistoryStore, Storage
+from ringward.storage.base import HistoryStore, Storage, newest_entry
 from ringward.storage.reads import PageRequest
 
 MAX_CHANGES = 250_000
@@ -112,6 +112,26 @@ def ensure_complete(oldest: datetime, complete_since: datetime | None) -> None:
             f"changes from {text_of_time(oldest)} cannot be undone: the history is complete only since"
             f" {text_of_time(complete_since)}, because of database.history.retention or a change by SQL"
         )
+
+
+async def possible_gaps(storage: Storage, tenant: str, where: HistoryFilter, selection: SelectedChanges) -> list[str]:
+    """Return a warning for each reason why changes that match a filter may have lost their entries."""
+    warnings = []
+    watermark = await storage.history.complete_since()
+    if watermark and where.since is None:
+        versions = await storage.schemas.stored_times(tenant)
+        if any(version.time < watermark for version in versions):
+            warnings.append(
+                f"The history is incomplete before {text_of_time(watermark)}. If this request id was used before then,"
+                " the undo takes back only the later calls, which can allow more than was ever allowed."
+            )
+    erasures = HistoryFilter(kinds=frozenset({ItemKind.ERASURE}), since=where.since or selection.since)
+    if erasure := await newest_entry(storage.history, tenant, erasures):
+        warnings.append(
+            f"A subject was erased since, last at {text_of_time(erasure.time)}. If these calls deleted a ban of that"
+            " subject, it does not return, although a grant to a wildcard or a group does."
+        )
+    return warnings
 
 
 async def doubtful_rows(

@@ -7,9 +7,9 @@ import pytest
 
 from ringward.node.node import open_node
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
-from tests.api.insight_calls import REASON, SETTINGS, client_of, history, post
 from tests.support.api import SCHEMA
 from tests.support.client import explanation, tuple_message
+from tests.support.insight_calls import REASON, SETTINGS, client_of, history, post
 
 DOC = {"type": "doc", "ids": ["1"]}
 ANN = "doc:1#owner@user:ann"

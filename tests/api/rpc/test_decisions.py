@@ -28,11 +28,11 @@ from ringward.proto.base.v1 import service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.telemetry.destinations import Destination, ExporterValues, Signal
-from tests.api.insight_calls import logged, records
 from tests.support.api import SCHEMA
 from tests.support.client import Client, check_request, context, explanation
 from tests.support.collector import Collector, values_of
 from tests.support.extended import if_extended
+from tests.support.insight_calls import logged, records
 from tests.support.postgres import Databases
 from tests.support.store_examples import is_same_state
 

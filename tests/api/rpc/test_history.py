@@ -16,10 +16,10 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.api.insight_calls import REASON, SETTINGS, client_of, explain, history, post
 from tests.support.api import SCHEMA
 from tests.support.client import tuple_message
 from tests.support.extended import if_extended
+from tests.support.insight_calls import REASON, SETTINGS, client_of, explain, history, post
 from tests.support.patience import PATIENCE_S
 
 

@@ -12,9 +12,9 @@ from ringward.api.settings import DecisionLogSettings, RestSettings
 from ringward.node.node import open_node
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import insight_pb2
-from tests.api.insight_calls import logged
 from tests.support.api import IDS
 from tests.support.client import check_request, explanation
+from tests.support.insight_calls import logged
 
 IDS += ("\uff21", "😀")
 LONGEST = "😀" * 256

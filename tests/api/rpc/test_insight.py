@@ -17,10 +17,10 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.api.insight_calls import explain, explanation_of
 from tests.support.api import SCHEMA
 from tests.support.client import Client, context, tuple_message
 from tests.support.extended import if_extended
+from tests.support.insight_calls import explain, explanation_of
 from tests.support.postgres import Databases
 
 ALLOWED, DENIED = base.CHECK_RESULT_ALLOWED, base.CHECK_RESULT_DENIED

@@ -114,6 +114,8 @@ def _show_plan(node: NodeClient, plan: pb.UndoResponse, *, output: str, will_ask
         return
     if plan.summary.other_changes:
         warn(other_changes_note(plan.summary))
+    for warning in plan.summary.warnings:
+        warn(warning)
     if has_work(plan.summary):
         warn(CAVEAT)
 
@@ -145,11 +147,12 @@ def _show_result(node: NodeClient, result: pb.UndoResponse, plan: pb.UndoRespons
             click.echo(printable(result_text(result, plan)))
             return
         value = to_object(result)
-        # Only a plan names the bans, and the reader of the JSON sees no plan.
+        # Only a plan has the bans and all warnings, and the reader of the JSON sees no plan.
         bans = {row.key: row.lifts_ban for row in plan.rows if row.lifts_ban}
         for row in value["rows"]:
             if row["action"] in {"UNDO_ACTION_RESTORE", "UNDO_ACTION_REMOVE"}:
                 row["lifts_ban"] = bans.get(row["key"], "")
+        value["summary"]["warnings"] = list(plan.summary.warnings)
         value["not_as_planned"] = [row.key for row in differences(result, plan)]
         _print_json(node, value, is_applied=True)
     finally:

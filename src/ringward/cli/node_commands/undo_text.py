@@ -52,6 +52,7 @@ def plan_text(plan: pb.UndoResponse, *, address: str, tenant: str) -> str:
     )
     if summary.other_changes:
         lines.append(other_changes_note(summary))
+    lines += summary.warnings
     lines.append(CAVEAT if has_work(summary) else "There is nothing to restore or remove.")
     return "\n".join(map(one_line, lines))
 
