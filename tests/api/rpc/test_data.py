@@ -29,6 +29,11 @@ async def test_written_data_is_read_back_in_pages(client: Client) -> None:
     assert read == rows
 
 
+async def test_a_row_is_refused_for_its_ids_after_a_valid_row_with_the_same_names(client: Client) -> None:
+    with pytest.raises(grpc.aio.AioRpcError, match="ENTITY_AND_SUBJECT_CANNOT_BE_EQUAL"):
+        await client.write("group:a#member@group:b#member", "group:a#member@group:a#member")
+
+
 async def test_page_size_is_capped_and_paging_continues(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pages, "MAX_ITEMS", 5)
     rows = [f"doc:d{n}#owner@user:ann" for n in range(7)]

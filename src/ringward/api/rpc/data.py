@@ -44,7 +44,7 @@ from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.snapshot import Snapshot, encode_snap_token
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.model.turns import in_turns
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.proto.base.v1.service_pb2 import (
@@ -345,8 +345,16 @@ async def _converted(messages: Sequence[M], convert: Callable[[M], T]) -> Sequen
 
 async def _admit(tenant: str, schema: CompiledSchema, change: AtomicChange) -> None:
     """Raise for the first tuple, or else attribute, that the schema does not admit."""
-    async for rows in in_turns([*change.tuples_written], _ITEMS_PER_TURN):
+    admitted: set[tuple[str, str, str, str]] = set()
+    async for rows in in_turns(change.tuples_written, _ITEMS_PER_TURN):
         for row in rows:
+            entity_type, entity_id, relation, subject_type, subject_id, subject_relation = row
+            # Ids matter only in a wildcard, and where entity and subject may be the same. Other rows are alike.
+            if subject_id not in (WILDCARD, entity_id):
+                names = (entity_type, relation, subject_type, subject_relation)
+                if names in admitted:
+                    continue
+                admitted.add(names)
             admit_tuple(schema, row)
             if row.looks_like_wildcard and is_undeclared_wildcard(schema, row):
                 _warn_of_plain_id(tenant, row._replace(entity_id="…"))
