@@ -11,9 +11,10 @@ from ringward.node_access.change_request import write_request
 from ringward.proto.base.v1 import service_pb2 as pb
 
 # Lengths from 128 and from 16 384 on take another byte.
-TEXTS = st.builds(str.__mul__, st.text(max_size=3), st.sampled_from([1, 20, 64, 128, 6_000]))
+TEXTS = st.builds(str.__mul__, st.text(max_size=3), st.sampled_from([1, 20, 64, 128]))
 
 
+@example([RelationTuple("doc", "a" * 20_000, "owner", "user", "a")])
 @given(st.lists(st.builds(RelationTuple, *[TEXTS] * 6), max_size=4))
 @example([RelationTuple("doc", "é" * length, "owner", "user", "a" * length) for length in range(200)])
 def test_a_write_request_has_its_items_in_order(rows):

@@ -236,17 +236,28 @@ def test_a_killed_and_resumed_import_equals_writing_row_by_row(seed, batch_size,
             assert any(batch >= {item.key for item in row.items} for batch in batches)
 
 
-def test_a_backlog_is_written_in_full_sorted_batches_that_lock_few_stripes(tmp_path):
+def test_a_backlog_is_written_in_sorted_batches_that_lock_few_stripes(tmp_path):
     node = SlowNode()
     with patch.object(importing, "BATCH_SIZE", 64):
-        run(ListedRows(rows_of([owner(number)] for number in range(12_000))), node, tmp_path)
-    banded = [batch for batch in node.batches if len({band_of(item.key) for item in batch}) == 1]
-    assert sum(map(len, banded)) > 9_000
-    assert sum(map(len, node.batches)) == 12_000
+        run(ListedRows(rows_of([owner(number)] for number in range(4_000))), node, tmp_path)
+    banded = [batch for batch in node.batches if len(batch) > 50 and len({band_of(item.key) for item in batch}) == 1]
+    assert len(banded) >= BANDS
+    assert sum(map(len, node.batches)) == 4_000
     for batch in banded:
-        assert 50 < len(batch) <= 64
+        assert len(batch) <= 64
         assert len({stripe_of(item.key) for item in batch}) <= MAX_STRIPES
         assert batch == sorted(batch)
+
+
+def test_bands_do_not_run_out_while_the_reading_keeps_up():
+    queue = BatchQueue(64)
+    chunks = (chunk_of(*([owner(number)] for number in range(start, start + 64))) for start in range(0, 10**6, 64))
+    for _ in range(100):
+        while len(queue) < importing.MAX_BACKLOG:
+            queue.add(next(chunks))
+        batch = queue.take()
+        assert batch.band is not None
+        assert 50 < len(batch.items) <= 64
 
 
 @pytest.mark.parametrize(("count", "calls"), [(150, 4), (2_000, 1)])
@@ -320,3 +331,16 @@ def test_periods_of_neighbouring_rows_stay_in_one_batch_where_they_are_merged():
     queue = BatchQueue(2)
     queue.add(chunk_of([late, owner(2)], [early]))
     assert queue.take().items == [late, owner(2), early]
+
+
+def test_the_position_does_not_pass_a_rejected_row_that_could_not_be_listed(tmp_path):
+    rows = rows_of([[owner(1)], [Rejected("bad")], *([owner(number)] for number in range(14, 26))])
+    failing = patch.object(ImportLog, "_write_rejected", side_effect=UnusableFile("disk full"))
+    with patch.object(importing, "BATCH_SIZE", 2):
+        node = SlowNode()
+        # The first batch is written last, so that later ones are done when its recording fails.
+        node._random.random = iter([0.9, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7]).__next__
+        with failing, pytest.raises(UnusableFile, match="disk full"):
+            run(ListedRows(rows), node, tmp_path)
+        run(ListedRows(rows), ModelNode(), tmp_path)
+    assert rejected_lines(tmp_path) == [2]

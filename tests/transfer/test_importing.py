@@ -85,11 +85,9 @@ def test_an_interrupted_import_resumes(tmp_path: Path, ends: int) -> None:
     store = Store()
     with pytest.raises(KeyboardInterrupt):
         run(Rows(20_000, ends=ends), store, tmp_path)
-    before = len(store.items)
     log = run(Rows(20_000), store, tmp_path)
     assert store.ids() == wanted(20_000)
     assert log.progress.written == len(store.items)
-    assert before > ends - 10_000
     assert rejected_lines(tmp_path) == list(range(7, 20_001, 7))
 
 

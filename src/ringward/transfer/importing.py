@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import chain, groupby
 from operator import attrgetter
 from threading import Condition
-from typing import Protocol
+from typing import Protocol, cast
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
@@ -82,8 +82,10 @@ def import_rows(
     run = _ImportRun(writer, calls=calls)
 
     def record_written() -> None:
-        for chunk in run.pop_written():
+        while chunk := run.oldest_if_written():
             log.settle(chunk.end, chunk.size - chunk.refused, _once_per_row(chunk.rejected), source.columns)
+            # Drop it only now, or the position could pass a chunk whose rejected rows could not be saved.
+            run.drop_oldest()
             log.progress.read += chunk.read
             log.progress.skipped += chunk.skipped
             on_progress()
@@ -180,12 +182,15 @@ class _ImportRun:
             if self._failure:
                 raise self._failure
 
-    def pop_written(self) -> Iterator[RowChunk]:
-        """Remove and yield the chunks before the first one that has unwritten rows."""
-        while self._chunks and not self._chunks[0][0].unwritten:
-            chunk, characters = self._chunks.popleft()
-            self._characters -= characters
-            yield chunk
+    def oldest_if_written(self) -> RowChunk | None:
+        """Return the oldest chunk, if there is one and all its rows are written."""
+        oldest = self._chunks[0][0] if self._chunks else None
+        return oldest if oldest and not oldest.unwritten else None
+
+    def drop_oldest(self) -> None:
+        """Forget the oldest chunk, which has been recorded."""
+        _, characters = self._chunks.popleft()
+        self._characters -= characters
 
     def close(self) -> None:
         """Let the writers end after the writes that they have begun."""
@@ -218,10 +223,11 @@ class _ImportRun:
         with self._changed:
             for chunk, part in batch.parts:
                 if refused:
-                    failed = [(row, refused[item]) for row in part.rows for item in row.items if item in refused]
+                    pairs = ((row, cast("Writable", item)) for row in part.rows for item in row.items)
+                    failed = [(row, refused[item]) for row, item in pairs if item in refused]
                     chunk.rejected += failed
                     chunk.refused += len(failed)
-                # This comes last, since ``pop_written`` reads it without the lock.
+                # This comes last, since ``oldest_if_written`` reads it without the lock.
                 chunk.unwritten -= part.size
             self._running.remove(batch)
             self._changed.notify_all()
