@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ringward.bench.operations import Dataset
 from ringward.bench.systems.permify import load_tenant
-from ringward.bench.systems.system import run_program
+from ringward.bench.systems.system import Command, run_program
 from ringward.model.tuples import RelationTuple
 
 
@@ -39,13 +39,13 @@ class CommandImport:
 
     async def run(self, within_s: float) -> None:
         """Import the file, or raise NotStarted."""
-        command = (self.program, "import", self.file, *self.options)
+        command: Command = (self.program, "import", self.file, *self.options)
         await run_program(command, log=self.file.with_suffix(".log"), within_s=within_s)
 
     async def count(self, within_s: float) -> int:
         """Return the number of the tenant's relationships, or raise NotStarted."""
         log = self.file.with_name("count.log")
-        command = (self.program, "data", "count", f"--timeout={within_s:.0f}s", *self.options)
+        command: Command = (self.program, "data", "count", f"--timeout={within_s:.0f}s", *self.options)
         await run_program(command, log=log, within_s=within_s)
         return int(log.read_text(encoding="utf-8").splitlines()[-1])
 
