@@ -207,7 +207,7 @@ EXAMPLES: Mapping[str, Any] = {
     "ringward.v1.Inspect.ListIds": {"type": "user", "prefix": "a", "page_size": 10},
     "ringward.v1.Erasure.Erase": {"subject": {"type": "user", "id": "zoe"}, "dry_run": True},
     "ringward.v1.Erasure.EraseSubject": {"subject": {"type": "user", "id": "zoe"}},
-    "ringward.v1.Past.Ask": {"time": "2027-01-12T09:00:00Z", "count_relationships": {}},
+    "ringward.v1.Past.Ask": {"time": "2026-12-01T09:00:00Z", "count_relationships": {}},
     "ringward.v1.Undo.Plan": {"request_id": "cleanup-17"},
     "ringward.v1.Undo.Apply": {"request_id": "cleanup-17", "plan_id": "5f0c2e9a41d7b386"},
     "ringward.v1.Backup.ListTenants": {"page_size": 50},

@@ -350,7 +350,6 @@ def right_form(name: str) -> Message:
         ("INT32", "int32 { gte: 3 ignore_empty: true }"),
         ("UINT32", "uint32 { in: 3 }"),
         ("BOOL", "bool { const: true }"),
-        ("MESSAGE", "message { skip: true }"),
         ("MESSAGE", "any { required: true }"),
         ("MESSAGE", "duration { const { } }"),
         ("REPEATED", "repeated { min_items: 3 unique: true }"),

@@ -144,8 +144,9 @@ def _errors(document: Schema) -> Iterator[str]:
 def _section(call: _DocumentedCall, types: _Types) -> Iterator[str]:
     operation = call.operation
     rpc = operation.get("x-grpc-method")
-    role = REQUIREMENTS[f"/{rpc}" if rpc else call.path.removeprefix("/{tenant}")].role
-    facts = [f"`{call.method} {call.path}`", f"gRPC `{rpc}`" if rpc else "", f"role `{role}`" if role else "no role"]
+    needs = REQUIREMENTS[f"/{rpc}" if rpc else call.path.removeprefix("/{tenant}")]
+    roles = " and ".join(f"role `{role}`" for role in (needs.role, needs.second_role) if role)
+    facts = [f"`{call.method} {call.path}`", f"gRPC `{rpc}`" if rpc else "", roles or "no role"]
     yield f"### {call.title}"
     yield f"{operation['summary']}. {operation.get('description', '')}".strip()
     yield " · ".join(filter(None, facts))

@@ -22,7 +22,6 @@ from ringward.insight.bans import BanFinder, FactReader, SubjectFact
 from ringward.insight.history import author_to_proto, entry_to_proto
 from ringward.insight.undo_selection import SelectedChanges, doubtful_rows, ensure_complete, possible_gaps, select
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.caller import Role, current_caller
 from ringward.model.erasure import REDACTED
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
 from ringward.model.history import HistoryFilter
@@ -55,8 +54,8 @@ class _PreparedUndo(NamedTuple):
 class UndoService:
     """Implements the Undo service.
 
-    Both handlers raise PermissionDenied without the role write-data, InvalidRequest for an incomplete request, NotFound
-    if no change matches, and as ``select`` and ``ensure_complete``.
+    Both handlers raise InvalidRequest for an incomplete request, NotFound if no change matches, and as
+    ``select`` and ``ensure_complete``.
 
     Args:
         retention_s: How long this node keeps entries of the history; 0 is for ever.
@@ -108,7 +107,6 @@ class UndoService:
         yield pb.UndoResponse(summary=summary)
 
     async def _prepare(self, request: pb.UndoRequest) -> _PreparedUndo:
-        current_caller().require_role(Role.WRITE_DATA, "an undo")
         tenant = request.tenant_id
         where = _filter_of(request)
         selection = await select(self._storage.history, tenant, where)

@@ -174,10 +174,12 @@ async def test_every_rpc_needs_its_role_and_its_tenant(tmp_path, monkeypatch, wa
                 code, text = await call(rpc, secret("stranger"), request)
                 assert code is StatusCode.PERMISSION_DENIED, (rpc.name, text)
                 assert "tenant 't1'" in text
-            for key in (secret(f"only-{role}"), secret("only-admin")):
-                assert (await call(rpc, key, request))[0] not in refusals, rpc.name
+            second_role = REQUIREMENTS[rpc.name].second_role
+            assert (await call(rpc, secret("only-admin"), request))[0] not in refusals, rpc.name
+            is_refused = (await call(rpc, secret(f"only-{role}"), request))[0] in refusals
+            assert is_refused == (second_role is not None), rpc.name
             is_refused = (await call(rpc, UNSCOPED, request))[0] in refusals
-            assert is_refused == (role is Role.INSIGHT), rpc.name
+            assert is_refused == (Role.INSIGHT in (role, second_role)), rpc.name
 
 
 @EVERY_WAY

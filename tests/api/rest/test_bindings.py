@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncIterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -36,11 +38,28 @@ async def rest(tmp_path: Path) -> AsyncIterator[Rest]:
         yield client
 
 
+async def changed_fields(rest: Rest, rpc: MethodDescriptor) -> dict[str, str]:
+    """The fields of an example that have to name a moment, a call or a plan of this node."""
+    if rpc.full_name == "ringward.v1.Past.Ask":
+        return {"time": datetime.now(UTC).isoformat()}
+    if rpc.containing_service.name != "Undo":
+        return {}
+    url = f"{rest.url}/v1/tenants/t1"
+    async with rest.session.post(f"{url}/history", json={"kinds": ["HISTORY_KIND_RELATIONSHIP"]}) as response:
+        fields = {"request_id": (await response.json())["entries"][0]["author"]["request_id"]}
+    if rpc.name == "Apply":
+        async with rest.session.post(f"{url}/undo/plan", json=fields) as response:
+            fields["plan_id"] = json.loads((await response.text()).splitlines()[-1])["result"]["summary"]["plan_id"]
+    return fields
+
+
 async def answer_to_example(rest: Rest, rpc: MethodDescriptor) -> Any:
     """The answer to the example of an RPC; of a stream, that it has begun."""
     binding = Binding.of(rpc)
     path = binding.path.replace("{tenant_id}", "t1").replace("{id}", EXAMPLES["base.v1.TenantDeleteRequest.id"])
     body = EXAMPLES.get(rpc.full_name)
+    if changed := await changed_fields(rest, rpc):
+        body = {**body, **changed}
     async with rest.session.request(binding.method, rest.url + path, json=body) as response:
         assert response.status == 200, (rpc.full_name, await response.text())
         assert response.headers["Grpc-Metadata-Content-Type"] == "application/grpc"
@@ -105,7 +124,7 @@ def assert_every_field_is_there(rpc: MethodDescriptor, message: Any) -> None:
 
 def test_every_binding_of_the_contract_is_understood() -> None:
     bindings = [Binding.of(rpc) for rpc in RPCS.values()]
-    assert len(set(bindings)) == len(RPCS) == 52
+    assert len(set(bindings)) == len(RPCS) == 55
     assert Binding("POST", "/v1/tenants/{tenant_id}/permissions/check", has_body=True) in bindings
     assert Binding("DELETE", "/v1/tenants/{id}", has_body=False) in bindings
 

@@ -19,11 +19,13 @@ class Requirement(NamedTuple):
         role: None if any authenticated caller may call.
         tenant_field: The field of the request that names its tenant; empty if there is none.
         is_public: Whether not even a token is needed.
+        second_role: Needed in addition to ``role``.
     """
 
     role: Role | None
     tenant_field: str = "tenant_id"
     is_public: bool = False
+    second_role: Role | None = None
 
 
 _CHECK = Requirement(Role.CHECK)
@@ -85,8 +87,8 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Insight/CompareSchema": _INSIGHT,
     "/ringward.v1.Insight/History": _INSIGHT,
     "/ringward.v1.Past/Ask": _INSIGHT,  # the handler also requires the role of the question's own call
-    "/ringward.v1.Undo/Plan": _INSIGHT,  # the handlers also require write-data
-    "/ringward.v1.Undo/Apply": _INSIGHT,
+    "/ringward.v1.Undo/Plan": Requirement(Role.INSIGHT, second_role=Role.WRITE_DATA),
+    "/ringward.v1.Undo/Apply": Requirement(Role.WRITE_DATA, second_role=Role.INSIGHT),
     "/ringward.v1.Inspect/DescribeCluster": Requirement(Role.INSIGHT, ""),  # names only the caller's tenants
     "/ringward.v1.Inspect/FindOwner": _INSIGHT,
     "/ringward.v1.Inspect/ValidateSchema": _READ,
@@ -123,6 +125,8 @@ def authorize(caller: Caller, rpc: str) -> None:
         raise PermissionDenied(f"{rpc} is not assigned to any role")
     if requirement.role is not None:
         caller.require_role(requirement.role, rpc)
+    if requirement.second_role is not None:
+        caller.require_role(requirement.second_role, rpc)
 
 
 def is_public(name: str) -> bool:
