@@ -119,7 +119,8 @@ async def test_explain_refuses_a_misspelt_field(rest: Rest) -> None:
 
 
 def assert_every_field_is_there(rpc: MethodDescriptor, message: Any) -> None:
-    assert set(message) == {field.name for field in rpc.output_type.fields}, rpc.full_name
+    fields = [field for field in rpc.output_type.fields if field.name in message or field.containing_oneof is None]
+    assert set(message) == {field.name for field in fields}, rpc.full_name
 
 
 def test_every_binding_of_the_contract_is_understood() -> None:
