@@ -121,6 +121,9 @@ class SlowNode(ModelNode):
         with self._changed:
             turn = self._random.random()
             self._open.add(turn)
+            self._changed.notify_all()
+            # Give another call the chance to overtake this one.
+            self._changed.wait_for(lambda: len(self._open) > 1, 0.0005)
             assert self._changed.wait_for(lambda: not self._is_held and turn == min(self._open), PATIENCE_S)
             self._open.remove(turn)
             self._changed.notify_all()
@@ -158,6 +161,7 @@ def rejected_lines(folder):
 
 def random_rows(choose, count):
     """Return rows in runs of a few kinds each, since one row can keep a whole chunk from being divided."""
+    items_by_row = []
 
     def timed():
         # All periods overlap, so their union does not depend on the order.
@@ -165,7 +169,8 @@ def random_rows(choose, count):
         return Relationship(owner(choose.randrange(30)).key, period)
 
     def attribute():
-        return size(choose.randrange(6), 13 * choose.randrange(1000) + 1)
+        # The ids move on, so that values from all parts of the file are last values.
+        return size(len(items_by_row) // 20 + choose.randrange(3), 13 * choose.randrange(1000) + 1)
 
     kinds = [
         lambda: [owner(choose.randrange(200))],
@@ -179,7 +184,6 @@ def random_rows(choose, count):
         lambda: [Relationship(owner(1).key, Period(None, 1))],
         list,
     ]
-    items_by_row = []
     while len(items_by_row) < count:
         some = choose.sample(kinds, choose.randint(1, 3)) + kinds[:2]
         items_by_row += [choose.choice(some)() for _ in range(choose.randint(1, 60))]
