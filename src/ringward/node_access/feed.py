@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import closing, suppress
+from queue import Empty, Queue
+from threading import Event, Thread
 
 import grpc
 
 from ringward.convert import attribute_from_proto, relationship_from_proto
+from ringward.model.snapshot import decode_snap_token
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem
+from ringward.node_access.pages import current_snap_token, readable_snap_token
 from ringward.node_access.retries import TRANSIENT
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit, FeedRequest, FeedResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
@@ -20,10 +25,12 @@ _log = logging.getLogger(__name__)
 
 _RECONNECT_S = 1.0
 _MAX_ATTEMPTS = 60
+_MAX_READ_AHEAD = 200  # transactions
+_CHANGES_PER_BATCH = 500  # with the transaction that exceeds this, a batch usually still fits into one write
 _RETRIED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED)
 
 
-def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None) -> Iterator[FeedResponse]:
+def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None) -> Generator[FeedResponse]:
     """Yield each complete transaction after a snap token, and reconnect when the stream breaks.
 
     Args:
@@ -68,6 +75,80 @@ def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None
             if failures == 1:
                 _log.warning(f"{error}; trying again")
             time.sleep(_RECONNECT_S)
+
+
+def present_token(node: NodeClient) -> str:
+    """Return a snap token of the current state, or "" if the node can tell none.
+
+    It sends an empty write. If that is refused, for lack of a role or of a schema, it reads instead.
+    """
+    try:
+        return current_snap_token(node) or readable_snap_token(node)
+    except CallFailed as error:
+        if error.code is not grpc.StatusCode.UNIMPLEMENTED:
+            raise
+        return ""
+
+
+def follow_to_present(node: NodeClient, snap_token: str, options: FeedRequest) -> Generator[FeedResponse]:
+    """Yield as ``follow`` does, and end after all transactions that were committed before the first was asked for.
+
+    The feed does not say where its backlog ends, and the token of the tenant's last commit need not cover the present
+    state, which has other tenants' commits too. So an empty write marks the end: its commit arrives after all earlier
+    ones. If the key may not write, only a heartbeat may show that nothing is left.
+    """
+    token = present_token(node) if node.is_ringward() else ""
+    if not token:
+        message = f"--once needs Ringward as the source: {node.address} cannot tell where its changes end"
+        raise CallFailed(message, grpc.StatusCode.UNIMPLEMENTED)
+    present = decode_snap_token(token)
+    with closing(follow(node, snap_token, options)) as responses:
+        for response in responses:
+            yield response
+            if decode_snap_token(response.changes.snap_token).covers(present):
+                return
+
+
+def in_batches(responses: Iterator[FeedResponse]) -> Generator[list[FeedResponse]]:
+    """Yield together the responses that have arrived while the caller was busy; never wait to fill a batch.
+
+    A thread reads ahead. Its error is raised here, after the responses that came before it. If the caller stops early,
+    the thread ends with its next response, or when the node's client is closed.
+    """
+    arrived: Queue[FeedResponse | Exception | None] = Queue(_MAX_READ_AHEAD)
+    stopped = Event()
+
+    def read() -> None:
+        ending = None
+        try:
+            for response in responses:
+                arrived.put(response)
+                if stopped.is_set():
+                    return
+        except Exception as error:
+            ending = error
+        arrived.put(ending)
+
+    Thread(target=read, name="feed", daemon=True).start()
+    batch: list[FeedResponse] = []
+    changes = 0
+    try:
+        while isinstance(item := arrived.get(), FeedResponse):
+            batch.append(item)
+            changes += len(item.changes.data_changes)
+            if arrived.empty() or changes >= _CHANGES_PER_BATCH:
+                yield batch
+                batch = []
+                changes = 0
+        if batch:
+            yield batch
+        if item:
+            raise item
+    finally:
+        stopped.set()
+        # Make room, since the thread may be waiting for it.
+        with suppress(Empty):
+            arrived.get_nowait()
 
 
 def item_of(change: FeedChange) -> DataItem:

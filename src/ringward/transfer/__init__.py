@@ -15,7 +15,7 @@ is the reason why an item cannot be stored, and a *place* is a file name or addr
     backup/      export files, and restoring them
     validation   store_validation.py and validation_folder.py prepare files for ``ringward validate``
     others       comparing.py compares large sets, orphans.py finds the rows that a new schema drops,
-                 change_copier.py copies a node's changes to a second system
+                 change_copier.py copies a node's changes to a second system, and schema_copier.py its schemas
 
 Start at source.py, then read importing.py.
 """

@@ -5,19 +5,21 @@ from __future__ import annotations
 import logging
 import re
 import time
+from collections import defaultdict
 from collections.abc import Sequence
 
 import grpc
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern, Stored, without_times
 from ringward.node_access.feed import item_of, stores_times
 from ringward.node_access.pages import read_items, schema_versions
 from ringward.node_access.retries import RetryingCaller
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit
+from ringward.transfer.schema_copier import SchemaCopier
 from ringward.transfer.writing import BatchWriter, delete_by_pattern, write_items
 
 _log = logging.getLogger(__name__)
@@ -33,20 +35,24 @@ class ChangeCopier:
     On a target that does not support times, a relationship is written when it starts and deleted when it ends, but only
     while the copy runs.
 
+    Args:
+        with_schemas: Whether ``copy_schemas`` copies schema versions and bundles.
+
     Attributes:
         refused: The number of items that the target has refused.
         waiting: For a target without times, the relationships that have yet to be written or deleted there.
 
     Raises:
-        CallFailed: The target is unreachable, rejects the key, or has no schema for the tenant.
+        CallFailed: The target is unreachable, rejects the key, or has no schema for the tenant and gets none.
     """
 
-    def __init__(self, source: NodeClient, target: NodeClient) -> None:
+    def __init__(self, source: NodeClient, target: NodeClient, *, with_schemas: bool = False) -> None:
         self.refused = 0
         self.waiting: dict[RelationTuple, Relationship] = {}
         self._source = source
         self._target = target
         self._caller = RetryingCaller(target)
+        self._pinned: dict[tuple[object, ...], str] = {}  # a version for each shape that the latest has refused
         try:
             self._versions = schema_versions(target)
             self._is_ringward = target.is_ringward()
@@ -54,19 +60,31 @@ class ChangeCopier:
         except CallFailed as error:
             hint = "for a key or TLS, give --to the name of a saved connection (ringward context)"
             raise CallFailed(f"cannot copy to {target.address}: {error}; {hint}", error.code) from error
-        if not self._versions:
+        self._schemas = SchemaCopier(source, target) if with_schemas else None
+        if not (self._versions or with_schemas):
             message = f"cannot copy to {target.address}: tenant {target.tenant!r} has no schema there"
             raise CallFailed(message, grpc.StatusCode.NOT_FOUND)
 
-    def copy(self, transaction: FeedCommit) -> None:
-        """Apply a transaction's deletions, then its writes.
+    def copy_schemas(self) -> list[str]:
+        """Copy new schema versions and the bundles, if that was asked for; return and raise as ``SchemaCopier.copy``.
 
-        Copying a transaction twice is harmless.
+        Call it whenever the feed reports a version, which it does before the rows that need it.
+        """
+        if not self._schemas:
+            return []
+        copied = self._schemas.copy()
+        self._versions = self._schemas.versions[::-1]
+        return copied
+
+    def copy(self, *transactions: FeedCommit) -> None:
+        """Apply consecutive transactions as one: first what they leave deleted, then what they leave written.
+
+        Copying them twice is harmless.
 
         Raises:
             CallFailed: The target kept failing for about a minute.
         """
-        changes = ((item_of(change), change.operation) for change in transaction.data_changes)
+        changes = ((item_of(change), change.operation) for each in transactions for change in each.data_changes)
         # Keep only the last change of each item: a new value arrives as a deletion followed by a write.
         last = {item.key: (item, operation) for item, operation in changes}
         deleted: list[Stored] = []
@@ -85,7 +103,7 @@ class ChangeCopier:
             else:
                 written.append(self._without_times(item))
         try:
-            self._delete(deleted, transaction.snap_token)
+            self._delete(deleted, transactions[-1].snap_token)
             self._write(written)
         except CallFailed as error:
             raise CallFailed(f"cannot copy to {self._target.address}: {error}", error.code) from error
@@ -123,19 +141,28 @@ class ChangeCopier:
 
     def _write(self, items: Sequence[DataItem]) -> None:
         """Write under the latest schema, or else under an older version, which the application may have pinned."""
-        if not items:
-            return
-        refusal = self._try_write(items, "")
-        if not refusal:
-            return
-        # Bisect to find the refused items. A single one is tried under each version in turn, until one accepts it;
-        # ``_try_write`` returns a refusal, so ``all`` means that every version refused.
+        # A copy that lags behind a schema change meets many such items, and the search costs several calls for each.
+        by_version: defaultdict[str, list[DataItem]] = defaultdict(list)
+        for item in items:
+            by_version[self._pinned.get(_shape_of(item), "")].append(item)
+        for version, group in by_version.items():
+            if refusal := self._try_write(group, version):
+                self._write_refused(group, refusal)
+
+    def _write_refused(self, items: Sequence[DataItem], refusal: str) -> None:
+        # Bisect to find the refused items. A single one is tried under each version in turn, until one accepts it.
         if len(items) > 1:
             self._write(items[: len(items) // 2])
             self._write(items[len(items) // 2 :])
-        elif all(self._try_write(items, version) for version in self._versions):
-            self.refused += 1
-            _log.warning(f"{self._target.address} refuses {items[0]}: {refusal}")
+            return
+        for version in self._versions:
+            if not self._try_write(items, version):
+                self._pinned[_shape_of(items[0])] = version
+                return
+        self.refused += 1
+        can_follow_schemas = self._is_ringward and not self._schemas
+        hint = "; if it needs a newer schema, copy with --schemas" if can_follow_schemas else ""
+        _log.warning(f"{self._target.address} refuses {items[0]}: {refusal}{hint}")
 
     def _try_write(self, items: Sequence[DataItem], version: str) -> str:
         """Write the items, and return why the target refused them, or "" on success."""
@@ -158,3 +185,11 @@ class ChangeCopier:
     def _wait_for(self, item: Relationship) -> None:
         self.waiting[item.key] = item
         _log.warning(f"{self._target.address} cannot keep the times of {item}: they apply only while this copy runs")
+
+
+def _shape_of(item: DataItem) -> tuple[object, ...]:
+    """Return the parts of an item that decide whether a schema admits it."""
+    if isinstance(item, Attribute):
+        return item.entity_type, item.name, item.value.kind
+    key = item.key
+    return key.entity_type, key.relation, key.subject_type, key.subject_relation, key.subject_id == WILDCARD

@@ -33,10 +33,10 @@ from ringward.model.tuples import RelationTuple
 from ringward.node_access.change_request import DELETE, delete_request
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern, parse_item, without_times
-from ringward.node_access.feed import follow, item_of
-from ringward.node_access.pages import PAGE_SIZE, current_snap_token, read_items, read_narrowed, readable_snap_token
+from ringward.node_access.feed import follow, follow_to_present, in_batches, item_of, present_token
+from ringward.node_access.pages import PAGE_SIZE, read_items, read_narrowed, readable_snap_token
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
-from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit, FeedRequest
+from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedRequest, FeedResponse
 from ringward.proto.ringward.v1.relationships_pb2 import (
     CountRelationshipsRequest,
     CountRelationshipsResponse,
@@ -257,9 +257,14 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
 @click.option("--to", "other", metavar="NODE", help="HOST:PORT or saved connection that gets the same changes.")
 @click.option("--type", "types", multiple=True, metavar="NAME", help="Only entities of this type; may be repeated.")
 @_relations_option
-@click.option("--schemas", is_flag=True, help="Also print the latest schema version, at first and when it changes.")
+@click.option(
+    "--schemas",
+    is_flag=True,
+    help="Also print the latest schema version, at first and when it changes. With --to, copy versions and bundles.",
+)
+@click.option("--once", is_flag=True, help="With --to and --since: end when all changes up to now are copied.")
 @output_option
-def watch(
+def watch(  # noqa: PLR0913 - one argument for each option
     node: NodeClient,
     *,
     snap_token: str,
@@ -267,6 +272,7 @@ def watch(
     types: Sequence[str],
     relations: Sequence[str],
     schemas: bool,
+    once: bool,
     output: str,
 ) -> None:
     """Print each relationship and attribute that is written (+) or deleted (-), until Ctrl-C.
@@ -278,12 +284,19 @@ def watch(
     always one value on each line. To go on after a line, pass its `resume_token` to --since: its `snap_token` would
     skip the rest of its transaction.
 
-    Exit code: 130 after Ctrl-C, or 1 if the copy of --to then differs; 2 on error.
+    --to skips and reports the rows that no schema version of the other node admits. With --schemas, that node gets each
+    version, with its id, before the rows that need it. It must have no version of its own.
+
+    Exit code: 130 after Ctrl-C and 0 after --once, or 1 if the copy of --to then differs; 2 on error.
     """
     previous_token = snap_token
 
-    def show(transaction: FeedCommit) -> None:
+    def show(response: FeedResponse) -> None:
         nonlocal previous_token
+        transaction = response.changes
+        if version := response.schema_version:
+            value = {"schema_version": version, "snap_token": transaction.snap_token}
+            print_one(value, f"schema version {version}", "text" if output == "text" else "jsonl")
         changes = transaction.data_changes
         # Resuming from a transaction's own token would skip its remaining changes. So all but the last change get the
         # previous token, which repeats some changes instead.
@@ -306,20 +319,19 @@ def watch(
 
     if node.access.reason and not other:
         raise click.UsageError("--reason is for the changes that --to makes")
-    if other and (types or relations or schemas):
-        raise click.UsageError("--to copies all changes, so it takes no --type, --relation or --schemas")
+    if other and (types or relations):
+        raise click.UsageError("--to copies all changes, so it takes no --type or --relation")
+    if once and not (other and snap_token):
+        raise click.UsageError("--once copies the changes from a snap token up to now, so it needs --to and --since")
     if other == "":
         warn("--to is empty, so nothing is copied")
     if other:
-        _copy(node, other, snap_token=snap_token, show=show)
+        _copy(node, other, snap_token=snap_token, schemas=schemas, once=once, show=show)
         return
     # No type or relation has a wildcard in its name, so such a filter can never match.
     warn_of_wildcards(*types, *relations)
     for each in follow(node, snap_token, FeedRequest(entity_types=types, relations=relations, with_schemas=schemas)):
-        if version := each.schema_version:
-            value = {"schema_version": version, "snap_token": each.changes.snap_token}
-            print_one(value, f"schema version {version}", "text" if output == "text" else "jsonl")
-        show(each.changes)
+        show(each)
 
 
 def _selection(pattern: DataPattern, id_prefix: str | None, relations: Sequence[str]) -> dict[str, Any]:
@@ -395,8 +407,10 @@ def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:
             )
 
 
-def _copy(node: NodeClient, other: str, *, snap_token: str, show: Callable[[FeedCommit], None]) -> None:
-    """Copy each transaction to the other node and then show it, until interrupted.
+def _copy(
+    node: NodeClient, other: str, *, snap_token: str, schemas: bool, once: bool, show: Callable[[FeedResponse], None]
+) -> None:
+    """Copy each transaction and schema version to the other node and then show it, until interrupted or caught up.
 
     At the end, prints the snap token from which to resume.
     """
@@ -406,25 +420,38 @@ def _copy(node: NodeClient, other: str, *, snap_token: str, show: Callable[[Feed
         other, reason=node.access.reason, request_id=node.access.request_id, tenant=node.tenant
     ) as target:
         say_undo_on_write(target, second_node=other)
-        copier = ChangeCopier(node, target)
-        snap_token = snap_token or current_snap_token(node)
+        copier = ChangeCopier(node, target, with_schemas=schemas)
+        snap_token = snap_token or present_token(node)
+        responses = (follow_to_present if once else follow)(node, snap_token, FeedRequest(with_schemas=schemas))
+        # One transaction at a time cannot keep up with concurrent writers. But a batch shows states that the source
+        # never had, so the plain copy, whose target may be answering checks, does without.
+        batches = in_batches(responses) if schemas else ([each] for each in responses)
         try:
             say_line(f"copying changes to {target.address}", is_error=True)
-            for transaction in (each.changes for each in follow(node, snap_token)):
-                copier.copy(transaction)
-                snap_token = transaction.snap_token
-                show(transaction)
+            for batch in batches:
+                # The first response has a version too. Waiting for it keeps a token of the wrong node from doing harm.
+                if any(response.schema_version for response in batch):
+                    for version in copier.copy_schemas():
+                        show(FeedResponse(changes={"snap_token": snap_token}, schema_version=version))
+                copier.copy(*(response.changes for response in batch))
+                for response in batch:
+                    snap_token = response.changes.snap_token
+                    show(FeedResponse(changes=response.changes))
         except KeyboardInterrupt:
-            if differences := list(_differences(copier, target.address)):
-                give_up(*differences, code=_REFUSED)
+            _require_no_difference(copier, target.address)
             raise
+        else:
+            _require_no_difference(copier, target.address)
+            say_line(f"{target.address} has caught up", is_error=True)
         finally:
             if snap_token:
                 say_line(f"to go on from here: --since {snap_token}", is_error=True)
 
 
-def _differences(copier: ChangeCopier, address: str) -> Iterator[str]:
-    if copier.refused:
-        yield f"{address} refused {copier.refused} changes, so the two differ"
-    for item in copier.waiting.values():
-        yield f"{address} will miss a start or an end unless the copy goes on: {item}"
+def _require_no_difference(copier: ChangeCopier, address: str) -> None:
+    """End the command if the copy differs from its source, or will once it has stopped."""
+    differences = [f"{address} refused {copier.refused} changes, so the two differ"] if copier.refused else []
+    waiting = copier.waiting.values()
+    differences += [f"{address} will miss a start or an end unless the copy goes on: {item}" for item in waiting]
+    if differences:
+        give_up(*differences, code=_REFUSED)
