@@ -29,10 +29,15 @@ MIN_BACKLOG = 8
 
 
 class BandRows(NamedTuple):
-    """The rows of a chunk that are in one band, or in none, and the number of their items."""
+    """The rows of a chunk that are in one band, or in none, and their items."""
 
     rows: Sequence[Row]
-    size: int
+    items: Sequence[Writable]
+
+    @classmethod
+    def of(cls, rows: Sequence[Row]) -> BandRows:
+        """Return the part for rows that have passed the checks."""
+        return cls(rows, cast("list[Writable]", [item for row in rows for item in row.items]))
 
 
 @dataclass(slots=True, eq=False)
@@ -78,9 +83,7 @@ class RowChunk:
         has_several_items = self.size > len(self.rows)
         if has_several_items and any(_depends_on_order(item) for row in self.rows for item in row.items):
             return
-        self.parts = {band: BandRows(rows, len(rows)) for band, rows in by_band.items()}
-        if has_several_items:
-            self.parts[None] = BandRows(by_band[None], sum(len(row.items) for row in by_band[None]))
+        self.parts = {band: BandRows.of(rows) for band, rows in by_band.items()}
         self.is_divided = True
 
 
@@ -102,10 +105,11 @@ class ImportBatch:
     @classmethod
     def of(cls, band: int | None, parts: Sequence[tuple[RowChunk, BandRows]]) -> ImportBatch:
         """Return the batch of some parts, which are given oldest first."""
-        rows = [row for _, part in parts for row in part.rows]
-        if band is None:
-            rows.sort(key=attrgetter("position"))
-        items = cast("list[Writable]", [item for row in rows for item in row.items])
+        if band is None and len(parts) > 1:
+            rows = sorted((row for _, part in parts for row in part.rows), key=attrgetter("position"))
+            items = list(BandRows.of(rows).items)
+        else:
+            items = [item for _, part in parts for item in part.items]
         return cls(band, parts, items, has_attributes=Attribute in map(type, items))
 
     def must_follow(self, earlier: ImportBatch) -> bool:
@@ -133,7 +137,7 @@ class BatchQueue:
         """Append a chunk, which may have been divided."""
         chunk.unwritten = chunk.size
         if not chunk.is_divided:
-            chunk.parts = {None: BandRows(chunk.rows, chunk.size)}
+            chunk.parts = {None: BandRows.of(chunk.rows)}
         if chunk.size:
             self._chunks.append(chunk)
 
@@ -148,14 +152,14 @@ class BatchQueue:
     def _take_full_band(self, chunks: Sequence[RowChunk]) -> ImportBatch | None:
         for band in _oldest_first(chunks):
             holders = [chunk for chunk in chunks if band in chunk.parts]
-            sizes = [chunk.parts[band].size for chunk in holders]
+            sizes = [len(chunk.parts[band].items) for chunk in holders]
             if sum(sizes) >= self._batch_size:
                 taken = holders[: self._count_fitting(sizes)]
                 return ImportBatch.of(band, [(chunk, chunk.parts.pop(band)) for chunk in taken])
         return None
 
     def _take_oldest(self, chunks: Sequence[RowChunk]) -> ImportBatch:
-        sizes = [sum(part.size for part in chunk.parts.values()) for chunk in chunks]
+        sizes = [sum(len(part.items) for part in chunk.parts.values()) for chunk in chunks]
         taken = chunks[: self._count_fitting(sizes)]
         parts = [(chunk, part) for chunk in taken for part in chunk.parts.values()]
         for chunk in taken:

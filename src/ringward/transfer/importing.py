@@ -228,7 +228,7 @@ class _ImportRun:
                     chunk.rejected += failed
                     chunk.refused += len(failed)
                 # This comes last, since ``oldest_if_written`` reads it without the lock.
-                chunk.unwritten -= part.size
+                chunk.unwritten -= len(part.items)
             self._running.remove(batch)
             self._changed.notify_all()
 
