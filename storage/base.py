@@ -581,6 +581,9 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
     bundles: BundleStore
     history: HistoryStore
 
+    locks_stripes: bool
+    """Whether writes of different stripes run side by side; see ``stripes.py``."""
+
     @property
     def mark(self) -> int:
         """The number that identifies the database in its snap tokens; a copy of the database has the same one."""

@@ -91,6 +91,7 @@ class PostgresStorage:
     """
 
     mark = 0
+    locks_stripes = True
 
     def __init__(self, pools: Pools, settings: PostgresSettings, clock: Callable[[], float]) -> None:
         self._pools = pools

@@ -59,6 +59,8 @@ class SqliteStorage:
     Used from one event loop.
     """
 
+    locks_stripes = False
+
     def __init__(
         self,
         connections: SqliteConnections,

@@ -79,6 +79,9 @@ class ModelNode:
                 self.stored[item.key] = item.period.union(self.stored.get(item.key, item.period))
         return refused
 
+    def takes_bands(self):
+        return True
+
     def stop(self):
         pass
 
@@ -264,10 +267,11 @@ def test_bands_do_not_run_out_while_the_reading_keeps_up():
         assert 50 < len(batch.items) <= 64
 
 
-@pytest.mark.parametrize(("count", "calls"), [(150, 4), (2_000, 1)])
-def test_a_small_file_or_a_single_caller_has_batches_of_consecutive_rows(tmp_path, count, calls):
+@pytest.mark.parametrize(("count", "calls", "takes_bands"), [(160, 4, True), (2_000, 1, True), (2_000, 4, False)])
+def test_without_a_use_for_bands_batches_have_consecutive_rows(tmp_path, count, calls, takes_bands):
     items = [owner(number) for number in range(count)]
     node = SlowNode()
+    node.takes_bands = lambda: takes_bands
     with patch.object(importing, "BATCH_SIZE", 20):
         run(ListedRows(rows_of([item] for item in items)), node, tmp_path, calls=calls)
     batches = node.batches if calls == 1 else sorted(node.batches, key=lambda batch: int(batch[0].key.entity_id))

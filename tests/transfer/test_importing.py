@@ -51,6 +51,9 @@ class Store:
         self.items |= {item.key: item for item in items}
         return {item: "no" for item in items if int(item.key.entity_id) in self.refused}
 
+    def takes_bands(self) -> bool:
+        return True
+
     def stop(self) -> None:
         pass
 

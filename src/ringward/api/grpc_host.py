@@ -20,7 +20,14 @@ from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.checks.grpc_checks import GrpcChecks
 from ringward.api.context import REFLECTION_SERVICES, ApiContext
 from ringward.api.errors import fail_call
-from ringward.api.headers import CallStaleness, reason_headers, staleness_bound_of, staleness_headers, want_reason
+from ringward.api.headers import (
+    CallStaleness,
+    reason_headers,
+    staleness_bound_of,
+    staleness_headers,
+    want_reason,
+    write_headers,
+)
 from ringward.api.ignored_input import warn_of_headers
 from ringward.api.limits.admission import Admission, AdmissionControl, CallOrigin, tenant_in
 from ringward.api.limits.request_memory import Reservation
@@ -223,7 +230,7 @@ class UnaryHandler:
                             with CallStaleness(bound):
                                 response = await self._answer(raw)
                                 metadata = staleness_headers()
-                call.reply(response.SerializeToString(), (*metadata, *reason_headers(call)))
+                call.reply(response.SerializeToString(), (*metadata, *write_headers(), *reason_headers(call)))
             except Exception as error:
                 fail_call(self._rpc, call, record, error)
 

@@ -32,6 +32,9 @@ STALENESS = "ringward-staleness"
 SNAP_TOKEN = "ringward-snap-token"  # noqa: S105 - a header
 """``replaced`` if the call's snap token is too old or of another database: it was answered at the newest state."""
 
+WRITE_LOCKS = "ringward-write-locks"
+"""``stripes`` in the answer to a large write, if writes of different stripes run side by side. Imports read it."""
+
 REASON = "ringward-reason"
 """``true`` from a client that wants to know what decided its check, for which it needs the role insight.
 
@@ -73,6 +76,7 @@ class CallStaleness:
 
 _staleness: ContextVar[CallStaleness | None] = ContextVar("staleness", default=None)
 _is_token_replaced: ContextVar[bool] = ContextVar("is_token_replaced", default=False)
+_locks_stripes: ContextVar[bool] = ContextVar("locks_stripes", default=False)
 
 
 def staleness_bound() -> StalenessBound:
@@ -92,6 +96,16 @@ def note_state(state: State) -> None:
             current.age_s = max(current.age_s or 0.0, state.age_s)
     if state.is_token_replaced:
         _is_token_replaced.set(True)
+
+
+def note_stripe_locks() -> None:
+    """Have the answer to the current call say that the store locks stripes."""
+    _locks_stripes.set(True)
+
+
+def write_headers() -> Metadata:
+    """Return the headers of the answer to a write."""
+    return ((WRITE_LOCKS, "stripes"),) if _locks_stripes.get() else ()
 
 
 def staleness_headers(state: State | None = None) -> Metadata:

@@ -42,6 +42,10 @@ class Writer(Protocol):
         """Write the items, and return the refused ones, each with its reason."""
         ...
 
+    def takes_bands(self) -> bool:
+        """Return whether batches of different bands are known to run side by side."""
+        ...
+
     def stop(self) -> None:
         """Stop retrying failed calls."""
         ...
@@ -153,7 +157,7 @@ class _ImportRun:
 
     def add(self, chunk: RowChunk) -> None:
         """Queue a chunk, or raise the error of a failed write."""
-        if self._calls > 1 and len(self._queue) >= MIN_BACKLOG:
+        if self._uses_bands() and len(self._queue) >= MIN_BACKLOG:
             chunk.divide()
         rows = chain(chunk.rows, (row for row, _ in chunk.rejected))
         characters = sum(map(len, chain.from_iterable(map(attrgetter("cells"), rows))))
@@ -171,7 +175,7 @@ class _ImportRun:
 
     def is_full(self) -> bool:
         """Return whether the reading must pause, to bound the memory and the lag of the recorded position."""
-        may_fill_bands = self._calls > 1 and self._characters <= MAX_BACKLOG_CHARACTERS
+        may_fill_bands = self._uses_bands() and self._characters <= MAX_BACKLOG_CHARACTERS
         return len(self._chunks) > 2 * self._calls + (MAX_BACKLOG if may_fill_bands else 0)
 
     def wait_for_oldest(self) -> None:
@@ -207,6 +211,10 @@ class _ImportRun:
             with self._changed:
                 self._failure = self._failure or error
             self.close()
+
+    def _uses_bands(self) -> bool:
+        # Where they don't run side by side, bands only scatter the rows of a sorted file, which slows SQLite down.
+        return self._calls > 1 and self._writer.takes_bands()
 
     def _next_batch(self) -> ImportBatch | None:
         with self._changed:

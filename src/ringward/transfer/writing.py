@@ -48,6 +48,7 @@ class BatchWriter:
 
     def __init__(self, node: NodeClient, version_for: Callable[[DataItem], str] = lambda _: "") -> None:
         self._version_for = version_for
+        self._node = node
         self._tenant = node.tenant
         self._caller = RetryingCaller(node)
 
@@ -73,6 +74,10 @@ class BatchWriter:
         for start in range(0, len(changes), _CHANGES_PER_CALL):
             refused.update(self._write(changes[start : start + _CHANGES_PER_CALL], self._apply))
         return refused
+
+    def takes_bands(self) -> bool:
+        """Return whether the node has said that batches of different bands run side by side."""
+        return self._node.locks_stripes
 
     def _apply(self, changes: Sequence[PatternChange]) -> None:
         delete = [pattern for change in changes for pattern in change.delete]
@@ -142,6 +147,10 @@ class NoWriter:
     def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:  # noqa: ARG002 - as the protocol has it
         """Return no refusals."""
         return {}
+
+    def takes_bands(self) -> bool:
+        """Return False."""
+        return False
 
     def stop(self) -> None:
         """Do nothing."""

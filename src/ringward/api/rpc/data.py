@@ -23,6 +23,7 @@ from ringward.api.atomic_change import (
     precondition_from_proto,
 )
 from ringward.api.bundle_changes import changes_of, count_changes, mistyped_results
+from ringward.api.headers import note_stripe_locks
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.bundle import find_bundle, warn_of_lists
 from ringward.api.rpc.pages import copying, fill_page, page_request
@@ -78,6 +79,7 @@ T = TypeVar("T")
 
 _ITEMS_PER_TURN = 100
 _MAX_FILTERS = 10_000
+_MAX_SMALL_WRITE = 100
 _MAX_REMEMBERED_VERSIONS = 10_000  # one for each tenant, about 300 bytes
 
 
@@ -264,6 +266,10 @@ class DataService:
             snapshot, deleted = await self._storage.apply(
                 tenant, change, schema=schema, author=author, not_after=not_after
             )
+        # Small writes are spared the cost of the header.
+        written = sum(len(each.tuples_written) + len(each.attributes_written) for each in change.writes)
+        if self._storage.locks_stripes and written > _MAX_SMALL_WRITE:
+            note_stripe_locks()
         return ApplyResponse(snap_token=encode_snap_token(snapshot, self._storage.mark), deleted=deleted)
 
     async def _timed_changeset(self, request: ApplyRequest | AddRequest) -> tuple[Changeset, Sequence[Relationship]]:
