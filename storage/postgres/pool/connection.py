@@ -46,6 +46,7 @@ class PooledConnection(asyncpg.Connection):
         warning: The last warning that the server sent.
         refuses_writes: Known from the start for a standby, otherwise once a write was refused.
         is_direct: Whether no pooler is in between.
+        has_all_settings: Whether its transactions need no SET LOCAL (``sessions.py``).
         has_rotating_password: Whether its password was read from a file.
         begin: SQL that begins a transaction with the settings that the session lacks; empty if it has them
             (``sessions.py``).
@@ -57,6 +58,7 @@ class PooledConnection(asyncpg.Connection):
     __slots__ = (
         "begin",
         "commit",
+        "has_all_settings",
         "has_rotating_password",
         "idle_since",
         "is_direct",
@@ -74,7 +76,7 @@ class PooledConnection(asyncpg.Connection):
         self.opened_at = self.idle_since = self.replace_at = 0.0
         self.commit: asyncio.Task[str] | None = None
         self.warning = self.begin = ""
-        self.refuses_writes = self.is_direct = self.has_rotating_password = False
+        self.refuses_writes = self.is_direct = self.has_all_settings = self.has_rotating_password = False
         self.pending: tuple[str, float] | None = None
         self.is_watched = self.is_time_limited = True
         self.add_log_listener(_note_warning)

@@ -26,7 +26,7 @@ from ringward.model.errors import ErrorCode, LimitExceeded, OutcomeUnknown, Stor
 from ringward.storage.postgres.errors import DRIVER_ERRORS, is_lost_connection, translated
 from ringward.storage.postgres.pool.connection import PooledConnection, commit
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
-from ringward.storage.postgres.pool.sessions import begin_in_pool
+from ringward.storage.postgres.pool.sessions import POOLED, time_limits
 from ringward.storage.postgres.pool.watchdog import Watchdog
 from ringward.storage.postgres.settings import PostgresSettings
 
@@ -38,7 +38,6 @@ _CLEANUP_S = 2.0  # for the server to confirm that a statement is cancelled and 
 _PROBE_COMMIT_S = 5  # keepalive during an unanswered COMMIT; a server that waits for its standby still answers probes
 _HANGING_COMMIT_S = 1.0
 _RETRY_AFTER_S = 1.0
-_LATER_S = 1.0  # how long after our own time limit the server ends a statement
 _WRITING = "READ COMMITTED"
 _READING = "REPEATABLE READ READ ONLY"
 
@@ -84,7 +83,7 @@ class Pool:
         self._watchdog = Watchdog(connections, place=place)
         self._place = place
         self._settings = settings
-        self._statement_ms = round(1000 * (settings.statement_timeout_s + _LATER_S))
+        self._begin_with_settings = {mode: POOLED.begin(mode, **time_limits(settings)) for mode in (_WRITING, _READING)}
         self._slots = asyncio.Semaphore(settings.max_connections)
         self._waiting = 0
         self._uses = self._waits = self._refused = 0
@@ -238,7 +237,7 @@ class Pool:
         return f"Pool({self._place}, {connections.taken} in use, {connections.idle} idle, {self._waiting} waiting)"
 
     def _begin(self, connection: PooledConnection, mode: str) -> str:
-        return begin_in_pool(mode, statement_ms=self._statement_ms, is_direct=connection.is_direct)
+        return f"BEGIN ISOLATION LEVEL {mode}" if connection.has_all_settings else self._begin_with_settings[mode]
 
     async def _read(self, work: Callable[[PooledConnection], Awaitable[T]], *, is_retry: bool = False) -> T:
         """Run ``work`` on a connection, and once more if that connection was lost.

@@ -44,11 +44,9 @@ _FOR_TRANSACTIONS = {
     "client_min_messages": "warning",  # only a warning says that no standby has confirmed a commit
     "lock_timeout": "0",  # writes queue for their locks, and end stalled holders meanwhile
 }
-_FOR_POOLS = {
-    "client_min_messages": _FOR_TRANSACTIONS["client_min_messages"],
-    # The server would keep the transaction of a node that has disappeared, and its locks, for hours.
-    "idle_in_transaction_session_timeout": "10s",
-}
+_LATER_S = 1.0  # how long after our own time limit the server ends a statement
+_IDLE_MS = 10_000  # the server would keep the transaction of a node that has disappeared, and its locks, for hours
+_HAS_NO_LIMITS = "current_setting('statement_timeout') = '0' AND current_setting('lock_timeout') = '0'"
 _STATEMENTS_KEPT = 256  # prepared per connection: the fixed ones and the forms of filters in use
 _FOREIGN_CONNECT_TIMEOUT_S = 10.0
 _FOREIGN_PROBE_AFTER_S = 20
@@ -88,14 +86,10 @@ MONITORING = SessionKind({**_FOR_STATEMENTS, "role": "none"})
 """For seeing and ending other sessions, which belong to the role that logged in, whatever role they then take."""
 
 
-def begin_in_pool(mode: str, *, statement_ms: int, is_direct: bool) -> str:
-    """Return SQL that begins a transaction in a session of a pool.
-
-    The limits on statements and locks are never start-up options, since the operator's own apply to single reads.
-    """
-    if not is_direct:
-        return POOLED.begin(mode, statement_timeout=statement_ms, **_FOR_POOLS)
-    return f"BEGIN ISOLATION LEVEL {mode}; SET LOCAL statement_timeout = {statement_ms:d}; SET LOCAL lock_timeout = 0"
+def time_limits(settings: PostgresSettings) -> Mapping[str, str]:
+    """Return the server's time limits for the transactions of a pool."""
+    statement_ms = round(1000 * (settings.statement_timeout_s + _LATER_S))
+    return {"statement_timeout": str(statement_ms), "idle_in_transaction_session_timeout": str(_IDLE_MS)}
 
 
 class Opener:
@@ -142,6 +136,8 @@ class Opener:
             # If the defaults lack a required setting, each single statement gets a transaction that sets it.
             if not connection.is_direct and not await self._holds(connection, *self._requirements()):
                 connection.begin = self._kind.begin()
+            if connection.is_direct and self._kind is POOLED:
+                await self._set_for_transactions(connection)
             is_standby = connection.setting("in_hot_standby")  # reported from version 14 on
             connection.refuses_writes = (
                 is_standby == "on" if is_standby else await self._holds(connection, "pg_is_in_recovery()")
@@ -160,8 +156,6 @@ class Opener:
         kind = self._kind
         settings = self._settings
         options = {**kind.preferred, **kind.required, **(keepalive_settings(self._silent_s) if kind.required else {})}
-        if kind is POOLED:
-            options |= _FOR_POOLS
         if settings.application_name:
             options["application_name"] = settings.application_name
         keeps_statements = kind is POOLED and (sends_options or settings.is_behind_pooler is False)
@@ -187,6 +181,15 @@ class Opener:
             # The driver could not parse the address. Its message may quote a part of the password.
             reason = f": {error}" if isinstance(error, asyncpg.exceptions.ClientConfigurationError) else ""
             raise Misconfigured(f"the address of the database cannot be read{reason}") from error
+
+    async def _set_for_transactions(self, connection: PooledConnection) -> None:
+        """Give a session the settings of its transactions, so that these need no SET LOCAL.
+
+        That would also override the operator's time limits for single reads, so it is done only if there are none.
+        """
+        wanted = {**_FOR_TRANSACTIONS, **time_limits(self._settings)}
+        calls = ", ".join(f"set_config('{name}', '{value}', false)" for name, value in wanted.items())
+        connection.has_all_settings = await connection.execute(f"SELECT {calls} WHERE {_HAS_NO_LIMITS}") == "SELECT 1"
 
     async def _open_behind_pooler(self) -> PooledConnection:
         if self._detects_pooler and self._sends_options:

@@ -382,11 +382,36 @@ async def test_unusable_and_unreachable_servers_raise_different_errors(
 
 @pytest.mark.parametrize("statement_timeout_s", [PostgresSettings("").statement_timeout_s])
 async def test_the_server_aborts_idle_transactions(pool: Pool) -> None:
-    """Were the node to vanish, its locks would stay for hours. Single reads keep the operator's time limit."""
+    """Were the node to vanish, its locks would stay for hours."""
     shown = "SELECT current_setting('idle_in_transaction_session_timeout'), current_setting('statement_timeout')"
     async with pool.transaction() as connection:
         assert [tuple(row) for row in await connection.fetch(shown)] == [("10s", "31s")]
-    assert [tuple(row) for row in await pool.fetch(shown)] == [("10s", "0")]
+
+
+@pytest.mark.parametrize("setting", ["statement_timeout", "lock_timeout"])
+async def test_the_operators_time_limit_applies_to_single_reads_only(database: str, setting: str) -> None:
+    admin = await asyncpg.connect(database)
+    await admin.execute(f"ALTER DATABASE {await admin.fetchval('SELECT current_database()')} SET {setting} = '7s'")
+    await admin.close()
+    pool = await Pool.open(database, place="PostgreSQL", settings=PostgresSettings(database))
+    try:
+        shown = f"SELECT current_setting('{setting}')"
+        async with pool.transaction() as connection:
+            assert await connection.fetchval(shown) == ("31s" if setting == "statement_timeout" else "0")
+        assert [tuple(row) for row in await pool.fetch(shown)] == [("7s",)]
+    finally:
+        await pool.close()
+
+
+async def test_a_transaction_of_a_direct_session_sets_nothing(pool: Pool) -> None:
+    async with pool.transaction() as connection:
+        pass
+    sent = []
+    with connection.query_logger(lambda logged: sent.append(logged.query)):
+        async with pool.transaction():
+            pass
+        await asyncio.sleep(0)
+    assert sent == ["BEGIN ISOLATION LEVEL READ COMMITTED;", "COMMIT"]
 
 
 async def test_a_transaction_the_server_gave_up_may_be_tried_again(pool: Pool) -> None:

@@ -81,7 +81,7 @@ async def test_a_holder_that_runs_a_long_statement_is_left_alone(database, conne
     working = asyncio.create_task(holder.execute(begin("t1") + "; SELECT pg_sleep(300)"))
     await until_waiting(observer, holder, "PgSleep")
     store = await PostgresStorage.open(PostgresSettings(database))
-    store._pools.writer._statement_ms = 300
+    store._pools.writer._begin = lambda *_: "BEGIN; SET LOCAL statement_timeout = 300"
     with pytest.raises(Unavailable, match="ended the statement"):
         await write_to(store, "t1", [Changeset(tuples(ANN))])
     await store.close()

@@ -9,7 +9,7 @@ import pytest
 from ringward.model.errors import DeadlineExceeded, Unavailable
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.pool import pools
+from ringward.storage.postgres.pool import sessions
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.write.locks import lock_statement, locks_on_tenant
@@ -93,7 +93,7 @@ async def test_long_deletions_hold_up_no_other_tenant(open_store, connection, ki
 @pytest.mark.parametrize("kind", ["tenant", "filter"])
 async def test_a_deletion_outlasts_the_time_limit(store, open_store, connection, monkeypatch, kind, slow):
     await write_to(store, "big", grants(1, 1001))
-    monkeypatch.setattr(pools, "_LATER_S", 0)
+    monkeypatch.setattr(sessions, "_LATER_S", 0)
     hurried = await open_store(statement_timeout_s=2)
     await connection.execute(_HOLD.format(slow))
     deleting = deletion(hurried, "big", kind)
