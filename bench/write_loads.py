@@ -127,6 +127,9 @@ class ImportLoad:
 
     async def verify(self) -> None:
         """Raise RequestFailed unless the system has exactly the imported rows, or NotStarted if it cannot count."""
+        if self._database:
+            # Without statistics, SpiceDB's count takes several times as long as its import.
+            await asyncio.to_thread(self._database.server.execute, "ANALYZE", self._database.name)
         stored = await self._import.count(self._within_s)
         if stored != self._rows:
             raise RequestFailed(WRONG, f"{self._rows} rows were imported, but {stored} are stored")
