@@ -14,6 +14,7 @@ from ringward.model.errors import ErrorCode, LimitExceeded, NotFound, OutcomeUnk
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, RequiredSchema
+from ringward.storage.postgres.pool import sessions
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
@@ -179,11 +180,13 @@ async def test_locks_are_taken_in_ascending_order(pool: Pool, raw: asyncpg.Conne
 
 
 @pytest.mark.slow
-async def test_the_server_limits_the_wait_for_locks_sent_with_begin(database: str, raw: asyncpg.Connection) -> None:
+async def test_the_server_limits_the_wait_for_locks_sent_with_begin(database, raw, monkeypatch):
     """The limit must hold without the driver's timer, since the node may be gone."""
     await raw.execute("SELECT pg_advisory_lock(1)")
-    connections = IdleConnections(database, PostgresSettings(database))
-    pool = Pool(connections, place="PostgreSQL", settings=PostgresSettings(database, statement_timeout_s=0.01))
+    settings = PostgresSettings(database)
+    # The server's limit is then one second, and comes long before the driver's.
+    monkeypatch.setattr(sessions, "_LATER_S", 1 - settings.statement_timeout_s)
+    pool = Pool(IdleConnections(database, settings), place="PostgreSQL", settings=settings)
     with pytest.raises(Unavailable, match="ended the statement"):
         await writer_of(pool, Pauses()).run(stored, Locks([1], [False]))
     await pool.close()
