@@ -122,9 +122,11 @@ class _HistoryScan:
         if any("\0" in value for value in (*self._key.values(), *self._others.values())):
             return _ScannedRows(rows, None)  # no stored text has NUL
         max_scanned = min(limit * _SCANNED_ROWS_PER_ENTRY, _MAX_SCANNED_ROWS)
-        max_windows = max(1, max_scanned // self._table.window_rows)
-        for _ in range(max_windows):
-            end = await self._window_end(start)
+        full = self._table.window_rows
+        # The first window is short. Where most rows match, finding the end of a full one costs more than the page.
+        windows = [min(limit, full), *[full] * max(1, max_scanned // full)]
+        for size in windows:
+            end = await self._window_end(start, size)
             while True:
                 wanted = min(limit - len(rows), self._table.max_rows)
                 part = await self._matches(start, end or self._end, wanted)
@@ -139,14 +141,13 @@ class _HistoryScan:
             start = HistoryPosition(end.time, end.id - 1)
         return _ScannedRows(rows, start)
 
-    async def _window_end(self, start: HistoryPosition) -> HistoryPosition | None:
-        """Return the last position of the window that begins at ``start``; None if it reaches the end of the scan."""
+    async def _window_end(self, start: HistoryPosition, size: int) -> HistoryPosition | None:
+        """Return the last position of ``size`` rows from ``start`` on; None if they reach the end of the scan."""
         if not self._others and not self._tests:
             return None  # every row matches
         statement = self._select("changed_at, id", self._key, ())
-        rows = await self._table.fetch(
-            f"{statement} LIMIT 1 OFFSET {self._table.window_rows - 1:d}", (*start, *self._end, *self._key.values())
-        )
+        arguments = (*start, *self._end, *self._key.values(), size - 1)
+        rows = await self._table.fetch(f"{statement} LIMIT 1 OFFSET ${len(arguments)}", arguments)
         return HistoryPosition(*rows[0]) if rows else None
 
     async def _matches(self, start: HistoryPosition, end: HistoryPosition, limit: int) -> Sequence[Sequence[Any]]:

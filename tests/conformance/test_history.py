@@ -10,8 +10,8 @@ import pytest
 from ringward.model.errors import Conflict, InvalidRequest, NotFound
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.model.periods import Period
-from ringward.storage.history import pages
 from ringward.storage.base import Bundle, Changeset, RequiredSchema, SchemaRecord, Tenant
+from ringward.storage.history import pages
 from ringward.storage.postgres.write.history import PostgresHistory
 from ringward.storage.reads import PageRequest, TupleFilter
 from ringward.storage.sqlite.history import SqliteHistory

@@ -41,7 +41,9 @@ SLOW_S = 1.0
 OPEN_ENDED_RPCS = frozenset({"base.v1.Watch/Watch", "ringward.v1.Feed/Watch", "ringward.v1.Insight/Decisions"})
 """The streams that stay open until the client or the node ends them."""
 
-_LONG_RPCS = frozenset({"ringward.v1.Playground/Validate", "ringward.v1.Insight/CompareSchema", "ringward.v1.Undo/Plan"})
+_LONG_RPCS = frozenset(
+    {"ringward.v1.Playground/Validate", "ringward.v1.Insight/CompareSchema", "ringward.v1.Undo/Plan"}
+)
 _CHECK_PREFIXES = ("base.v1.Permission/", "ringward.v1.Checks/", "ringward.v1.Lookup/", "access/v1/")
 _WRITE_RPCS = frozenset(
     {
