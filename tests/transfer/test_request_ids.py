@@ -96,6 +96,20 @@ def test_the_undo_of_another_id_or_tenant_leaves_the_progress(ringward, table):
     assert "going on behind line 3" in ringward("import", table).stderr
 
 
+@pytest.mark.parametrize("is_deleted", [True, False])
+def test_an_import_begins_anew_only_if_its_tenant_was_deleted(run, ringward, table, is_deleted):
+    with interrupted(after=2):
+        [first] = undo_commands(ringward("import", table, "--calls", "1", code=130).stderr)
+    place = first[3:]
+    if is_deleted:
+        assert run("tenant", "delete", first[4], "--yes", *first[5:]).exit_code == 0
+    assert run("schema", "write", "-", *place, stdin=f"{SCHEMA} entity other {{}}").exit_code == 0
+    errors = ringward("import", table).stderr
+    assert ringward("data", "count", "document").stdout.strip() == "6"
+    assert ("begins anew, since the tenant was deleted" in errors) == is_deleted
+    assert (printed_id(errors) != first[2]) == is_deleted
+
+
 def test_progress_without_an_id_is_resumed_with_a_warning(ringward, table):
     with interrupted(after=2):
         ringward("import", table, "--calls", "1", code=130)

@@ -163,23 +163,33 @@ class SavedRequestId:
         subject: Identifies the import, as for ``ImportLog``.
         version: The version of the source. An id that was saved for another version is discarded.
         tenant: The tenant that gets the rows; empty if there are several.
+        schema_versions: That tenant's schema versions, if they are known. One of them is saved with the id.
 
     Attributes:
         is_kept: Whether ``choose`` has returned the id of an earlier run.
     """
 
-    def __init__(self, subject: Sequence[object], version: object, *, tenant: str = "") -> None:
+    def __init__(
+        self, subject: Sequence[object], version: object, *, tenant: str = "", schema_versions: Sequence[str] = ()
+    ) -> None:
         self.is_kept = False
         self._tenant = tenant
+        self._schema_versions = schema_versions
         self._file = state_file(subject).with_suffix(".id")
         self._version = json.dumps(version, default=str)
 
+    def was_tenant_deleted(self) -> bool:
+        """Return whether the tenant has lost a schema version that it had in an unfinished earlier run."""
+        earlier = self._load("schema_version")
+        return bool(earlier) and earlier not in self._schema_versions
+
     def choose(self, new_id: str, *, from_start: bool) -> str:
         """Return the id of an unfinished earlier run; without one, or if ``from_start``, save and return the new id."""
-        earlier_id = "" if from_start else self._load()
+        earlier_id = "" if from_start else usable_id(self._load("request_id"))
         self.is_kept = bool(earlier_id)
         if not earlier_id:
-            save_state(self._file, {"request_id": new_id, "tenant": self._tenant, "version": self._version})
+            target = {"tenant": self._tenant, "schema_version": max(self._schema_versions, default="")}
+            save_state(self._file, {"request_id": new_id, **target, "version": self._version})
         return earlier_id or new_id
 
     def finish(self) -> None:
@@ -187,11 +197,11 @@ class SavedRequestId:
         with suppress(OSError):
             self._file.unlink()
 
-    def _load(self) -> str:
+    def _load(self, key: str) -> str:
         with suppress(OSError, ValueError, KeyError, TypeError):
             saved = parse_json(self._file.read_text("utf-8"))
             if saved["version"] == self._version:
-                return usable_id(str(saved["request_id"]))
+                return str(saved[key])
         return ""
 
 

@@ -24,7 +24,7 @@ from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidSchema, LimitExceeded, RulesUnavailable
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.pages import read_schema
+from ringward.node_access.pages import read_schema, schema_versions
 from ringward.node_access.retries import TRANSIENT
 from ringward.node_access.schema_text import print_definition
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -231,7 +231,7 @@ def _import_one(
         subject = (_absolute_place(place), node.address, node.tenant, options_text, rejected.absolute(), dry_run)
         version = [_size_and_mtime(each) for each in files]
         log = ImportLog(subject, version, rejected)
-        saved_id = SavedRequestId(subject, version, tenant=node.tenant)
+        saved_id = SavedRequestId(subject, version, tenant=node.tenant, schema_versions=schema_versions(node))
         # A stream cannot be resumed: nothing shows that it has the same content as last time.
         is_piped = any(each.path is None for each in files)
         client = _resume(node, log, saved_id, from_start=from_start or dry_run or is_piped)
@@ -257,6 +257,9 @@ def _import_one(
 
 def _resume(node: NodeClient, log: ImportLog, saved_id: SavedRequestId, *, from_start: bool) -> NodeClient:
     """Load the progress of an unfinished run, or begin anew, and return a client with the import's request id."""
+    if not from_start and saved_id.was_tenant_deleted():
+        say("the import begins anew, since the tenant was deleted after its last run", is_error=True)
+        from_start = True
     if from_start:
         log.begin_anew()
     elif log.resume():
