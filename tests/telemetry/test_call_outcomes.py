@@ -38,7 +38,7 @@ def test_writes_are_the_rpcs_that_change_what_is_stored():
     roles = (Role.WRITE_DATA, Role.WRITE_SCHEMA, Role.ADMIN)
     assert writes == {name for name in RPCS if REQUIREMENTS[f"/{name}"].role in roles}
     assert writes == {name for name, rpc in RPCS.items() if rpc.writes}
-    services = {"Data", "Changes", "Schema", "Tenancy", "Bundle", "Erasure", "Backup"}
+    services = {"Data", "Changes", "Schema", "Tenancy", "Bundle", "Erasure", "Backup", "Undo"}
     assert {RPCS[name].descriptor.containing_service.name for name in writes} == services
 
 
