@@ -40,9 +40,11 @@ async def expect_verdict(page, title):
 
 async def keep_calling(client):
     """Many checks, and a few writes."""
+    # Without a deadline, a write that waits for a standby would fail only at the node's limit of 30 s.
+    hurried = client.within(5)
     while True:
         with suppress(grpc.aio.AioRpcError):
-            await client.write("doc:a#viewer@user:ann")
+            await hurried.write("doc:a#viewer@user:ann")
         for _ in range(20):
             await client.can("doc:b#viewer@user:ann")
         await asyncio.sleep(0.1)
