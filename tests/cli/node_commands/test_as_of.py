@@ -1,7 +1,6 @@
 """Commands with --as-of answer for a past moment or fail, and never answer for the present."""
 
 import json
-from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 
 import grpc
@@ -11,6 +10,7 @@ from ringward.node_access.connection import NodeAccess, connected
 from ringward.node_access.pages import read_schema
 from ringward.node_access.past import PastClient
 from ringward.proto.ringward.v1.past_pb2 import PastRequest, PastResponse
+from tests.cli.node_commands.stand_ins import serving
 from tests.support.commands import SCHEMA
 
 ANSWERS = {
@@ -55,12 +55,9 @@ class RecordingNode(grpc.GenericRpcHandler):
 @pytest.fixture
 def fake():
     node = RecordingNode()
-    with ThreadPoolExecutor(2) as threads:
-        server = grpc.server(threads, [node])
-        node.address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
-        server.start()
+    with serving(node) as address:
+        node.address = address
         yield node
-        server.stop(0).wait()
 
 
 @pytest.mark.parametrize("command", ANSWERS)

@@ -3,7 +3,6 @@
 import signal
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
 import grpc
@@ -11,6 +10,7 @@ import pytest
 from rich.console import Console
 
 from ringward.cli import progress
+from tests.cli.node_commands.stand_ins import serving
 
 DELETIONS = ["tenant delete acme", "data delete document", "data apply --delete document:1", "erase user:zoe"]
 _YEAR_S = 365 * 86400
@@ -39,13 +39,10 @@ class SlowNode(grpc.GenericRpcHandler):
 @pytest.fixture
 def node():
     node = SlowNode()
-    with ThreadPoolExecutor(2) as threads:
-        server = grpc.server(threads, [node])
-        node.at = ("--address", f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
-        server.start()
+    with serving(node) as address:
+        node.at = ("--address", address)
         yield node
         node.released.set()
-        server.stop(0).wait()
 
 
 @pytest.mark.parametrize("command", DELETIONS)

@@ -8,7 +8,6 @@ import shlex
 import signal
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from threading import Event
 
@@ -16,6 +15,7 @@ import grpc
 import pytest
 
 from ringward.proto.ringward.v1 import undo_pb2 as pb
+from tests.cli.node_commands.stand_ins import serving
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until
 
@@ -175,12 +175,9 @@ class ScriptedNode(grpc.GenericRpcHandler):
 @pytest.fixture
 def fake():
     node = ScriptedNode()
-    with ThreadPoolExecutor(2) as threads:
-        server = grpc.server(threads, [node])
-        node.undo = ("undo", "--yes", "--address", f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
-        server.start()
+    with serving(node) as address:
+        node.undo = ("undo", "--yes", "--address", address)
         yield node
-        server.stop(0).wait()
 
 
 @pytest.mark.parametrize(

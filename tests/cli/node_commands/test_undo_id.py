@@ -3,12 +3,12 @@
 import json
 import re
 import shlex
-from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
 
 from ringward.proto.base.v1 import service_pb2 as pb
+from tests.cli.node_commands.stand_ins import serving
 from tests.support.commands import SCHEMA
 from tests.support.permify import permify_token
 from tests.support.processes import free_ports
@@ -42,12 +42,9 @@ class StandIn(grpc.GenericRpcHandler):
 @pytest.fixture
 def stand_in():
     handler = StandIn()
-    with ThreadPoolExecutor(2) as threads:
-        server = grpc.server(threads, [handler])
-        handler.at = ("--address", f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
-        server.start()
+    with serving(handler) as address:
+        handler.at = ("--address", address)
         yield handler
-        server.stop(0).wait()
 
 
 @pytest.mark.parametrize(
