@@ -367,3 +367,12 @@ def expansion_to_proto(expansion: Expansion) -> pb.Expand:
             packed = {name: value_to_any(value) for name, value in values.items()}
             message.leaf.values.CopyFrom(pb.Values(values=packed))
     return message
+
+
+def varint(number: int) -> bytes:
+    """Encode a protobuf varint: seven bits in each byte, lowest first; the eighth bit says that more follow."""
+    digits = bytearray()
+    while higher := number >> 7:
+        digits.append(number & 0x7F | 0x80)
+        number = higher
+    return bytes([*digits, number])

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
-from ringward.convert import attribute_to_proto, fill_period, fill_tuple, tuple_to_proto
+from ringward.convert import attribute_to_proto, fill_period, fill_tuple, tuple_to_proto, varint
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
@@ -138,12 +138,8 @@ def _text_field(number: int, text: str) -> bytes:
 
 
 def _field_start(number: int, size: int) -> bytes:
-    """Return the tag of a length-delimited field with a number below 16, and its length as a varint."""
-    start = [number << 3 | 2]
-    while size > 0x7F:
-        start.append(size & 0x7F | 0x80)
-        size >>= 7
-    return bytes([*start, size])
+    """Return the tag of a length-delimited field, and its length."""
+    return varint(number << 3 | 2) + varint(size)
 
 
 def _filters(pattern: DataPattern) -> list[pb.DataFilter]:

@@ -8,7 +8,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault, name_fault
 from ringward.model.periods import Relationship, parse_relationship
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.proto.base.v1 import base_pb2 as pb
 
 DataItem = Relationship | Attribute
@@ -37,6 +37,14 @@ def parse_stored(text: str) -> Stored:
 def without_times(item: DataItem) -> Stored:
     """Return an item without its times."""
     return item.key if isinstance(item, Relationship) else item
+
+
+def shape_of(item: Stored) -> tuple[object, ...]:
+    """Return the parts of an item that decide whether a schema admits it."""
+    if isinstance(item, Attribute):
+        return item.entity_type, item.name, item.value.kind
+    entity_type, _, relation, subject_type, subject_id, subject_relation = item
+    return entity_type, relation, subject_type, subject_relation, subject_id == WILDCARD
 
 
 def wildcard_note(text: str) -> str:

@@ -12,9 +12,9 @@ import grpc
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
-from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.model.tuples import RelationTuple
 from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.data_text import DataItem, DataPattern, Stored, without_times
+from ringward.node_access.data_text import DataItem, DataPattern, Stored, shape_of, without_times
 from ringward.node_access.feed import item_of, stores_times
 from ringward.node_access.pages import read_items, schema_versions
 from ringward.node_access.retries import RetryingCaller
@@ -144,7 +144,7 @@ class ChangeCopier:
         # A copy that lags behind a schema change meets many such items, and the search costs several calls for each.
         by_version: defaultdict[str, list[DataItem]] = defaultdict(list)
         for item in items:
-            by_version[self._pinned.get(_shape_of(item), "")].append(item)
+            by_version[self._pinned.get(shape_of(without_times(item)), "")].append(item)
         for version, group in by_version.items():
             if refusal := self._try_write(group, version):
                 self._write_refused(group, refusal)
@@ -157,7 +157,7 @@ class ChangeCopier:
             return
         for version in self._versions:
             if not self._try_write(items, version):
-                self._pinned[_shape_of(items[0])] = version
+                self._pinned[shape_of(without_times(items[0]))] = version
                 return
         self.refused += 1
         can_follow_schemas = self._is_ringward and not self._schemas
@@ -185,11 +185,3 @@ class ChangeCopier:
     def _wait_for(self, item: Relationship) -> None:
         self.waiting[item.key] = item
         _log.warning(f"{self._target.address} cannot keep the times of {item}: they apply only while this copy runs")
-
-
-def _shape_of(item: DataItem) -> tuple[object, ...]:
-    """Return the parts of an item that decide whether a schema admits it."""
-    if isinstance(item, Attribute):
-        return item.entity_type, item.name, item.value.kind
-    key = item.key
-    return key.entity_type, key.relation, key.subject_type, key.subject_relation, key.subject_id == WILDCARD

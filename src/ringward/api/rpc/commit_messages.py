@@ -23,7 +23,7 @@ from weakref import WeakValueDictionary
 from ringward.api.limits.send_budget import SMALL_RESPONSE_BYTES, LargeResponse, StreamAllowance
 from ringward.api.rpc.pages import MAX_RESPONSE_BYTES
 from ringward.cluster.invoker.single_flight import SingleFlight
-from ringward.convert import attribute_to_proto, fill_period, fill_tuple
+from ringward.convert import attribute_to_proto, fill_period, fill_tuple, varint
 from ringward.model.periods import Relationship
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import RelationTuple
@@ -228,20 +228,11 @@ def _response(
     fields = [DataChanges(snap_token=token).SerializeToString(), *chunks]
     if kind is FeedResponse and not is_last:
         fields.append(_INCOMPLETE)
-    raw = b"".join([_CHANGES_TAG, _varint(sum(map(len, fields))), *fields])
+    raw = b"".join([_CHANGES_TAG, varint(sum(map(len, fields))), *fields])
     if len(raw) > SMALL_RESPONSE_BYTES:
         return LargeResponse(kind, raw, room)
     room.release()
     return kind.FromString(raw)
-
-
-def _varint(number: int) -> bytes:
-    """Encode a protobuf varint: seven bits in each byte, lowest first; the eighth bit says that more follow."""
-    digits = bytearray()
-    while higher := number >> 7:
-        digits.append(number & 0x7F | 0x80)
-        number = higher
-    return bytes([*digits, number])
 
 
 def _encoded(kind: type[Response], changes: Sequence[Change]) -> Sequence[bytes]:

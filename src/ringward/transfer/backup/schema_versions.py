@@ -16,11 +16,10 @@ from functools import lru_cache
 from ringward.api.convert_schema import schema_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.errors import AuthzError, InvalidSchema, LimitExceeded
-from ringward.model.periods import Relationship
-from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.model.tuples import RelationTuple
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.change_request import PatternChange
-from ringward.node_access.data_text import DataItem, Stored
+from ringward.node_access.data_text import DataItem, Stored, shape_of, without_times
 from ringward.node_access.schema_text import print_definition
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
@@ -59,7 +58,7 @@ class VersionRules(RowRules):
 
     def version_for(self, item: DataItem) -> str:
         """Return the id of the newest version that admits the item, or "" if none does."""
-        return self._admission(item.key if isinstance(item, Relationship) else item)[0]
+        return self._admission(without_times(item))[0]
 
     def _fault_of_shape(self, item: RelationTuple) -> str:
         return super()._fault_of_shape(item) or self._admission(item)[1]
@@ -74,11 +73,7 @@ class VersionRules(RowRules):
         The result does not depend on the item's ids or value, apart from a wildcard and the value's kind, so it is
         cached.
         """
-        if isinstance(item, RelationTuple):
-            entity_type, _, relation, subject_type, subject_id, subject_relation = item
-            shape: tuple[object, ...] = (entity_type, relation, subject_type, subject_relation, subject_id == WILDCARD)
-        else:
-            shape = (item.entity_type, item.name, item.value.kind)
+        shape = shape_of(item)
         found = self._admissions.get(shape)
         if found is None:
             found = self._search(item)
