@@ -69,6 +69,13 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.DURATION,
         "0s",
     ),
+    Setting(
+        "server.stop_with_stdin",
+        "Stop when standard input ends, so that a node never outlives the test run that holds the other end of the "
+        "pipe.",
+        ValueKind.SWITCH,
+        "false",
+    ),
     Setting("server.grpc.port", "Port for gRPC; 0 picks a free one.", ValueKind.PORT, "3478"),
     Setting(
         "server.grpc.transport",

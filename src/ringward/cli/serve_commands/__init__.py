@@ -6,6 +6,7 @@ serve.py            serve
 show_config.py      config
 setting_options.py  makes the options from the table in config/settings_table.py
 hangup.py           keeps SIGHUP from ending a node
+stdin.py            notices the end of standard input
 
 Start at serve.py.
 """

@@ -22,6 +22,7 @@ from ringward.cli.running import (
 )
 from ringward.cli.serve_commands.hangup import on_hangup
 from ringward.cli.serve_commands.setting_options import SettingsCommand, configuration_of
+from ringward.cli.serve_commands.stdin import on_end_of_stdin
 from ringward.cli.terminal import give_up, require_unix, say, takes_colour
 from ringward.config.loading import Configuration, InvalidConfiguration, node_settings
 from ringward.config.security_checks import open_to_all
@@ -133,12 +134,19 @@ def _grpcurl_options(node: Node) -> str:
     return f"{encryption} -H 'authorization: Bearer TOKEN'" if node.asks_for_tokens else encryption
 
 
+def _stop_for_stdin(stop: asyncio.Event) -> None:
+    structlog.get_logger().info("stopping: standard input has ended, and server.stop_with_stdin is set")
+    stop.set()
+
+
 async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogTap | None, stop: asyncio.Event) -> None:
     log = structlog.get_logger()
     for warning in configuration.warnings:
         log.warning(warning)
     if not HAS_CEL:
         log.warning(NO_CEL)
+    if configuration.values["server.stop_with_stdin"]:
+        on_end_of_stdin(partial(_stop_for_stdin, stop))
     async with AsyncExitStack() as stack:
         try:
             async with cancel_on(stop):
