@@ -1,11 +1,16 @@
-"""Runs OpenFGA, translates schemas to its models, and encodes requests of its HTTP API, which its SDK uses as well."""
+"""Runs OpenFGA, translates schemas to its models, and encodes its requests.
+
+An OpenFGA that the benchmark starts is measured over gRPC, like the other systems. Of one that already runs, only the
+HTTP address is known, so it is measured over HTTP. Both get their stores and models over HTTP, through OpenFGA's SDK.
+"""
 
 from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Literal
 
@@ -29,7 +34,8 @@ from ringward.bench.operations import (
     Write,
     only_message,
 )
-from ringward.bench.systems.connections import connect_http
+from ringward.bench.systems.connections import connect_grpc, connect_http
+from ringward.bench.systems.openfga_grpc import SERVICE, decode_response, encode_request
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, store
 from ringward.local.ports import free_port
 from ringward.model.tuples import RelationTuple
@@ -60,29 +66,33 @@ _SETTINGS = {
     "OPENFGA_REQUEST_TIMEOUT": "120s",
     "OPENFGA_RESOLVE_NODE_LIMIT": "100",
 }
+_HTTP_PATHS = {"Check": "check", "ListObjects": "list-objects", "Write": "write"}
 
 
 def openfga(where: Path | str) -> PeerProgram:
-    """Return the system for OpenFGA, given its program or the address of a running server."""
+    """Return the system for OpenFGA, given its program or the HTTP address of a running server."""
+    grpc_address = f"127.0.0.1:{free_port()}" if isinstance(where, Path) else None
     return PeerProgram(
         name="openfga",
         where=where,
-        note="over HTTP; its caches are turned on, for 200 000 entries and 600 s; PostgreSQL, 20 connections",
+        note="its caches are turned on, for 200 000 entries and 600 s; PostgreSQL, 20 connections",
         module="github.com/openfga/openfga",
         migrate=("migrate",),
-        serve=("run", "--http-addr=127.0.0.1:{port}", f"--grpc-addr=127.0.0.1:{free_port()}"),
+        serve=("run", "--http-addr=127.0.0.1:{port}", f"--grpc-addr={grpc_address}"),
         environment=_SETTINGS,
-        connect=_connect,
+        connect=partial(_connect, grpc_address),
         cache_metrics=("openfga_check_cache_total_count", "openfga_check_cache_hit_count"),
     )
 
 
 @asynccontextmanager
-async def _connect(address: str, database: BenchDatabase | None) -> AsyncIterator[Load]:
+async def _connect(grpc_address: str | None, address: str, database: BenchDatabase | None) -> AsyncIterator[Load]:
     """Load each dataset into a new store."""
 
     async def load(dataset: Dataset) -> OpenFgaEndpoint:
         endpoint = await _create_store(address, openfga_model(dataset.schema))
+        if grpc_address:
+            endpoint = replace(endpoint, addresses=(grpc_address,), transport="grpc")
         async with endpoint.connect(1) as connection:
             await store(endpoint, connection, dataset, database)
         return endpoint
@@ -117,47 +127,52 @@ class OpenFgaEndpoint:
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """The type of the bodies."""
-        return {"content-type": "application/json"}
+        """The type of HTTP bodies."""
+        return {"content-type": "application/json"} if self.transport == "http" else {}
 
-    def connect(self, connections: int) -> AbstractAsyncContextManager[BenchConnection]:  # noqa: ARG002
-        """Connect by HTTP/1.1, which ignores ``connections``: it needs one for each concurrent request."""
+    def connect(self, connections: int) -> AbstractAsyncContextManager[BenchConnection]:
+        """Connect; HTTP/1.1 ignores ``connections``, since it needs one for each concurrent request."""
+        if self.transport == "grpc":
+            return connect_grpc(self.addresses, connections, self.headers)
         return connect_http(self.addresses, self.headers)
 
     def request(self, operation: Operation) -> Request:
         """Encode an operation."""
-        path, body = _body(operation)
-        encoded = json.dumps({**body, "authorization_model_id": self.model}).encode()
-        return Request(f"/stores/{self.store}/{path}", encoded)
+        method, body = _body(operation)
+        body["authorization_model_id"] = self.model
+        if self.transport == "grpc":
+            return Request(f"{SERVICE}{method}", encode_request(method, {**body, "store_id": self.store}))
+        return Request(f"/stores/{self.store}/{_HTTP_PATHS[method]}", json.dumps(body).encode())
 
     def answer(self, operation: Operation, reply: Reply) -> Answer:
         """Decode the reply to an operation; raise ValueError if it is malformed."""
-        found = json.loads(only_message(reply))
+        method, _ = _body(operation)
+        message = only_message(reply)
+        found = decode_response(method, message) if self.transport == "grpc" else json.loads(message)
         try:
             match operation:
                 case Check():
                     return bool(found["allowed"])
                 case LookupEntities():
                     return frozenset(name.partition(":")[2] for name in found["objects"])
-                case Write():
-                    return None
                 case _:
-                    raise ValueError(f"{type(operation).__name__} is not measured on OpenFGA")
+                    return None
         except (KeyError, TypeError, AttributeError) as error:
             raise ValueError(f"expected a response of {type(operation).__name__}: {found!r:.80}") from error
 
 
 def _body(operation: Operation) -> tuple[str, dict[str, Any]]:
+    """Return the method for an operation, and its request without the store and the model."""
     match operation:
         case Check(question):
             key = {"object": str(question.entity), "relation": question.permission, "user": str(question.subject)}
-            return "check", {"tuple_key": key}
+            return "Check", {"tuple_key": key}
         case LookupEntities(entity_type, permission, subject):
-            return "list-objects", {"type": entity_type, "relation": permission, "user": str(subject)}
+            return "ListObjects", {"type": entity_type, "relation": permission, "user": str(subject)}
         case Write(deletes=RelationTuple() as row):
-            return "write", {"deletes": {"tuple_keys": [_key(row)]}}
+            return "Write", {"deletes": {"tuple_keys": [_key(row)]}}
         case Write(tuples):
-            return "write", {"writes": {"tuple_keys": list(map(_key, tuples)), "on_duplicate": "ignore"}}
+            return "Write", {"writes": {"tuple_keys": list(map(_key, tuples)), "on_duplicate": "ignore"}}
         case _:
             raise ValueError(f"{type(operation).__name__} is not measured on OpenFGA")
 

@@ -1,10 +1,11 @@
-"""OpenFGA is measured through its HTTP API, here served by a fake that answers with Ringward's engine."""
+"""OpenFGA's requests over gRPC, and over HTTP to a fake that answers with Ringward's engine."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -208,6 +209,43 @@ def test_a_verdict_is_compared_with_the_expected_one() -> None:
     check = Check(Question(PLAN, "view", ANN), expected=False)
     assert is_expected(NOWHERE, check, [b'{"allowed": false}'])
     assert not is_expected(NOWHERE, check, [b'{"allowed": true}'])
+
+
+OVER_GRPC = replace(NOWHERE, transport="grpc")
+ROW_KEY = b"\x0a\x29\x0a\x10group:all#member\x12\x06viewer\x1a\x0ddocument:plan"
+
+
+@pytest.mark.parametrize(
+    ("operation", "method", "fields"),
+    [
+        (
+            Check(Question(PLAN, "view", ANN)),
+            "Check",
+            b"\x12\x1f\x0a\x08user:ann\x12\x04view\x1a\x0ddocument:plan\x22\x05model",
+        ),
+        (
+            LookupEntities("document", "view", ANN),
+            "ListObjects",
+            b"\x12\x05model\x1a\x08document\x22\x04view\x2a\x08user:ann",
+        ),
+        (Write((ROW,)), "Write", b"\x12\x33" + ROW_KEY + b"\x12\x06ignore\x22\x05model"),
+        (Write((), deletes=ROW), "Write", b"\x1a\x2b" + ROW_KEY + b"\x22\x05model"),
+    ],
+    ids=["check", "lookup", "write", "delete"],
+)
+def test_grpc_requests_have_the_field_numbers_of_openfga(operation, method, fields):
+    request = OVER_GRPC.request(operation)
+    assert (request.method, request.body) == (f"/openfga.v1.OpenFGAService/{method}", b"\x0a\x05store" + fields)
+
+
+def test_grpc_responses_are_decoded():
+    check = Check(Question(PLAN, "view", ANN))
+    assert OVER_GRPC.answer(check, [b"\x08\x01"]) is True
+    assert OVER_GRPC.answer(check, [b""]) is False
+    lookup = LookupEntities("document", "view", ANN)
+    assert OVER_GRPC.answer(lookup, [b"\x0a\x0ddocument:plan\x0a\x0ddocument:memo"]) == {"plan", "memo"}
+    with pytest.raises(ValueError, match="expected a response of Check"):
+        OVER_GRPC.answer(check, [b"\xff"])
 
 
 def test_the_drive_schema_is_a_model_with_every_relation_and_chains_that_are_flat() -> None:
