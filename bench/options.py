@@ -35,6 +35,7 @@ class BenchOptions:
     warm_up: float = 1.0
     rate: float | None = None
     callers: int | None = None
+    p99: float | None = None
     arrivals: Arrivals = "poisson"
     generators: int = 2
     peaks: bool = True

@@ -26,6 +26,7 @@ from ringward.bench.machine import CpuMeter, idle_s
 from ringward.bench.node_metrics import MetricsUnavailable, read_ring_counts
 from ringward.bench.operations import Answer, BenchEndpoint, Operation, RequestFailed, expected_answer
 from ringward.bench.options import BenchOptions
+from ringward.bench.rate_search import highest_rate
 from ringward.bench.report.figures import row_text
 from ringward.bench.report.overload import CAPACITY_S, overload_sample, overload_schedule
 from ringward.bench.report.scale_out import add_carried
@@ -284,6 +285,12 @@ class Runner:
             schedule = replace(schedule, duration_s=min(options.duration, CAPACITY_S))
         await generator.warm_up(schedule, options.warm_up)
         sample, _ = await self._send_load(self._running[system], generator, self._overhead)
+        if options.p99 and workload.has_rate_search and sample.completed:
+            assert isinstance(generator, LoadGenerator)
+            trial = Schedule(options.duration, arrivals=options.arrivals, seed=turn, min_requests=options.min_requests)
+            ceiling_per_s = sample.completed / sample.elapsed_s
+            rate_per_s = await highest_rate(generator, trial, ceiling_per_s=ceiling_per_s, p99_ms=options.p99)
+            return replace(sample, figures={**sample.figures, "within_p99_per_s": rate_per_s})
         if not workload.offered:
             return sample
         # A capacity that is too low would flatter the system.

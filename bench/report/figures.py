@@ -59,6 +59,7 @@ FIGURES: Mapping[str, Figure] = {
     "standby_cores": Figure("cores used by the standby", 2),
     "standby_proxy_cores": Figure("cores used by the standby's delay proxy", 2),
     "carried": Figure("single nodes carried", 2, more_is_better=True),
+    "within_p99_per_s": Figure("most requests a second within --p99", 0, more_is_better=True),
     "capacity_per_s": Figure("capacity, checks a second", 0, more_is_better=True),
     "goodput": Figure("share of the capacity answered in time", 2, more_is_better=True),
     "refused": Figure("share refused", 3),
@@ -73,6 +74,7 @@ by all systems. ``hit_ratio`` comes from each system's own counters, which for a
 ``round_trips`` exists only for Ringward, and leaves out head reads, since many checks share one.
 """
 
+_MOST_IMPORTANT = ("goodput", "p50_ms", "p99_ms", "per_s", "within_p99_per_s", "items_per_s", "cpu_us")
 _OF_AN_IMPORT = ("items_per_s", "client_cpu_us", "server_cpu_us", "database_cpu_us", "wal_mb", "checkpoints")
 _PERCENTILES = {"p50_ms": 50.0, "p90_ms": 90.0, "p99_ms": 99.0, "p99_9_ms": 99.9, "max_ms": 100.0}
 
@@ -119,7 +121,7 @@ def system_text(row: ResultRow) -> str:
 def row_text(row: ResultRow) -> str:
     """Format the most important figures of a row on one line."""
     medians = medians_of(row)
-    shown = [name for name in ("goodput", "p50_ms", "p99_ms", "per_s", "items_per_s", "cpu_us") if name in medians]
+    shown = [name for name in _MOST_IMPORTANT if name in medians]
     # An import is a single request, so its latency says nothing. It shows where the CPU time goes instead.
     if "client_cpu_us" in medians:
         shown = [name for name in _OF_AN_IMPORT if name in medians]

@@ -60,7 +60,7 @@ def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
     Where repeated checks are measured, h2load measures their highest rate, too, once for each dataset.
 
     Raises:
-        ValueError: A pattern matches no workload.
+        ValueError: A pattern matches no workload, or ``--p99`` applies to none.
     """
     workloads = list(_with_peaks(options))
     for pattern in options.workloads:
@@ -71,6 +71,8 @@ def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
         if any(_matches(workload, pattern) or _matches(origin, pattern) for pattern in options.workloads or ("*",)):
             # Both ``cached`` workloads of a dataset bring the same peak, which is kept once.
             chosen.setdefault(str(workload), workload)
+    if options.p99 and not any(workload.has_rate_search for workload in chosen.values()):
+        raise ValueError("--p99 needs a workload without a rate of its own, such as never-seen")
     return list(chosen.values())
 
 

@@ -91,6 +91,11 @@ class Workload:
         return float(self.parameters.get("offered", 0)) + float(self.parameters.get("quiet", 0))
 
     @property
+    def has_rate_search(self) -> bool:
+        """Whether ``--p99`` applies: our own load generator sends it, and it has no rate of its own."""
+        return self.rate_per_s is None and not self.uses_h2load and not self.measures_loading
+
+    @property
     def needs(self) -> frozenset[Feature]:
         """The features that a system must have to run the workload."""
         needed: dict[Feature, bool] = {

@@ -17,11 +17,13 @@ from ringward.bench.load.latency import percentiles_ms
 from ringward.bench.load.load import Schedule
 from ringward.bench.operations import Dataset, RequestFailed, RequestStyle
 from ringward.bench.options import BenchOptions
+from ringward.bench.report.figures import medians_of
 from ringward.bench.results import BenchRun, Parameter
 from ringward.bench.runner import Runner, schedule_of
 from ringward.bench.systems.system import NotStarted, RunningSystem, StartPostgres
 from ringward.bench.workloads.workload import Workload
 from ringward.cli.bench_commands.bench_run import ProgressBar
+from tests.support.patience import NEVER_S
 from tests.support.stub_system import BROKEN, WRONG, StubEndpoint, StubServer, stub_workload
 
 QUICK = BenchOptions(runs=2, duration=0.15, warm_up=0.05)
@@ -83,6 +85,16 @@ async def test_systems_alternate_in_rotating_order(tmp_path: Path, monkeypatch: 
     assert (session.progress.tasks[0].completed, session.progress.tasks[0].total) == (6, 6)
     assert not any(system.is_running for system in systems)
     assert systems[0].folders != systems[1].folders
+
+
+@pytest.mark.slow
+async def test_a_search_adds_the_highest_rate_to_the_samples_of_a_closed_loop(tmp_path):
+    options = BenchOptions(runs=1, duration=0.1, warm_up=0.0, callers=1, generators=1, p99=NEVER_S * 1e3)
+    session = Session(tmp_path, StubSystem("a"), options=options)
+    await session.run(stub_workload())
+    assert session.problems == []
+    figures = medians_of(session.results.rows[0])
+    assert figures["within_p99_per_s"] == pytest.approx(figures["per_s"] * 15 / 16)
 
 
 async def test_results_have_rows_samples_systems_and_measures(tmp_path: Path) -> None:

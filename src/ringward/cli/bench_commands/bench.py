@@ -29,6 +29,7 @@ Examples:
   ringward bench --openfga ~/go/bin/openfga --check       with OpenFGA, and compare with the built-in targets
   ringward bench -s ringward-postgres-away -w sessions --baseline ../before/.venv/bin/ringward
   ringward bench -s ringward-postgres -w '* schema=*'     all request shapes, on three schemas
+  ringward bench -w never-seen --p99 30                   the most new checks a second with a p99 under 30 ms
   ringward bench --scale-out                              three and six nodes, with and without a ring
   ringward bench --overload --check                       up to three times the capacity, with deadlines
   ringward bench --company --check                        folders shared with 20 000 people, and lists in pages
@@ -169,10 +170,12 @@ def bench() -> None:
     metavar="NAME=VALUE",
     help="Setting of the PostgreSQL server, such as max_wal_size=16GB.",
 )
-@click.option("--openfga", default="", metavar="WHERE", help="OpenFGA: its program, or host:port of a running server.")
-@click.option("--spicedb", default="", metavar="WHERE", help="SpiceDB, likewise.")
+@click.option(
+    "--openfga", default="", metavar="WHERE", help="OpenFGA: its program, or host:port of a running server (HTTP)."
+)
+@click.option("--spicedb", default="", metavar="WHERE", help="SpiceDB, likewise (gRPC).")
 @click.option("--spicedb-key", default="", metavar="KEY", help="Preshared key of a running SpiceDB.")
-@click.option("--permify", default="", metavar="WHERE", help="Permify, likewise.")
+@click.option("--permify", default="", metavar="WHERE", help="Permify, likewise (gRPC).")
 @click.option(
     "--transport", default="", metavar="NAME", help="gRPC transport of Ringward: see `ringward serve --help`."
 )
@@ -200,6 +203,12 @@ def bench() -> None:
     help="Send all workloads at this rate (open loop).",
 )
 @click.option("--callers", type=click.IntRange(1), metavar="N", help="Concurrent callers of closed loops.")
+@click.option(
+    "--p99",
+    type=float,
+    metavar="MS",
+    help="After each sample of a closed loop, search for the highest rate with a p99 under MS.",
+)
 @click.option(
     "--arrivals", type=click.Choice(("poisson", "constant")), default="poisson", help="Arrivals of open loops."
 )
@@ -232,6 +241,7 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     Exit code: 0 if everything was measured and, with --check, every target is met; 1 if not.
     """
     _refuse_conflicts(given)
+    _refuse_bad_p99(given)
     try:
         from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
         from ringward.bench.report import overload, scale_out  # noqa: PLC0415 - see above
@@ -374,6 +384,18 @@ def _refuse_conflicts(given: Mapping[str, Any]) -> None:
     # "not >=" rather than "<", so that nan is refused too.
     if given["cpu_limit"] and not given["cpu_limit"] >= _MIN_CPU_LIMIT:
         raise click.UsageError(f"--cpu-limit must be 0 or at least {_MIN_CPU_LIMIT}, got {given['cpu_limit']}")
+
+
+def _refuse_bad_p99(given: Mapping[str, Any]) -> None:
+    """Raise UsageError if ``--p99`` is no limit, or is given with an option that shapes the load in another way."""
+    if given["p99"] is None:
+        return
+    # "not >" rather than "<=", so that nan is refused too.
+    if not given["p99"] > 0:
+        raise click.UsageError(f"--p99 must be above 0, got {given['p99']}")
+    for name in ("rate", "cpu_limit", "large", "jobs", "writes", "company", "overload", "scale_out"):
+        if given[name]:
+            raise click.UsageError(f"--p99 excludes --{name.replace('_', '-')}")
 
 
 def _give_up_without(error: ModuleNotFoundError) -> NoReturn:
