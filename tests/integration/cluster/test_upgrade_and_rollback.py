@@ -1,0 +1,200 @@
+"""Three nodes go from 0.5.0 to the current release and back, one at a time and under load, and lose nothing."""
+
+import asyncio
+import json
+import re
+from collections import defaultdict
+from contextlib import asynccontextmanager
+
+import asyncpg
+import grpc
+import pytest
+
+from ringward.convert import tuple_from_proto
+from ringward.proto.base.v1 import base_pb2 as base
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.storage.postgres.admin.readiness import APPLIED_STEPS
+from tests.support.client import TENANT
+from tests.support.cluster_load import BALANCED, SCHEMA, client_of, load_on
+from tests.support.eventually import eventually, wait_until
+from tests.support.fleet import ClusterNode, addresses, fleet_of
+from tests.support.patience import PATIENCE_S
+from tests.support.programs import RINGWARD, started
+from tests.support.releases import RELEASE_0_5, program_of
+
+BEFORE = "opq"
+UPGRADED = "abc"
+ROLLED_BACK = "xyz"
+CALLERS = ("first", "second", "third")  # each has one writer and three askers
+LARGE_IMPORT = 10_000  # enough rows for the import to group them, and to write its batches side by side
+
+
+class Rollout:
+    """Replaces nodes, and changes data with the commands of each node's release.
+
+    Attributes:
+        running: The names of the running nodes.
+        changes: For each row that a command has changed, its writes (+) and deletions (-) in order.
+    """
+
+    def __init__(self, fleet, home):
+        self.running = set(BEFORE)
+        self.changes = defaultdict(str)
+        self._fleet = fleet
+        self._home = home
+
+    async def replace(self, leaving, joining, load):
+        assert await asyncio.to_thread(self._fleet[leaving].end) == 0
+        self.running.remove(leaving)
+        await load.goes_on(*CALLERS)
+        self._fleet[joining].start()
+        await self._fleet[joining].serves(members=3)
+        self.running.add(joining)
+        await load.goes_on(*CALLERS, more=100)
+
+        async def is_forwarding():
+            return any(peer.answered for peer in (await self._fleet[joining].report()).peers)
+
+        await eventually(is_forwarding)
+
+    async def run(self, name, *words):
+        """Return the standard output and error of a command that calls a node."""
+        code = RINGWARD if name in UPGRADED else program_of(RELEASE_0_5)
+        with started(*words, "--address", self._fleet[name].client_address, home=self._home, code=code) as process:
+            output, errors = await asyncio.to_thread(process.communicate, timeout=PATIENCE_S)
+        assert process.returncode == 0, errors
+        return output, errors
+
+    async def import_rows(self, name, rows):
+        """Return the import's standard error, which has the command that undoes it."""
+        (self._home / "rows.txt").write_text("\n".join(rows))
+        _, errors = await self.run(name, "import", "rows.txt")
+        await self.expect("+", rows)
+        return errors
+
+    async def undo(self, name, request_id):
+        await self.run(name, "undo", "--request-id", request_id, "--yes")
+
+    async def history(self, name, *options):
+        """Return the entries of relationships, oldest first."""
+        output, _ = await self.run(name, "history", "--kind=relationship", "--limit=0", "--output=jsonl", *options)
+        return [json.loads(line) for line in reversed(output.splitlines())]
+
+    async def expect(self, sign, rows):
+        """Record an acknowledged change, and see that every running node answers accordingly."""
+        for row in rows:
+            self.changes[row] += sign
+        for name in self.running:
+            async with client_of(self._fleet[name].client_address) as client:
+                for row in rows[:: len(rows) // 20]:
+                    assert await client.can(row.replace("#viewer@", "#view@")) == (sign == "+"), (name, row)
+
+
+def viewers(prefix, count):
+    return [f"doc:{prefix}{number // 100}#viewer@user:v{number % 100}" for number in range(count)]
+
+
+def changes_of(load):
+    """Return the acknowledged writes and deletions of the load's rows."""
+    changes = {f"group:users#member@user:u{number}": "+" for number in range(6)}
+    for group in load.groups:
+        changes |= {f"doc:{group.name}-{number}#viewer@group:{group.name}#member": "+" for number in range(6)}
+        if group.changes:
+            changes[f"group:{group.name}#member@group:users#member"] = ("+-" * group.changes)[: group.changes]
+    return changes
+
+
+@asynccontextmanager
+async def watching(target, since):
+    """Yield the changes of each row as Watch sends them. If its node stops, the watch resumes on another."""
+    changes = defaultdict(str)
+
+    async def follow(watch, token):
+        while True:
+            try:
+                async for message in watch(pb.WatchRequest(tenant_id=TENANT, snap_token=token), wait_for_ready=True):
+                    token = message.changes.snap_token
+                    for change in message.changes.data_changes:
+                        is_write = change.operation == base.DataChange.OPERATION_CREATE
+                        changes[str(tuple_from_proto(change.tuple))] += "+" if is_write else "-"
+            except grpc.aio.AioRpcError as error:
+                if error.code() is not grpc.StatusCode.UNAVAILABLE:
+                    raise
+
+    async with grpc.aio.insecure_channel(target, BALANCED) as channel, asyncio.TaskGroup() as group:
+        watch = channel.unary_stream(
+            "/base.v1.Watch/Watch", pb.WatchRequest.SerializeToString, pb.WatchResponse.FromString
+        )
+        follower = group.create_task(follow(watch, since))
+        yield changes
+        follower.cancel()
+
+
+async def migration_of(uri):
+    connection = await asyncpg.connect(uri)
+    try:
+        return max(int(row[0]) for row in await connection.fetch(APPLIED_STEPS))
+    finally:
+        await connection.close()
+
+
+@pytest.mark.extended  # starts nine nodes
+async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_path):
+    database = "upgrade_and_rollback"
+    databases.server.execute(f"CREATE DATABASE {database}")  # those of new() have all migrations already
+    uri = databases.server.uri(database)
+    options = (f"--database-uri={uri}", "--server-drain-delay=2s", "--service-watch-enabled")
+    nodes = [ClusterNode(name, tmp_path, *options, program=program_of(RELEASE_0_5)) for name in BEFORE + ROLLED_BACK]
+    nodes += [ClusterNode(name, tmp_path, *options) for name in UPGRADED]
+    with fleet_of(nodes) as fleet:
+        await fleet.begins_anew(BEFORE)
+        assert await migration_of(uri) == 8
+        rollout = Rollout(fleet, tmp_path)
+        target = "ipv4:" + ",".join(addresses(fleet, BEFORE + UPGRADED + ROLLED_BACK).values())
+        async with client_of(fleet["o"].client_address) as client:
+            await client.write_schema(SCHEMA)
+            beginning = await client.write()
+
+        async with watching(target, beginning) as watched:
+            async with load_on(dict.fromkeys(CALLERS, target), *BALANCED) as load:
+                old_rows = viewers("old", 100)
+                await rollout.import_rows("o", old_rows)
+                before_mistake, _ = await rollout.run("o", "data", "token")
+                await rollout.run("o", "data", "delete", "doc:old0", "--yes")
+                await rollout.expect("-", old_rows)
+
+                # Beside two old nodes, the first new one migrates, and looks into and undoes what 0.5.0 did.
+                await rollout.replace("o", "a", load)
+                assert await migration_of(uri) == 9
+                past, _ = await rollout.run("a", "data", "read", "doc:old0", "--as-of", before_mistake.strip())
+                assert sorted(past.split()) == sorted(old_rows)
+                mistake = await rollout.history("a", "doc:old0", "--deleted")
+                await rollout.undo("a", mistake[0]["author"]["request_id"])
+                await rollout.expect("+", old_rows)
+                await rollout.import_rows("a", viewers("large", LARGE_IMPORT))
+                await rollout.replace("p", "b", load)
+                await rollout.replace("q", "c", load)
+
+                wrong_rows = viewers("wrong", 500)
+                hint = await rollout.import_rows("b", wrong_rows)
+                await rollout.undo("c", re.search(r"undo --request-id (\S+)", hint)[1])
+                await rollout.expect("-", wrong_rows)
+
+                for leaving, joining in zip(UPGRADED, ROLLED_BACK, strict=True):
+                    await rollout.replace(leaving, joining, load)
+                await rollout.import_rows("x", wrong_rows[:100])
+
+            load.ensure_exact()
+            expected = rollout.changes | changes_of(load)
+            await wait_until(lambda: sum(map(len, watched.values())) >= sum(map(len, expected.values())))
+        assert watched == expected
+
+        recorded = defaultdict(str)
+        for entry in await rollout.history("y"):
+            recorded[entry["item"]] += "+" if entry["operation"] == "HISTORY_OPERATION_WRITE" else "-"
+        assert recorded == expected
+        for name in ROLLED_BACK:
+            stored, _ = await rollout.run(name, "data", "read")
+            assert sorted(stored.split()) == sorted(row for row, signs in expected.items() if signs.endswith("+"))
+        assert not fleet.troubles()
+    databases.remove(database)
