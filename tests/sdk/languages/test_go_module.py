@@ -80,7 +80,7 @@ def test_the_module_has_no_trace_of_the_old_path(checkout, tmp_path):
     release(checkout, MODULE, tmp_path)
     files = {str(each.relative_to(tmp_path / "module")): each for each in (tmp_path / "module").rglob("*.*")}
     assert {"go.mod", "go.sum", "README.md", "internal/wire/wire.pb.go"} <= files.keys()
-    old = re.compile(r"(?<!/)ringward/(internal|integration)|^module ringward|\.\./", re.MULTILINE)
+    old = re.compile(r"(?<!/)ringward/(internal|integration)|^module ringward|^\t\"ringward\"$|\.\./", re.MULTILINE)
     assert [name for name, file in files.items() if old.search(file.read_text())] == []
     assert "exists" in release(checkout, MODULE, tmp_path, check=False).stdout
 
