@@ -200,8 +200,8 @@ class Attempt {
     } catch (cause) {
       // Next.js throws an error with a digest from fetch to stop prerendering a page, and must get it back.
       if (typeof Object(cause).digest === "string") throw cause;
-      // The message of Node.js is always "fetch failed"; its cause says why.
-      const detail = (cause instanceof Error && cause.cause instanceof Error && cause.cause.message) || cause;
+      // The message of Node.js is always "fetch failed"; its cause says why. Under Jest, neither is an `instanceof Error`.
+      const detail = Object(cause).cause?.message || cause;
       throw new Unavailable(`${this.address} cannot be reached: ${detail}`, "UNAVAILABLE", { cause });
     }
   }
