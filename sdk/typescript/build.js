@@ -17,7 +17,8 @@ compile("--module commonjs --moduleResolution bundler --verbatimModuleSyntax fal
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs", "sideEffects": false }\n');
 
 // Two declarations of a class with private fields are incompatible, so both kinds of module share one.
-// drizzle.d.ts stays, since Drizzle has other types for each kind.
-for (const file of readdirSync("dist").filter((name) => name.endsWith(".d.ts") && name !== "drizzle.d.ts")) {
+// drizzle.d.ts stays, since Drizzle has other types for each kind, and testing.d.ts, since `export *` omits a default.
+const kept = ["drizzle.d.ts", "testing.d.ts"];
+for (const file of readdirSync("dist").filter((name) => name.endsWith(".d.ts") && !kept.includes(name))) {
   writeFileSync(`dist/${file}`, `export * from "./cjs/${file.replace(".d.ts", ".js")}";\n`);
 }

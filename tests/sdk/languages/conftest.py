@@ -1,4 +1,4 @@
-"""Nodes that serve gRPC and REST."""
+"""Nodes that serve gRPC and REST, and the packed TypeScript client."""
 
 import json
 from types import SimpleNamespace
@@ -6,6 +6,8 @@ from types import SimpleNamespace
 import pytest
 
 from tests.sdk.languages.player import FILE
+from tests.sdk.languages.toolchains import TYPESCRIPT_DRIVER, built
+from tests.sdk.languages.typescript_projects import TOOLS, copy_of_the_package, pack
 from tests.support.running_node import running_node
 
 
@@ -23,3 +25,12 @@ def secured_node(tmp_path_factory):
     keys = "--authn-enabled", "--authn-method=preshared", "--authn-keys-file=keys.yaml"
     with running_node(*keys, "--server-rate-limit=0", home=home) as addresses:
         yield addresses
+
+
+@pytest.fixture(scope="session")
+def packed(tmp_path_factory):
+    """The packed TypeScript client, made with the compiler that is installed."""
+    built(TYPESCRIPT_DRIVER)
+    folder = copy_of_the_package(tmp_path_factory.mktemp("packed"))
+    (folder / "node_modules").symlink_to(TOOLS.parent)
+    return pack(folder)

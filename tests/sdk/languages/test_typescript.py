@@ -12,12 +12,11 @@ import requests
 import trustme
 import yaml
 
-from ringward.schema.codegen.typescript import render
-from ringward.schema.compiler import compile_schema
 from ringward_client import Client
 from tests.sdk.languages.player import Player
 from tests.sdk.languages.proxies import Faults, rest_proxy
 from tests.sdk.languages.toolchains import TYPESCRIPT, TYPESCRIPT_DRIVER, built, run
+from tests.sdk.languages.typescript_projects import TOOLS, TSC, application, copy_of_the_package, pack
 from tests.support.certificates import Files, issue
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until
@@ -26,8 +25,6 @@ from tests.support.running_node import running_node
 
 pytestmark = pytest.mark.slow
 
-TOOLS = TYPESCRIPT / "node_modules" / ".bin"
-TSC = TOOLS / "tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node"
 # Generating a client needs no schema engine, but Prisma downloads one unless it is given a path.
 OFFLINE = {"PRISMA_SCHEMA_ENGINE_BINARY": shutil.which("true"), "CHECKPOINT_DISABLE": "1"}
 RUNTIMES = {
@@ -63,43 +60,9 @@ def build():
     return built(TYPESCRIPT_DRIVER).parents[1]
 
 
-@pytest.fixture(scope="module")
-def packed(tmp_path_factory):
-    """The packed file, made with the compiler that is installed."""
-    built(TYPESCRIPT_DRIVER)
-    folder = copy_of_the_package(tmp_path_factory.mktemp("packed"))
-    (folder / "node_modules").symlink_to(TOOLS.parent)
-    return pack(folder)
-
-
 @pytest.fixture
 def project(packed, tmp_path):
     return application(tmp_path, packed=packed, tests=TYPESCRIPT / "test")
-
-
-def copy_of_the_package(folder):
-    ignored = shutil.ignore_patterns("node_modules", "build", "dist", "*.tgz")
-    return shutil.copytree(TYPESCRIPT, folder / "package", ignore=ignored)
-
-
-def pack(folder):
-    run("npm", "pack", cwd=folder)
-    [file] = folder.glob("*.tgz")
-    return file
-
-
-def application(folder, *, packed, tests):
-    """An application with the client, the client's development dependencies, and generated types."""
-    shutil.copytree(tests / "project", folder, dirs_exist_ok=True)
-    shutil.copy(tests / "support.ts", folder)
-    package = folder / "node_modules" / "ringward-client"
-    package.mkdir(parents=True)
-    run("tar", "-xf", packed, "--strip-components=1", cwd=package)
-    for each in TOOLS.parent.glob("[!.]*"):
-        (package.parent / each.name).symlink_to(each)
-    (folder / "package.json").write_text('{"type": "module"}')
-    (folder / "schema.ts").write_text(render(compile_schema((folder / "schema.perm").read_text())))
-    return folder
 
 
 def install(folder, *packages, kind="module"):
