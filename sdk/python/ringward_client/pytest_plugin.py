@@ -56,10 +56,14 @@ def ringward_address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     variables = {name: value for name, value in os.environ.items() if not name.startswith(("RINGWARD_", "PERMIFY_"))}
     if max_size := os.environ.get("RINGWARD_SERVICE_SCHEMA_MAX_SIZE"):  # the application's schema may need it
         variables["RINGWARD_SERVICE_SCHEMA_MAX_SIZE"] = max_size
+    # The node ends with its input, a pipe from this process, so it does not outlive a pytest that is killed.
+    # Nodes up to 0.5.0 refuse this setting as a flag or with RINGWARD_, but only warn of an unknown PERMIFY_ variable.
+    variables["PERMIFY_SERVER_STOP_WITH_STDIN"] = "true"
+    command = [*_program(), *_SERVE]
     with (
         (home / "log").open("w") as log,
         subprocess.Popen(  # noqa: S603 - a fixed command
-            [*_program(), *_SERVE], cwd=home, env=variables, stdout=subprocess.PIPE, stderr=log, text=True
+            command, cwd=home, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True
         ) as process,
     ):
         watchdog = Timer(_START_TIMEOUT_S, process.kill)
