@@ -27,13 +27,25 @@ def stuck():
 def test_it(stuck):
     assert False
 """
+SWALLOWS_ITS_TIMEOUT = """
+import signal, time, pytest
+from tests.support import hangs
+
+hangs.GRACE_S = 0.1
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGALRM])
+
+@pytest.mark.timeout(1)
+def test_it():
+    time.sleep(3600)
+"""
 
 
 def run_in_background(source, folder):
     (folder / "test_it.py").write_text(source)
     plugins = ["--disable-plugin-autoload", "-p", "pytest_timeout", "-p", "tests.support.hangs"]
     command = ["sh", "-c", '"$@" & wait', "-", sys.executable, "-m", "pytest", *plugins, "--timeout=300", folder]
-    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True, timeout=PATIENCE_S).stdout
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
+    return subprocess.run(command, cwd=ROOT, check=True, timeout=PATIENCE_S, **pipes).stdout
 
 
 @pytest.mark.extended
@@ -46,3 +58,14 @@ def test_the_teardown_of_a_failed_test_has_a_timeout(tmp_path):
     output = run_in_background(HANGS_AFTER_FAILING, tmp_path)
     assert "1 failed, 1 error" in output
     assert "Timeout (>300.0s)" in output
+
+
+@pytest.mark.extended
+def test_a_test_that_swallows_its_timeout_ends_the_process_just_after_that_timeout(tmp_path):
+    output = run_in_background(SWALLOWS_ITS_TIMEOUT, tmp_path)
+    assert "Timeout (0:00:01.100000)!" in output
+    assert "most recent call first" in output
+
+
+def test_no_fixed_limit_cuts_a_longer_timeout_short(pytestconfig):
+    assert not float(pytestconfig.getini("faulthandler_timeout"))
