@@ -55,7 +55,8 @@ class Relay(grpc.GenericRpcHandler):
         return grpc.unary_unary_rpc_method_handler(unary)
 
     def _pass_on(self, method, request, context):
-        send = partial(self.channel.unary_unary(method), request)
+        trace = [header for header in context.invocation_metadata() if header[0] == "traceparent"]
+        send = partial(self.channel.unary_unary(method), request, metadata=trace)
         try:
             return self.on_apply(send) if method.endswith("/Apply") else send()
         except ConnectionError:

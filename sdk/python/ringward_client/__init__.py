@@ -9,6 +9,7 @@ attributes. The *outbox* copies their changes to Ringward. A *list filter* is an
     the interface     clients.py, values.py, errors.py, typed.py (for generated types), pending.py (a missing await)
     operations        operations.py (checks and lookups), data.py, administration.py, watching.py
     running them      steps.py (retries and paging), connection.py (gRPC channels), tokens.py (bearer tokens)
+    tracing           instrumented.py (streams under OpenTelemetry's instrumentation)
     the wire          contract.py (message classes), encoding.py (values to messages and back)
     declared models   declarations.py, outbox/ (delivers their changes), rows.py (compares), polarity.py (grant or ban)
     list filters      conditions.py, keys.py (ids to column values)

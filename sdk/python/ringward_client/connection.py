@@ -23,6 +23,7 @@ from weakref import WeakSet
 import grpc
 
 from .errors import CallFailed, Unavailable, failure_of
+from .instrumented import InstrumentedStream
 from .steps import Call, Items, Pause, Receive, Steps
 from .tokens import TokenFunction, await_token, fetch_token
 
@@ -44,6 +45,7 @@ _GEVENT_THREADS = 1_000  # one for each connection that a Gunicorn worker accept
 
 T = TypeVar("T")
 Options = Sequence[tuple[str, int | str]]
+Metadata = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,18 +120,40 @@ class Channels:
 
     def __init__(self, access: NodeAccess, options: Options = ()) -> None:
         self._access = access
-        self._options = [*channel_options(access), *options]
+        self._extra_options = options
         # Maps (process id, loop) to a channel and its stubs. The loop is None for the blocking channel.
         self._open: dict[tuple[int, asyncio.AbstractEventLoop | None], tuple[Any, dict[object, Any]]] = {}
+        self._stream_channels: set[Channels] = set()
 
     def stub(self, call: Call, loop: asyncio.AbstractEventLoop | None, kind: str = "unary_unary") -> Any:
         """Return the callable for a method; a blocking one if there is no loop."""
-        key = (os.getpid(), loop)
-        channel, stubs = self._open.get(key) or self._open.setdefault(key, (self._connect(loop), {}))
+        channel, stubs = self._channel_and_stubs(loop)
         if (stub := stubs.get((call.method, call.response))) is None:
             stub = getattr(channel, kind)(call.method, _serialized, call.response.FromString)
             stubs[call.method, call.response] = stub
         return stub
+
+    def stream(self, call: Call, loop: asyncio.AbstractEventLoop | None, metadata: Metadata) -> Any:
+        """Open the stream of a call, without a timeout. The caller must cancel it when it is done."""
+        # gRPC's own channels return streams that can be cancelled; one that instrumentation has wrapped may not.
+        if loop or type(self._channel_and_stubs(None)[0]).__module__ == "grpc._channel":
+            return self.stub(call, loop, "unary_stream")(call.request, metadata=metadata)
+        own = Channels(self._access, self._extra_options)
+        messages = own.stub(call, None, "unary_stream")(call.request, metadata=metadata)
+        self._stream_channels.add(own)
+
+        def close_channel() -> None:
+            self._stream_channels.discard(own)
+            own.close_blocking()
+
+        return InstrumentedStream(messages, close_channel)
+
+    def close_blocking(self) -> None:
+        """Close this process's blocking channel and those of its streams, which cancels their calls."""
+        for each in list(self._stream_channels):
+            each.close_blocking()
+        if channel := self.remove(None):
+            channel.close()
 
     def remove(self, loop: asyncio.AbstractEventLoop | None) -> Any:
         """Remove and return the channel of this process and loop, or None if there is none.
@@ -148,6 +172,10 @@ class Channels:
         """Return whether the parent process had an asyncio channel open when it forked."""
         return any(loop and pid != os.getpid() for pid, loop in list(self._open))
 
+    def _channel_and_stubs(self, loop: asyncio.AbstractEventLoop | None) -> tuple[Any, dict[object, Any]]:
+        key = (os.getpid(), loop)
+        return self._open.get(key) or self._open.setdefault(key, (self._connect(loop), {}))
+
     def _connect(self, loop: asyncio.AbstractEventLoop | None) -> Any:
         if any(each.has_inherited_loop() for each in list(_async_channels)):
             raise RuntimeError("gRPC cannot work after a fork from a running event loop; use the start method 'spawn'")
@@ -157,11 +185,12 @@ class Channels:
         elif _is_patched_by_gevent():
             _cooperate_with_gevent()
         access = self._access
+        options = [*channel_options(access), *self._extra_options]
         library: Any = grpc.aio if loop else grpc
         if not access.is_encrypted:
-            return library.insecure_channel(access.address, self._options)
+            return library.insecure_channel(access.address, options)
         credentials = grpc.ssl_channel_credentials(access.ca, access.key, access.certificate)
-        return library.secure_channel(access.address, credentials, self._options)
+        return library.secure_channel(access.address, credentials, options)
 
 
 _async_channels: WeakSet[Channels] = WeakSet()
@@ -227,7 +256,7 @@ class _ConnectionBase:
                 self.access.address,
             )
 
-    def _metadata_with(self, token: str, reason: str) -> tuple[tuple[str, str], ...]:
+    def _metadata_with(self, token: str, reason: str) -> Metadata:
         headers = {
             "authorization": token and f"Bearer {token}",
             "ringward-change-reason": reason and quote(reason.strip(), safe=" ", errors="surrogateescape"),
@@ -235,7 +264,7 @@ class _ConnectionBase:
         }
         return tuple((name, value) for name, value in headers.items() if value)
 
-    def _metadata_of(self, call: Call, token: str) -> tuple[tuple[str, str], ...]:
+    def _metadata_of(self, call: Call, token: str) -> Metadata:
         metadata = self._metadata
         if token or call.reason:
             metadata = self._metadata_with(token or self.access.token, call.reason or self.access.reason)
@@ -252,7 +281,7 @@ class _ConnectionBase:
 
     def _open(self, call: Call, loop: asyncio.AbstractEventLoop | None, token: str) -> Any:
         """Open the stream of a call, without a timeout."""
-        return self.channels.stub(call, loop, "unary_stream")(call.request, metadata=self._metadata_of(call, token))
+        return self.channels.stream(call, loop, self._metadata_of(call, token))
 
     def _idle_timeout_error(self, step: Receive) -> CallFailed:
         text = f"{self.access.address} sent no heartbeat for {step.idle_s:g} s"
@@ -348,8 +377,7 @@ class Connection(_ConnectionBase):
 
         A later call opens a new channel.
         """
-        if channel := self.channels.remove(None):
-            channel.close()
+        self.channels.close_blocking()
 
 
 class AsyncConnection(_ConnectionBase):
