@@ -3,7 +3,7 @@
 Two nodes serve gRPC from a primary and its standby, which fail over, switch over, crash and lose their connections.
 Each node has its own name for the database; these move at different times. Each grant is changed by one task, while
 others check it without a pause. The normal test run plays a few histories; ``HISTORIES=1000`` before the command plays
-so many, and needs ``--timeout=0 -o faulthandler_timeout=0``.
+so many, and needs ``--timeout=0``.
 """
 
 from __future__ import annotations
