@@ -56,3 +56,8 @@ def test_a_pasted_model_is_pointed_to_import(text):
 def test_the_message_stays_that_of_the_contract():
     assert str(error_of("entity a { relation b: [a] }")) == "1:22: expected next token to be SIGN, got COLON instead"
     assert "schema write FOLDER" in error_of("entity a {}\nextend entity a {}").hint
+
+
+@pytest.mark.parametrize("text", ["schema.perm", "./authz/model.perm\n", r"authz\docs.perm"])
+def test_a_file_name_in_place_of_the_text_is_named(text):
+    assert "pass the file's text" in error_of(text).hint

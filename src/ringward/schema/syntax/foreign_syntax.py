@@ -16,6 +16,7 @@ _LISTED_TARGETS = re.compile(
 _OUTSIDE_ENTITIES = {
     r"\0extend entity\b": "a node stores one plain text; `ringward schema write FOLDER` composes it from such files",
     r"\0import ?[\"'][^\"']*\.perm": "files need no import; give the command their folder, or all of them",
+    r"^ ?\0[\w./\\-]+\.perm ?$": "this is the name of a file; pass the file's text",
     r"\0(?:model|module|schema|type|condition|definition|caveat|partial|import|use|extend type)\b|^ ?\0\{": _IMPORT,
     r"\0#": "a comment begins with //; if this is a model of OpenFGA, `ringward import FILE` translates it",
 }
