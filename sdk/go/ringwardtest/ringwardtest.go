@@ -13,6 +13,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -89,10 +90,35 @@ func (c Config) fill(ctx context.Context, client *ringward.Client) error {
 			return fmt.Errorf("cannot write Config.Schema: %w", err)
 		}
 	}
+	if err := refuseContradictions(c.Rows); err != nil {
+		return err
+	}
 	for rows := range slices.Chunk(c.Rows, maxRowsPerWrite) {
 		if _, err := client.Write(ctx, rows...); err != nil {
 			return fmt.Errorf("cannot write Config.Rows: %w", err)
 		}
+	}
+	return nil
+}
+
+// refuseContradictions fails if two rows differ only in their times or value. Which of them counts would depend on the
+// boundaries of the writes.
+func refuseContradictions(rows []ringward.Fact) error {
+	seen := map[string]int{}
+	for index, row := range rows {
+		var key string
+		switch row := row.(type) {
+		case ringward.Relationship:
+			key = row.Entity.Relationship(row.Relation, row.Subject).String() // converts a subject of a generated type
+		case ringward.Attribute:
+			key = row.Entity.String() + "$" + row.Name
+		default:
+			return fmt.Errorf("Config.Rows[%d] is a %T; expected a ringward.Relationship or a ringward.Attribute", index, row)
+		}
+		if earlier, ok := seen[key]; ok && !reflect.DeepEqual(rows[earlier], row) {
+			return fmt.Errorf("Config.Rows[%d] and Config.Rows[%d] give %s different times or values; keep one of them", earlier, index, key)
+		}
+		seen[key] = index
 	}
 	return nil
 }

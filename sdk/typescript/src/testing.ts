@@ -6,6 +6,7 @@ import type { Socket } from "node:net";
 import { devNull } from "node:os";
 import { listed, show, wellFormed, withKeys } from "./arguments.js";
 import { Client } from "./client.js";
+import { facts } from "./encode.js";
 import type { ClientOptions } from "./options.js";
 import type { Schema } from "./schema.js";
 import type { Fact } from "./values.js";
@@ -41,7 +42,7 @@ export interface TestTenantOptions<S extends Schema = Schema>
   address?: string | undefined;
   /** The schema to store, in the schema language. The option `schema` only gives the client its types. */
   schemaText?: string | undefined;
-  /** Any number of relationships and attributes. */
+  /** Relationships and attributes. One that is given twice must have the same times or value. */
   rows?: readonly NoInfer<Fact<S>>[] | undefined;
 }
 
@@ -75,11 +76,29 @@ export async function newTenant<S extends Schema = Schema>(options: TestTenantOp
   const tenant = `test-${randomUUID()}`;
   const client = new Client<S>({ ...others, address, tenant, timeoutMs: others.timeoutMs ?? CALL_TIMEOUT_MS });
   if (schemaText !== undefined) await client.writeSchema(wellFormed(schemaText, "schemaText"));
-  const facts = listed(rows) as Fact<S>[];
-  for (let start = 0; start < facts.length; start += MAX_ROWS_PER_WRITE) {
-    await client.write(facts.slice(start, start + MAX_ROWS_PER_WRITE));
+  const all = listed(rows) as Fact<S>[];
+  refuseContradictions(all, others.schema);
+  for (let start = 0; start < all.length; start += MAX_ROWS_PER_WRITE) {
+    await client.write(all.slice(start, start + MAX_ROWS_PER_WRITE));
   }
   return { client, address, tenant };
+}
+
+/** Throws if two rows differ only in their times or value. Which of them counts would depend on the writes' boundaries. */
+function refuseContradictions(rows: readonly unknown[], schema: Schema | undefined): void {
+  const seen = new Map<string, { index: number; whole: string }>();
+  for (const [index, row] of rows.entries()) {
+    const encoded = facts(row, schema);
+    const attribute = encoded.attributes[0];
+    const key = JSON.stringify(attribute ? [attribute.entity, attribute.attribute] : encoded.relationships[0]?.tuple);
+    const whole = JSON.stringify(encoded);
+    const earlier = seen.get(key);
+    if (earlier && earlier.whole !== whole) {
+      const what = attribute ? "one attribute different values" : "one relationship different times";
+      throw new TypeError(`rows[${earlier.index}] and rows[${index}] give ${what}; keep one of them`);
+    }
+    seen.set(key, { index, whole });
+  }
 }
 
 /**
@@ -94,6 +113,9 @@ export async function startNode(options: { program?: string | undefined } = {}):
   const address = await announcedAddress(child, program);
   // Why a call failed with a server error is only in the log.
   child.stderr.on("data", (text) => process.stderr.write(text));
+  child.once("exit", (code, signal) => {
+    if (code !== 0) process.stderr.write(`${show(program)} has ended during the tests, with ${ending(code, signal)}\n`);
+  });
   const handles = [child, ...(child.stdio as unknown as Socket[])];
   for (const handle of handles) handle.unref();
   async function stop(): Promise<void> {
@@ -102,6 +124,10 @@ export async function startNode(options: { program?: string | undefined } = {}):
     await closed;
   }
   return { address, stop };
+}
+
+function ending(code: number | null, signal: string | null): string {
+  return signal ?? `exit code ${code}`;
 }
 
 /** Returns the environment without the developer's settings, except one that the application's schema may need. */
@@ -134,7 +160,7 @@ async function announcedAddress(child: ChildProcessWithoutNullStreams, program: 
       });
       child.once("close", (code, signal) => {
         if (log.includes("No such option")) fail("is too old; the test helper needs Ringward 0.6.0 or newer:");
-        else fail(`did not start; it ended with ${signal ?? `exit code ${code}`}:`);
+        else fail(`did not start; it ended with ${ending(code, signal)}:`);
       });
       timer = setTimeout(() => {
         fail(`did not start within ${START_TIMEOUT_MS / 1000} s:`);

@@ -160,11 +160,13 @@ def test_a_given_address_needs_no_program(machine, tests, secured_node):
 def test_mistakes_are_reported_at_the_line_of_the_test(machine, tests):
     output = machine.run(tests, "-test.run=Fails", check=False)
     messages = re.findall(r"(\w+\.go):\d+: ringwardtest: (.*)", output)
-    assert [file for file, _ in messages] == ["helper_test.go"] * 5
+    assert [file for file, _ in messages] == ["helper_test.go"] * 7
     expected = [
         "cannot write Config.Schema: 2:36",
         "cannot write Config.Rows: 'document' has no relation 'veiwer'",
         '"user:a b"',
+        "Config.Rows[1] and Config.Rows[2] give document:plan$public different",
+        "Config.Rows[0] and Config.Rows[1001] give document:plan#viewer@user:ann different",
         "has no schema",
         "set only one of Config.Program",
     ]

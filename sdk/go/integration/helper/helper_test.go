@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -144,6 +145,17 @@ func TestFailsWithABadRow(t *testing.T) {
 
 func TestFailsWithAMalformedRow(t *testing.T) {
 	ringwardtest.New(t, config(plan.Relationship("viewer", ringward.Entity{Type: "user", ID: "a b"})))
+}
+
+func TestFailsWithTwoValuesOfAnAttribute(t *testing.T) {
+	public := ringward.Attribute{Entity: plan, Name: "public", Value: true}
+	ringwardtest.New(t, config(public, public, ringward.Attribute{Entity: plan, Name: "public", Value: false}))
+}
+
+func TestFailsWithTwoPeriodsInDifferentWrites(t *testing.T) {
+	viewer := plan.Relationship("viewer", ann)
+	others := slices.Repeat([]ringward.Fact{plan.Relationship("viewer", ringward.Entity{Type: "user", ID: "bob"})}, 1000)
+	ringwardtest.New(t, config(slices.Concat([]ringward.Fact{viewer}, others, []ringward.Fact{viewer.From(time.Now())})...))
 }
 
 func TestFailsWithRowsButNoSchema(t *testing.T) {

@@ -1,6 +1,7 @@
 // Tests the test helper with node:test.
 
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { before, describe, test } from "node:test";
 import { CallFailed, Client, InvalidReference, Unavailable } from "ringward-client";
@@ -45,6 +46,20 @@ describe("on the shared node", { concurrency: true }, () => {
     assert.equal(await client.count(), 2001);
   });
 
+  for (const between of [0, 1000]) {
+    test(`rows that contradict each other are refused, with ${between} rows between them`, async () => {
+      const others = Array.from({ length: between }, (_, id) => `document:other${id}#owner@user:ann`);
+      const flag = { entity: "document:1", name: "public", value: true };
+      const owner = "document:1#owner@user:ann";
+      const later = { entity: "document:1", relation: "owner", subject: "user:ann", startsAt: new Date(4e12) };
+      const both = new RegExp(`rows\\[0\\] and rows\\[${between + 1}\\] give one`);
+      await assert.rejects(newTenant({ schemaText, rows: [flag, ...others, { ...flag, value: false }] }), both);
+      await assert.rejects(newTenant({ schemaText, rows: [owner, ...others, later] }), both);
+      const { client } = await newTenant({ schemaText, rows: [owner, flag, ...others, owner, flag] });
+      assert.equal(await client.count(), between + 1);
+    });
+  }
+
   test("the node serves watches", async () => {
     const { client } = await newTenant({ schemaText });
     const watch = client.watch({ snapToken: await client.currentToken() });
@@ -75,6 +90,14 @@ test("a named program serves until it is stopped", async () => {
   assert.equal(address, node.address);
   await node.stop();
   await assert.rejects(client.write("document:1#owner@user:ann"), Unavailable);
+});
+
+test("a node that dies is reported", async (t) => {
+  // The node's process is not exposed, so this program announces an address and fails.
+  writeFileSync("dying", "#!/bin/sh\necho '  HTTP  http://127.0.0.1:1/v1 '\ncat >/dev/null\nexit 9\n", { mode: 0o755 });
+  const write = t.mock.method(process.stderr, "write", () => true);
+  await (await startNode({ program: "./dying" })).stop();
+  assert.match(String(write.mock.calls[0]?.arguments[0]), /"\.\/dying" has ended during the tests, with exit code 9/);
 });
 
 test("a program that does not start is reported with its log", async () => {
