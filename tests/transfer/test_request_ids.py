@@ -1,6 +1,8 @@
 """A whole import has one request id, which it prints."""
 
+import os
 import sqlite3
+import time
 from contextlib import closing, contextmanager
 from pathlib import Path
 
@@ -108,6 +110,19 @@ def test_an_import_begins_anew_only_if_its_tenant_was_deleted(run, ringward, tab
     assert ringward("data", "count", "document").stdout.strip() == "6"
     assert ("begins anew, since the tenant was deleted" in errors) == is_deleted
     assert (printed_id(errors) != first[2]) == is_deleted
+
+
+def test_progress_of_release_0_5_is_discarded_if_the_tenant_was_deleted(run, ringward, table):
+    with interrupted(after=2):
+        [first] = undo_commands(ringward("import", table, "--calls", "1", code=130).stderr)
+    [saved] = Path.home().rglob("*.id")
+    saved.unlink()  # 0.5.0 saved only the progress
+    earlier = time.time() - 2  # versions are dated in whole seconds
+    os.utime(saved.with_suffix(".json"), (earlier, earlier))
+    assert run("tenant", "delete", first[4], "--yes", *first[5:]).exit_code == 0
+    assert run("schema", "write", "-", *first[3:], stdin=SCHEMA).exit_code == 0
+    assert "begins anew, since the tenant was deleted" in ringward("import", table).stderr
+    assert ringward("data", "count", "document").stdout.strip() == "6"
 
 
 def test_progress_without_an_id_is_resumed_with_a_warning(ringward, table):

@@ -73,9 +73,14 @@ def pages(node: NodeClient, method: str, request: PagedRequest, response: type[_
 
 def schema_versions(node: NodeClient) -> list[str]:
     """Return the ids of the tenant's schema versions, newest first, or an empty list if it has no schema."""
+    return [each.version for each in listed_schemas(node)]
+
+
+def listed_schemas(node: NodeClient) -> list[pb.SchemaList]:
+    """Return the tenant's schema versions with their times, as ``schema_versions`` does their ids."""
     listed = pages(node, "/base.v1.Schema/List", pb.SchemaListRequest(tenant_id=node.tenant), pb.SchemaListResponse)
     try:
-        return [each.version for page in listed for each in page.schemas]
+        return [each for page in listed for each in page.schemas]
     except CallFailed as error:
         if error.code is not grpc.StatusCode.NOT_FOUND:
             raise

@@ -9,6 +9,7 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass
+from datetime import datetime
 from hashlib import sha256
 from pathlib import Path
 from typing import TextIO
@@ -163,32 +164,43 @@ class SavedRequestId:
         subject: Identifies the import, as for ``ImportLog``.
         version: The version of the source. An id that was saved for another version is discarded.
         tenant: The tenant that gets the rows; empty if there are several.
-        schema_versions: That tenant's schema versions, if they are known. One of them is saved with the id.
+        schema_times: That tenant's schema versions and their times, if known. One version is saved with the id.
 
     Attributes:
         is_kept: Whether ``choose`` has returned the id of an earlier run.
     """
 
     def __init__(
-        self, subject: Sequence[object], version: object, *, tenant: str = "", schema_versions: Sequence[str] = ()
+        self,
+        subject: Sequence[object],
+        version: object,
+        *,
+        tenant: str = "",
+        schema_times: Mapping[str, datetime] | None = None,
     ) -> None:
         self.is_kept = False
         self._tenant = tenant
-        self._schema_versions = schema_versions
+        self._schema_times = schema_times or {}
         self._file = state_file(subject).with_suffix(".id")
         self._version = json.dumps(version, default=str)
 
     def was_tenant_deleted(self) -> bool:
         """Return whether the tenant has lost a schema version that it had in an unfinished earlier run."""
-        earlier = self._load("schema_version")
-        return bool(earlier) and earlier not in self._schema_versions
+        if earlier := self._load("schema_version"):
+            return earlier not in self._schema_times
+        # Releases up to 0.5.0 saved no version. But their rows needed a schema, which is older than their progress.
+        try:
+            saved_s = self._file.with_suffix(".json").stat().st_mtime
+        except OSError:
+            return False
+        return all(written.timestamp() > saved_s for written in self._schema_times.values())
 
     def choose(self, new_id: str, *, from_start: bool) -> str:
         """Return the id of an unfinished earlier run; without one, or if ``from_start``, save and return the new id."""
         earlier_id = "" if from_start else usable_id(self._load("request_id"))
         self.is_kept = bool(earlier_id)
         if not earlier_id:
-            target = {"tenant": self._tenant, "schema_version": max(self._schema_versions, default="")}
+            target = {"tenant": self._tenant, "schema_version": max(self._schema_times, default="")}
             save_state(self._file, {"request_id": new_id, **target, "version": self._version})
         return earlier_id or new_id
 

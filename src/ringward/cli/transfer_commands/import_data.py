@@ -24,7 +24,7 @@ from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidSchema, LimitExceeded, RulesUnavailable
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.pages import read_schema, schema_versions
+from ringward.node_access.pages import listed_schemas, read_schema
 from ringward.node_access.retries import TRANSIENT
 from ringward.node_access.schema_text import print_definition
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -33,7 +33,7 @@ from ringward.schema.compiler import compile_schema
 from ringward.schema.faults import likely_cause
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.text_file import TextFile
-from ringward.transfer.backup.catalog import read_latest_version, read_versions
+from ringward.transfer.backup.catalog import parse_time, read_latest_version, read_versions
 from ringward.transfer.backup.export_file import ExportFile, is_export
 from ringward.transfer.backup.folder import read_folder
 from ringward.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
@@ -231,7 +231,8 @@ def _import_one(
         subject = (_absolute_place(place), node.address, node.tenant, options_text, rejected.absolute(), dry_run)
         version = [_size_and_mtime(each) for each in files]
         log = ImportLog(subject, version, rejected)
-        saved_id = SavedRequestId(subject, version, tenant=node.tenant, schema_versions=schema_versions(node))
+        schema_times = {each.version: parse_time(each.created_at) for each in listed_schemas(node)}
+        saved_id = SavedRequestId(subject, version, tenant=node.tenant, schema_times=schema_times)
         # A stream cannot be resumed: nothing shows that it has the same content as last time.
         is_piped = any(each.path is None for each in files)
         client = _resume(node, log, saved_id, from_start=from_start or dry_run or is_piped)
