@@ -13,7 +13,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from ringward.local.ports import free_port
-from tests.docs.steps import Command, File, matches
+from tests.support.page_steps import Command, File, matches
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT, read_until
 

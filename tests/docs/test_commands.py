@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.docs.session import Session, toolchain_session
-from tests.docs.steps import Command, File, matches, steps_of
+from tests.support.page_steps import Command, File, matches, steps_of
 from tests.support.programs import ROOT
 
 DOCS = ROOT / "docs"

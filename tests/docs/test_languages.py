@@ -13,8 +13,8 @@ from threading import Thread
 import pytest
 
 from tests.docs.session import Session, toolchain_session
-from tests.docs.steps import Command, File, steps_of
 from tests.support.client_environments import node_client
+from tests.support.page_steps import Command, File, steps_of
 from tests.support.programs import ROOT
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]

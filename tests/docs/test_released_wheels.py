@@ -10,8 +10,8 @@ import pytest
 
 from ringward.version import installed_version
 from tests.docs.session import toolchain_session
-from tests.docs.steps import Command, steps_of
 from tests.support.installing import RUST, committed_copy, pip, run
+from tests.support.page_steps import Command, steps_of
 from tests.support.programs import ROOT
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]  # downloads and builds

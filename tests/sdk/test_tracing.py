@@ -18,10 +18,10 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from ringward_client import AsyncClient, CallFailed, Client, Unavailable
-from tests.docs.steps import File, steps_of
 from tests.sdk.awaited import next_of
 from tests.support.collector import Collector, values_of
 from tests.support.eventually import wait_until
+from tests.support.page_steps import File, steps_of
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.programs import ROOT, read_until, started
