@@ -1,11 +1,11 @@
 """Packs the TypeScript client, and makes applications that depend on it."""
 
-import re
 import shutil
 
 from ringward.schema.codegen.typescript import render
 from ringward.schema.compiler import compile_schema
 from tests.sdk.languages.toolchains import TYPESCRIPT, built, run
+from tests.support.page_steps import File, steps_of
 from tests.support.programs import ROOT
 
 TOOLS = TYPESCRIPT / "node_modules" / ".bin"
@@ -52,5 +52,5 @@ def _add_packages(folder, *, packed, modules):
 def save_from_reference(name, folder):
     """Save a file that the client's reference page shows."""
     page = (ROOT / "docs/reference/typescript-client.md").read_text("utf-8")
-    [text] = re.findall(rf"<!-- file: {re.escape(name)} -->\n```js\n(.*?)```", page, re.DOTALL)
+    [text] = [step.text for step in steps_of(page) if isinstance(step, File) and step.name == name]
     (folder / name).write_text(text)
