@@ -185,6 +185,7 @@ class Commit(NamedTuple):
     A large transaction comes as a chain of parts, each of which is a ``Commit`` and may be empty.
 
     Attributes:
+        xid: The transaction's id, as snapshots count it.
         snapshot: Includes this transaction and every earlier one of the feed, so the feed can be resumed from it.
         changes: Empty if the transaction changed nothing.
         with_times: The same changes with the times of created tuples, followed by the relationships of which only times
@@ -193,6 +194,7 @@ class Commit(NamedTuple):
             SnapshotExpired if rows of the transaction may have been removed or lost meanwhile.
     """
 
+    xid: int
     snapshot: Snapshot
     changes: Sequence[Change]
     with_times: Sequence[Change] | None = None
@@ -200,7 +202,11 @@ class Commit(NamedTuple):
 
 
 class ChangeFeed(Protocol):
-    """The committed transactions of each tenant, in commit order, without gaps or duplicates."""
+    """The committed transactions of each tenant, without gaps or duplicates.
+
+    Transactions that change the same item come in commit order. Two readers may get others in different orders, and
+    may get different snapshots for the same transaction.
+    """
 
     async def commits_since(self, tenant: str, since: Snapshot, max_commits: int) -> Sequence[Commit]:
         """Return up to ``max_commits`` transactions of the tenant after a snapshot; empty if there are none yet.

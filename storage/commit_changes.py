@@ -90,15 +90,15 @@ class CommitChanges:
             attribute = attribute_of(columns)
             self._rows[section][attribute.key] = attribute
 
-    def commit(self, snapshot: Snapshot) -> Commit:
+    def commit(self, xid: int, snapshot: Snapshot) -> Commit:
         """Return the whole transaction, once all its rows have been added."""
-        return self.part(snapshot, [*Section], has_times=any(self._rows[each] for each in _TIMES))
+        return self.part(xid, snapshot, [*Section], has_times=any(self._rows[each] for each in _TIMES))
 
-    def part(self, snapshot: Snapshot, sections: Collection[Section], *, has_times: bool) -> Commit:
+    def part(self, xid: int, snapshot: Snapshot, sections: Collection[Section], *, has_times: bool) -> Commit:
         """Return the changes of the given sections; rows of the other sections only serve as twins."""
         plain = [change for each in sections if each not in _TIMES for change in self._changes(each)]
         timed = [change for each in sections for change in self._timed_changes(each)] if has_times else None
-        return Commit(snapshot, plain, timed)
+        return Commit(xid, snapshot, plain, timed)
 
     def _changes(self, section: Section) -> Iterator[Change]:
         """Yield the changes of a section, with the old value of a replaced attribute right before the new one."""
@@ -150,7 +150,7 @@ class CommitRows(Protocol):
         """Return the rows of a section that have these ids, and their twins in other sections."""
 
 
-def first_part(snapshot: Snapshot, rows: CommitRows, sizes: Sequence[int]) -> Commit:
+def first_part(xid: int, snapshot: Snapshot, rows: CommitRows, sizes: Sequence[int]) -> Commit:
     """Return the empty part that begins a large transaction.
 
     Args:
@@ -158,7 +158,7 @@ def first_part(snapshot: Snapshot, rows: CommitRows, sizes: Sequence[int]) -> Co
     """
     sections = [each for each in Section if sizes[each]]
     has_times = not _TIMES.isdisjoint(sections)
-    return Commit(snapshot, (), () if has_times else None, _PartStart(snapshot, rows, sections).read)
+    return Commit(xid, snapshot, (), () if has_times else None, _PartStart(xid, snapshot, rows, sections).read)
 
 
 class _PartStart(NamedTuple):
@@ -171,6 +171,7 @@ class _PartStart(NamedTuple):
         start: The index in ``ids`` of the part's first row.
     """
 
+    xid: int
     snapshot: Snapshot
     rows: CommitRows
     sections: Sequence[Section]
@@ -194,5 +195,5 @@ class _PartStart(NamedTuple):
             rest = self._replace(ids=ids, start=end).read
         elif self.place + 1 < len(self.sections):
             rest = self._replace(place=self.place + 1, ids=(), start=0).read
-        part = changes.part(self.snapshot, [section], has_times=not _TIMES.isdisjoint(self.sections))
+        part = changes.part(self.xid, self.snapshot, [section], has_times=not _TIMES.isdisjoint(self.sections))
         return part._replace(rest=rest)

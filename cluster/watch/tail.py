@@ -40,9 +40,11 @@ class TailEntry(NamedTuple, Generic[T]):
     """A commit in the form that followers get.
 
     Attributes:
-        snapshot: The first snapshot that includes the commit.
+        xid: The id of the commit's transaction.
+        snapshot: The first snapshot that includes the commit. Followers resume from it.
     """
 
+    xid: int
     snapshot: Snapshot
     item: T
     size_bytes: int
@@ -131,7 +133,8 @@ class Tail(Generic[T]):
                 for commit in commits:
                     changes = len(commit.changes) + len(commit.with_times or ())
                     item = await self._make(commit)
-                    self._keep(TailEntry(commit.snapshot, item, changes * _CHANGE_BYTES + self._size_of(item)))
+                    size_bytes = changes * _CHANGE_BYTES + self._size_of(item)
+                    self._keep(TailEntry(commit.xid, commit.snapshot, item, size_bytes))
                 ahead = self.position
                 continue
             self.position = ahead
@@ -166,9 +169,13 @@ class Tail(Generic[T]):
 class ChangeCursor(Generic[T]):
     """Returns the commits after a snapshot: from the tail if that reaches back far enough, else from the store.
 
-    If ``at`` covers the tail's base, every commit not returned yet is in the tail. Entries whose snapshot ``at`` covers
-    have been returned, and are skipped. Nothing is lost under any order of snapshots, and nothing is repeated if they
-    are totally ordered, as those of a feed are.
+    If ``at`` covers the tail's base, every commit not returned yet is in the tail. Entries whose transaction ``at``
+    sees have been returned, and are skipped.
+
+    Two reads of the feed can order concurrent commits differently. Say the tail read 11 while 10 was in progress, and
+    the cursor has got 10 from the store or from another node. The tail's snapshot for 11 lacks 10, so a follower that
+    resumed from it would get 10 again. So an entry is used only if its snapshot covers ``at``; otherwise the cursor
+    reads from the store. Each snapshot that a follower gets then covers the one before.
 
     Args:
         readers: Limits the number of cursors that read from the store at once.
@@ -207,11 +214,16 @@ class ChangeCursor(Generic[T]):
         while True:
             self._tail.ensure_running()
             if not self._read_ahead and self._is_in_tail():
-                item = self._take_from_tail()
-                if item is None and not await self._wait_for_tail(patience_s):
+                entry = self._next_entry()
+                if entry is None:
+                    if await self._wait_for_tail(patience_s):
+                        continue
                     return None
-            else:
-                item = await self._read_from_store()
+                if entry.snapshot.covers(self.at):
+                    self._number += 1
+                    self.at = entry.snapshot
+                    return entry.item
+            item = await self._read_from_store()
             if item is not None:
                 return item
 
@@ -221,13 +233,13 @@ class ChangeCursor(Generic[T]):
             self._number = self._tail.first if self.at.covers(self._tail.base) else _NOT_IN_TAIL
         return self._number != _NOT_IN_TAIL
 
-    def _take_from_tail(self) -> T | None:
+    def _next_entry(self) -> TailEntry[T] | None:
+        """Skip the entries that have been returned, and return the next; None at the end of the tail."""
         while self._number < self._tail.end:
             entry = self._tail.entry(self._number)
+            if not self.at.sees(entry.xid):
+                return entry
             self._number += 1
-            if not self.at.covers(entry.snapshot):
-                self.at = entry.snapshot
-                return entry.item
         return None
 
     async def _wait_for_tail(self, patience_s: float) -> bool:

@@ -79,12 +79,12 @@ class SqliteChangeReader:
                 if count_whole(sizes) < len(sizes):
                     if not commits:
                         rows = _SqliteCommitRows(partial(self._read_after, tenant, first), tenant, number)
-                        commits.append(first_part(snapshot, rows, sizes[0]))
+                        commits.append(first_part(number, snapshot, rows, sizes[0]))
                     return
                 changes = CommitChanges()
                 for section in (each for each in Section if sizes[-1][each]):
                     yield from _read_section(execute, section, number, changes)
-                commits.append(changes.commit(snapshot))
+                commits.append(changes.commit(number, snapshot))
 
         if numbers:
             await self._read_after(tenant, first, steps_of)

@@ -116,22 +116,24 @@ class PostgresChangeReader:
             counted = await connection.fetch(_SIZES, tenant, ahead.numbers, commit_changes.MAX_WHOLE_ROWS + 1)
             sizes = [*map(tuple, counted)]
             numbers = ahead.numbers[: count_whole(sizes) or 1]
+            xids = [number + ahead.id_offset for number in numbers]
             snapshots = []
             last = since
-            for number in numbers:
-                last = _with_all_up_to(number + ahead.id_offset, last, ahead.view)
+            for xid in xids:
+                last = _with_all_up_to(xid, last, ahead.view)
                 snapshots.append(last)
             snapshots = await with_origins(connection.fetch, snapshots, ahead.id_offset)
             # The first transaction alone is too large for one read, so it is returned in parts.
             if not count_whole(sizes):
                 rows = _PostgresCommitRows(partial(self._read_within, tenant, since, snapshots[0]), tenant, ahead)
-                return [first_part(snapshots[0], rows, sizes[0])]
+                return [first_part(xids[0], snapshots[0], rows, sizes[0])]
             changes = {number: CommitChanges() for number in numbers}
             await connection.execute(_CHANGES, tenant, numbers)
             while rows_found := await connection.fetch(_FETCH):
                 for row in rows_found:
                     changes[row[0]].add(row[1], _table_columns(row[1], row[3:]))
-            return [each.commit(snapshot) for each, snapshot in zip(changes.values(), snapshots, strict=True)]
+            found = zip(changes.values(), xids, snapshots, strict=True)
+            return [each.commit(xid, snapshot) for each, xid, snapshot in found]
 
         async with self._refusals_checked():
             return await self._writer.read_in_transaction(read)

@@ -25,7 +25,7 @@ async def part(reads, count, number=0, size=100):
     await asyncio.sleep(0)
     ids = range(number * size, (number + 1) * size)
     changes = [Change(ChangeKind.DELETE, RelationTuple("doc", str(each), "viewer", "user", "1")) for each in ids]
-    return Commit(AT, changes, None, partial(part, reads, count, number + 1, size) if number + 1 < count else None)
+    return Commit(1, AT, changes, None, partial(part, reads, count, number + 1, size) if number + 1 < count else None)
 
 
 async def messages_of(commit):
