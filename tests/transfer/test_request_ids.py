@@ -112,6 +112,17 @@ def test_an_import_begins_anew_only_if_its_tenant_was_deleted(run, ringward, tab
     assert (printed_id(errors) != first[2]) == is_deleted
 
 
+def test_a_resumed_import_warns_that_deleted_rows_stay_deleted_and_from_start_writes_them(ringward, table):
+    warning = "warning: this run skips the 2 items that were written before"
+    with interrupted(after=2):
+        assert "this run skips" not in ringward("import", table, "--calls", "1", code=130).stderr
+    ringward("data", "delete", ROWS[0])
+    assert warning in ringward("import", table).stderr
+    assert ROWS[0] not in ringward("data", "read").stdout.split()
+    assert "this run skips" not in ringward("import", table, "--from-start").stderr
+    assert sorted(ringward("data", "read").stdout.split()) == ROWS
+
+
 def test_progress_of_release_0_5_is_discarded_if_the_tenant_was_deleted(run, ringward, table):
     with interrupted(after=2):
         [first] = undo_commands(ringward("import", table, "--calls", "1", code=130).stderr)

@@ -266,8 +266,15 @@ def _resume(node: NodeClient, log: ImportLog, saved_id: SavedRequestId, *, from_
     elif log.resume():
         say(f"going on behind line {log.progress.position}; --from-start begins anew", is_error=True)
     request_id = saved_id.choose(node.access.request_id, from_start=from_start)
-    if log.progress.written and not saved_id.is_kept:
-        warn("the earlier run saved no request id, so an undo takes back only the rows of this run")
+    if written := log.progress.written:
+        # Only the user knows whether a deletion since then was a revocation, which must hold, or a clean-up.
+        warn(
+            f"this run skips the {written} items that were written before, and does not check that they still exist. "
+            "If you have deleted them to try again, or restored the database, run the import with --from-start: "
+            "a missing ban would allow access"
+        )
+        if not saved_id.is_kept:
+            warn("the earlier run saved no request id, so an undo takes back only the rows of this run")
     return node.with_request_id(request_id)
 
 
