@@ -141,8 +141,9 @@ async def test_concurrent_history_equals_the_model_in_commit_order(store: Storag
 
     model, since, committed = State(dict.fromkeys(markers[::5])), start, 0
     while commits := await store.feed.commits_since("t1", since, count):
-        for since, changes, *_ in commits:
-            members = [calls[item] for _, item in changes if item in calls]
+        for commit in commits:
+            since = commit.snapshot
+            members = [calls[item] for _, item in commit.changes if item in calls]
             for change in members:
                 assert model.failed_precondition(change) is None
                 model.apply_atomic(change)

@@ -149,8 +149,11 @@ class Histories(RuleBasedStateMachine):
                 self.run(self.store.feed.commits_since(tenant, since, most))
             return
         while commits := self.run(self.store.feed.commits_since(tenant, since, most)):
-            for since, changes, *_ in commits:
-                for change in changes:
+            for commit in commits:
+                assert commit.snapshot.sees(commit.xid)
+                assert not since.sees(commit.xid)
+                since = commit.snapshot
+                for change in commit.changes:
                     state.replay(change)
                 there = self.history.at(tenant, since)
                 assert [*state.tuples] == [*there.tuples]

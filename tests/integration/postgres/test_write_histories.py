@@ -128,9 +128,10 @@ async def test_no_acknowledged_write_is_missing_and_no_refused_one_is_visible(tm
             text = str(RelationTuple(*(row[column] for column in RelationTuple._fields)))
             recorded.setdefault(row["reason"], []).append((row["is_deletion"], text))
         while commits := await store.feed.commits_since("t1", since, 1000):
-            for since, changes, *_ in commits:  # noqa: B007 - the next read goes on from it
-                sizes.append(sum(item.entity_type == "call" for _, item in changes))
-                for change in changes:
+            since = commits[-1].snapshot
+            for commit in commits:
+                sizes.append(sum(item.entity_type == "call" for _, item in commit.changes))
+                for change in commit.changes:
                     watched.replay(change)
 
     assert {name: name in recorded for name in race.outcomes} == race.outcomes
