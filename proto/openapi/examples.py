@@ -1,7 +1,8 @@
 """Holds an example request for each operation.
 
-All of them succeed if they are sent in this order to a node without data. They model a small drive: people in groups,
-documents in folders. Fields of the path are left out; the tenant is ``t1``.
+They succeed if they are sent in this order to a node without data; those of Past and Undo need a time and ids of that
+node. They model a small drive: people in groups, documents in folders. Fields of the path are left out; the tenant is
+``t1``.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ import pytest
 
 from ringward.api.auth.roles import REQUIREMENTS
 from ringward.cli import api_page
-from tests.support.rest import node_serving_all
+from tests.support.rest import node_serving_all, own_fields
 
 TEXT = api_page.api_page(json.loads(api_page.DOCUMENT.read_bytes()))
 
@@ -51,7 +51,8 @@ async def test_every_example_works_after_the_three_that_the_page_says_to_send_fi
     assert len(examples) == TEXT.count("```json")
     async with node_serving_all(tmp_path) as rest:
         for number, example in enumerate(examples):
-            for method, path, body in [*first, example]:
-                url = rest.url + re.sub(r"{\w+}", f"t{number}", path)
-                async with rest.session.request(method, url, json=json.loads(body)) as response:
+            for method, template, text in [*first, example]:
+                path = re.sub(r"{\w+}", f"t{number}", template)
+                body = json.loads(text) | await own_fields(rest, path)
+                async with rest.session.request(method, rest.url + path, json=body) as response:
                     assert response.status == 200, (path, await response.text())

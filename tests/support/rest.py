@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import math
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -138,3 +140,19 @@ async def served(*endpoints: Endpoint, **options: Any) -> AsyncIterator[Rest]:
             yield client
     finally:
         await host.stop(0.0)
+
+
+async def own_fields(rest: Rest, path: str) -> dict[str, str]:
+    """The fields of the example for a path that have to name a moment, a call or a plan of this node."""
+    if path.endswith("/past"):
+        return {"time": datetime.now(UTC).isoformat()}
+    tenant_path, _, undo_step = path.partition("/undo/")
+    if not undo_step:
+        return {}
+    url = rest.url + tenant_path
+    async with rest.session.post(f"{url}/history", json={"kinds": ["HISTORY_KIND_RELATIONSHIP"]}) as response:
+        fields = {"request_id": (await response.json())["entries"][0]["author"]["request_id"]}
+    if undo_step == "apply":
+        async with rest.session.post(f"{url}/undo/plan", json=fields) as response:
+            fields["plan_id"] = json.loads((await response.text()).splitlines()[-1])["result"]["summary"]["plan_id"]
+    return fields

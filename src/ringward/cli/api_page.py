@@ -50,7 +50,8 @@ curl localhost:3476/v1/tenants/t1/schemas/list -H "Authorization: Bearer $RINGWA
 
 The examples build on those of [schemas/write](#post-schemaswrite), [data/write](#post-datawrite) and
 [bundle/write](#post-bundlewrite), so send these first. Watching needs the [setting](configuration.md)
-`service.watch.enabled`, and reading decisions needs a [decision log](../guides/decision-log.md).
+`service.watch.enabled`, and reading decisions needs a [decision log](../guides/decision-log.md). In the examples of
+`past` and `undo`, put in a time, a request id and a plan id from your own node.
 
 - **Authentication.** If the node [requires a key](../guides/secure-a-node.md) or an OIDC token, send it as above, or as
   gRPC metadata. Each call names the [role](security.md#roles) that it needs.
@@ -75,7 +76,7 @@ The examples build on those of [schemas/write](#post-schemaswrite), [data/write]
   [accept stale answers](../design/consistency.md#accept-stale-answers).
 - **Pages.** Repeat the request with the `continuous_token` of the response, until that token is empty.
 - **Streams.** Over REST, each message is one line, `{"result": …}`. If a stream fails after it has begun, the status is
-  still 200 and the last line is `{"error": …}`.
+  still 200 and the last line is `{"error": …}`. If it fails earlier, that line comes with the error's status.
 - **Deadlines.** Over REST, the header `Grpc-Timeout: 500m` ends a call after 500 milliseconds.
 
 ### Errors

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import AsyncIterator
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +19,7 @@ from ringward.node.settings import NodeSettings
 from ringward.proto.openapi.examples import EXAMPLES
 from ringward.proto.served import SERVICE_FILES
 from tests.support.patience import PATIENCE_S
-from tests.support.rest import Rest, node_serving_all
+from tests.support.rest import Rest, node_serving_all, own_fields
 
 RPCS = {
     method.full_name: method
@@ -38,27 +36,12 @@ async def rest(tmp_path: Path) -> AsyncIterator[Rest]:
         yield client
 
 
-async def changed_fields(rest: Rest, rpc: MethodDescriptor) -> dict[str, str]:
-    """The fields of an example that have to name a moment, a call or a plan of this node."""
-    if rpc.full_name == "ringward.v1.Past.Ask":
-        return {"time": datetime.now(UTC).isoformat()}
-    if rpc.containing_service.name != "Undo":
-        return {}
-    url = f"{rest.url}/v1/tenants/t1"
-    async with rest.session.post(f"{url}/history", json={"kinds": ["HISTORY_KIND_RELATIONSHIP"]}) as response:
-        fields = {"request_id": (await response.json())["entries"][0]["author"]["request_id"]}
-    if rpc.name == "Apply":
-        async with rest.session.post(f"{url}/undo/plan", json=fields) as response:
-            fields["plan_id"] = json.loads((await response.text()).splitlines()[-1])["result"]["summary"]["plan_id"]
-    return fields
-
-
 async def answer_to_example(rest: Rest, rpc: MethodDescriptor) -> Any:
     """The answer to the example of an RPC; of a stream, that it has begun."""
     binding = Binding.of(rpc)
     path = binding.path.replace("{tenant_id}", "t1").replace("{id}", EXAMPLES["base.v1.TenantDeleteRequest.id"])
     body = EXAMPLES.get(rpc.full_name)
-    if changed := await changed_fields(rest, rpc):
+    if changed := await own_fields(rest, path):
         body = {**body, **changed}
     async with rest.session.request(binding.method, rest.url + path, json=body) as response:
         assert response.status == 200, (rpc.full_name, await response.text())
