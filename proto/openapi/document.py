@@ -31,6 +31,7 @@ May this subject do this to that entity? Write a schema, write relationships, an
 - The same services are served over gRPC, as package `base.v1`; Ringward's additions as `ringward.v1`."""
 
 _JSON = "application/json"
+_OF_STREAM = "stream."  # begins the names of the error responses of streams
 _HEALTH_TAG = {"name": "Health", "description": "The state of the node, for load balancers and probes."}
 _OPTIONAL_RPCS = ("Watch", "Decisions", "Validate")
 """The RPCs that a node's settings can switch off."""
@@ -222,8 +223,9 @@ def _refusals(rpc: MethodDescriptor) -> dict[str, Schema]:
         left_out.add(409)
     if rpc.name not in _OPTIONAL_RPCS:
         left_out.add(501)
+    prefix = _OF_STREAM if rpc.server_streaming else ""
     return {
-        str(status): {"$ref": f"#/components/responses/{error.name}"}
+        str(status): {"$ref": f"#/components/responses/{prefix}{error.name}"}
         for status, error in _REFUSALS.items()
         if status not in left_out
     }
@@ -238,9 +240,13 @@ def _components(rpcs: Sequence[MethodDescriptor], comments: Mapping[str, str]) -
         comments,
         left_out=lambda field: field.full_name in in_paths,
     )
+    of_calls = {error.name: _refused(status, error, is_stream=False) for status, error in _REFUSALS.items()}
+    of_streams = {
+        _OF_STREAM + error.name: _refused(status, error, is_stream=True) for status, error in _REFUSALS.items()
+    }
     return {
         "schemas": {**schemas, "Error": _ERROR, **authzen.SCHEMAS},
-        "responses": {error.name: _refused(status, error) for status, error in _REFUSALS.items()} | authzen.RESPONSES,
+        "responses": of_calls | of_streams | authzen.RESPONSES,
         "securitySchemes": {
             "token": {
                 "type": "http",
@@ -251,7 +257,7 @@ def _components(rpcs: Sequence[MethodDescriptor], comments: Mapping[str, str]) -
     }
 
 
-def _refused(status: int, error: _DocumentedError) -> dict[str, Any]:
+def _refused(status: int, error: _DocumentedError, *, is_stream: bool) -> dict[str, Any]:
     info = {
         "@type": "type.googleapis.com/google.rpc.ErrorInfo",
         "reason": error.message if error.message.startswith("ERROR_CODE_") else error.name,
@@ -259,7 +265,12 @@ def _refused(status: int, error: _DocumentedError) -> dict[str, Any]:
         "metadata": {"explanation": "what exactly, quoted from the request"},
     }
     example = {"code": error.code, "message": error.message, "details": [] if status == 500 else [info]}
-    content = {"schema": {"$ref": "#/components/schemas/Error"}, "example": example}
+    schema = {"$ref": "#/components/schemas/Error"}
+    content: dict[str, Any] = {"schema": schema, "example": example}
+    if is_stream:
+        # An error is a line of the stream, even if it is the only one.
+        line = {"type": "object", "required": ["error"], "properties": {"error": schema}}
+        content = {"schema": line, "example": {"error": example}}
     response: dict[str, Any] = {"description": error.description, "content": {_JSON: content}}
     if status == 429:
         about = "After how many seconds the same request may be accepted; absent if waiting changes nothing."

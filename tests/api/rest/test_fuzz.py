@@ -89,9 +89,9 @@ def session(url: str) -> Iterator[requests.Session]:
 @answering.parametrize()
 @bounded
 def test_fuzzed_requests_get_documented_responses(case: Any, url: str, session: requests.Session) -> None:
-    is_stream = case.operation.definition.raw["operationId"] in ("permissionLookupEntityStream", "insightCompareSchema")
-    checks = CHECKS[:3] if is_stream else CHECKS  # lines of JSON, which are not one JSON
     response = case.call(base_url=url, session=session, timeout=PATIENCE_S)
+    is_stream = "A stream:" in case.operation.definition.raw["responses"]["200"]["description"]
+    checks = CHECKS[:3] if is_stream and response.status_code == 200 else CHECKS  # lines of JSON are not one JSON
     if response.status_code == 504 and "not_after is" in response.text:  # the request's own deadline has passed
         checks = checks[1:]
     case.validate_response(response, checks=checks)
