@@ -102,7 +102,9 @@ async def use_up_log(server: PostgresServer) -> None:
 async def written_until_refused(client: Client, account: Account) -> grpc.StatusCode:
     """Write as much at a time as is allowed until it fails; how it fails."""
     for batch in itertools.count():
-        refusals = Account()
+        # These writes have no deadline of their own. If the server falls during a commit, the node tries for the time
+        # of a statement to learn the outcome.
+        refusals = Account(deadline_s=PATIENCE_S)
         entities = [f"doc:b{batch}-{n}" for n in range(900)]
         if not await refusals.outcome(client.write(*(f"{entity}#viewer@user:1" for entity in entities))):
             refusals.ensure_clear(INTERNAL)
