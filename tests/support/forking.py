@@ -26,11 +26,10 @@ from typing import Any
 ROOT = Path(__file__).parents[2]
 
 _PRELOADED = ("ringward.cli.main", "ringward.storage.postgres.store", "uvloop")
-_PRELOADED_IF_RELEASED = ("ringward.cli.serve", "ringward.storage.postgres.migrating")  # their places up to 0.5.0
+_PRELOADED_UP_TO_0_5 = ("ringward.cli.serve", "ringward.storage.postgres.migrating")
+_PRELOADED_SINCE_0_6 = ("ringward.cli.serve_commands.serve", "ringward.storage.postgres.admin.migrating")
 _PRELOADED_IF_CURRENT = (
-    "ringward.cli.serve_commands.serve",
     "ringward.cli.shadow_commands.shadow",
-    "ringward.storage.postgres.admin.migrating",
     "ringward.cluster.membership.redis",
     "ringward.cluster.membership.serf",
     "tests.support.peers",
@@ -133,9 +132,11 @@ def _main() -> None:
     before = set(os.environ)
     if source := sys.argv[2]:
         sys.path.insert(0, source)
-    for name in (*_PRELOADED, *(_PRELOADED_IF_RELEASED if source else _PRELOADED_IF_CURRENT)):
+    is_up_to_0_5 = bool(source) and not Path(source, "ringward/cli/serve_commands").exists()
+    moved = _PRELOADED_UP_TO_0_5 if is_up_to_0_5 else _PRELOADED_SINCE_0_6
+    for name in (*_PRELOADED, *moved, *(() if source else _PRELOADED_IF_CURRENT)):
         import_module(name)
-    parser = import_module("ringward.schema.parser" if source else "ringward.schema.syntax.parser")
+    parser = import_module("ringward.schema.parser" if is_up_to_0_5 else "ringward.schema.syntax.parser")
     parser.parse_schema("")  # builds the parser's tables
     set_by_imports = {name: value for name, value in os.environ.items() if name not in before}
     assert len(os.listdir("/proc/self/task")) == 1, "an import started a thread, which a fork would lose"
