@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -13,7 +14,8 @@ from ringward.cli.terminal import warn
 from ringward.model.attributes import Attribute, list_warning
 from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault, name_fault
-from ringward.model.periods import Relationship
+from ringward.model.periods import Relationship, text_of_time
+from ringward.model.times import WrittenTime
 from ringward.model.tuples import RelationTuple
 from ringward.text.documents import STANDARD_INPUT, read_document
 from ringward.text.encoding import LINE_BREAK
@@ -95,36 +97,57 @@ def _warn_of_list(item: _T) -> _T:
     return item
 
 
-def _time(text: str) -> datetime:
-    """Parse a time, or a duration before now.
+def parse_local_time(text: str) -> WrittenTime:
+    """Parse a time, which is local if it has no zone, and return it in UTC.
+
+    Warns if a change of the clocks repeats or skips it.
+
+    Raises:
+        InvalidRequest: The text is not a time.
+    """
+    try:
+        written = WrittenTime.parse(text)
+        time = written.time.astimezone(UTC)
+        other = written.time.replace(fold=1).astimezone(UTC)
+    except (ValueError, OverflowError) as error:
+        raise InvalidRequest(f"expected a time such as 2027-01-31T17:00Z, got {text!r}") from error
+    if time != other:
+        exists = time.astimezone().replace(tzinfo=None) == written.time
+        warn(
+            f"the local time {text!r} {'occurs twice' if exists else 'does not exist'}, since the clocks change;"
+            f" it is taken as {text_of_time(time)}, not as {text_of_time(other)}. Add a zone to choose"
+        )
+    return written._replace(time=time)
+
+
+def parse_past_time(text: str) -> WrittenTime:
+    """Parse a time as ``parse_local_time`` does, or a duration before now.
 
     Raises:
         InvalidRequest: The text is neither.
     """
-    try:
-        # An ISO time such as 2026-12-01T09:00Z also starts with a digit and ends in a letter, but has dashes.
-        if text[:1].isdigit() and text[-1].isalpha() and "-" not in text:
-            return datetime.now(UTC) - _with_days(text)
-        return datetime.fromisoformat(text).astimezone(UTC)
-    except (ValueError, OverflowError) as error:
-        raise InvalidRequest(
-            f"expected a time such as 2026-12-01T09:00Z, or 1h for an hour ago, got {text!r}"
-        ) from error
+    with suppress(InvalidRequest):
+        return parse_local_time(text)
+    # A duration needs its unit, and has no sign.
+    if text[:1].isdigit() and text[-1].isalpha():
+        with suppress(ValueError, OverflowError):
+            return WrittenTime(datetime.now(UTC) - _with_days(text))
+    raise InvalidRequest(f"expected a time such as 2026-12-01T09:00Z, or 1h for an hour ago, got {text!r}")
 
 
-TIME = TextForm(_time, "time")
+def moment_of(written: WrittenTime) -> datetime:
+    """Return the moment to ask about: the time, or for a rounded one its last instant that has passed."""
+    return max(written.time, min(written.upper_bound, datetime.now(UTC)))
+
+
+TIME = TextForm(lambda text: parse_past_time(text).time, "time")
 """A time, or a duration before now: ``1h`` is an hour ago, and ``3d`` three days."""
 
+UNTIL = TextForm(parse_past_time, "time")
+"""Like TIME, for the end of a search. Its value is a WrittenTime."""
 
-def _moment(text: str) -> datetime:
-    try:
-        return datetime.fromisoformat(text).astimezone(UTC)
-    except (ValueError, OverflowError) as error:
-        raise InvalidRequest(f"expected a time such as 2027-01-31T17:00Z, got {text!r}") from error
-
-
-MOMENT = TextForm(_moment, "time")
-"""Like TIME, but accepts no duration. In both, a time without a zone is local."""
+MOMENT = TextForm(lambda text: parse_local_time(text).time, "time")
+"""Like TIME, but accepts no duration."""
 
 
 def _with_days(text: str) -> timedelta:

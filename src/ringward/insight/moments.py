@@ -172,6 +172,4 @@ class Moments:
             await self._store.times.oldest_time(tenant) or _LONG_AGO,
             await self._last_unfinished_erasure(tenant),
         )
-        # The text has only milliseconds. Round up, so that it can be asked for as it is.
-        earliest += timedelta(microseconds=-earliest.microsecond % 1000)
         return f"; the earliest moment that can be answered is {text_of_time(earliest)}"

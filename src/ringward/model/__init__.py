@@ -3,6 +3,7 @@
 This package imports no other layer.
 
     tuples.py, attributes.py, periods.py, identifiers.py   the data, its text forms, and valid ids and names
+    times.py                                               the forms in which a time may be written
     check.py, lookup.py, expand.py, conditions.py          the requests and answers of queries
     snapshot.py                                            snapshots and snap tokens
     errors.py                                              the tree of errors

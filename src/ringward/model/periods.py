@@ -7,11 +7,13 @@ from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.times import WrittenTime
 from ringward.model.tuples import RelationTuple
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _LAST_SECOND = 253_402_300_799  # of the year 9999
-_TIMES = re.compile(r"(?: from (\S+))?(?: until (\S+))?", re.IGNORECASE)
+_TIME = r"\S+(?: (?!from\b|until\b)\S+){0,4}"  # up to five words, as in 2 Mar 2026 09:30 UTC
+_TIMES = re.compile(rf"(?: from ({_TIME}))?(?: until ({_TIME}))?", re.IGNORECASE)
 _FIRST_KEYWORD = re.compile(r"\s(?:from|until)\s", re.IGNORECASE)
 
 
@@ -95,12 +97,12 @@ def parse_relationship(text: str) -> Relationship:
 
 
 def parse_time(text: str) -> datetime:
-    """Parse an ISO 8601 time.
+    """Parse a time in a form of ``WrittenTime``.
 
     Raises InvalidRequest (VALIDATION) for any other text, and for a time without a zone.
     """
     try:
-        time = datetime.fromisoformat(text.upper().replace(" UTC", "Z"))
+        time = WrittenTime.parse(text).time
     except ValueError:
         time = None
     if time is None or time.tzinfo is None:
@@ -115,8 +117,9 @@ def time_at(seconds: int) -> datetime:
 
 
 def text_of_time(time: datetime) -> str:
-    """Return a time in UTC as ``parse_time`` reads it, with milliseconds unless they are 0."""
-    return time.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z").replace(".000Z", "Z")
+    """Return a time in UTC as ``parse_time`` reads it, with three or six decimals if it needs any."""
+    text = time.astimezone(UTC).replace(tzinfo=None).isoformat(timespec="microseconds")
+    return f"{text.removesuffix('000').removesuffix('.000')}Z"
 
 
 def _seconds_of(time: datetime) -> int:

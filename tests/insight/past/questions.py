@@ -27,7 +27,7 @@ KINDS = (
 CAUSES = {"collection": "garbage|collect", "erasure": "eras", "deletion": "delet", "no schema": "schema"}
 
 _STRANGER = "zoe"  # in no row
-_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{3})?Z")
+_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{3,6})?Z")
 
 
 def allows(moment, doc, permission, user, given):

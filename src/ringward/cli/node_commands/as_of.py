@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.arguments import TIME, TextForm
+from ringward.cli.arguments import TextForm, moment_of, parse_past_time
 from ringward.cli.ignored_options import given_flags
 from ringward.cli.node_commands.output import replacement_field
 from ringward.model.errors import InvalidRequest
@@ -52,9 +52,8 @@ def state_fields(node: NodeClient) -> dict[str, Any]:
 
 def _parse_moment(text: str) -> datetime | str:
     """Parse a time or a duration before now, or return the text unchanged if it is a snap token."""
-    with suppress(click.BadParameter):
-        time: datetime = TIME(text)
-        return time
+    with suppress(InvalidRequest):
+        return moment_of(parse_past_time(text))
     with suppress(InvalidRequest):
         decode_snap_token(text)
         return text

@@ -11,7 +11,7 @@ from typing import Any
 import click
 from google.protobuf import json_format
 
-from ringward.cli.arguments import TIME
+from ringward.cli.arguments import TIME, UNTIL
 from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand
 from ringward.cli.node_commands.explain import say_explanation
@@ -19,6 +19,7 @@ from ringward.cli.node_commands.output import output_option, print_each, print_o
 from ringward.cli.node_commands.warnings import warn_of_wildcards
 from ringward.cli.terminal import give_up, say, say_line, warn
 from ringward.model.errors import InvalidRequest
+from ringward.model.times import WrittenTime
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
 from ringward.node_access.data_text import wildcard_note
@@ -49,7 +50,7 @@ The node needs `decisions.enabled`. A log in a file holds only the checks that w
 @click.command(cls=ClientCommand, epilog=_EPILOG, short_help="Search the log of answered checks.")
 @click.argument("words", nargs=-1, metavar="[show ID]")
 @click.option("--since", type=TIME, metavar="TIME|DURATION", help="Records from then on.")
-@click.option("--until", type=TIME, metavar="TIME|DURATION", help="Records up to then.")
+@click.option("--until", type=UNTIL, metavar="TIME|DURATION", help="Records up to then.")
 @click.option("--allowed", "wanted", flag_value="allowed", help="Allowed checks alone.")
 @click.option("--denied", "wanted", flag_value="denied", help="Denied checks alone.")
 @click.option("--failed", "wanted", flag_value="failed", help="Checks alone that could not be decided.")
@@ -87,7 +88,7 @@ def _search(
     output: str,
     *,
     since: datetime | None,
-    until: datetime | None,
+    until: WrittenTime | None,
     wanted: str | None,
     limit: int | None,
     follow: bool,
@@ -112,7 +113,7 @@ def _search(
     if since:
         request.since.FromDatetime(since)
     if until:
-        request.until.FromDatetime(until)
+        request.until.FromDatetime(until.upper_bound)
     if follow:
         # Following never ends, so the warnings come first, and the output cannot be one JSON list.
         _warn_of_other_nodes(node)
@@ -320,4 +321,4 @@ def _answer(decision: pb.Decision) -> str:
 
 
 def _time_text(decision: pb.Decision) -> str:
-    return f"{decision.time.ToDatetime().isoformat(timespec='milliseconds')}Z"
+    return f"{decision.time.ToDatetime().isoformat(timespec='microseconds')}Z"

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import datetime
 from functools import partial
 from typing import Any
 
 import click
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.arguments import TextForm
+from ringward.cli.arguments import TextForm, moment_of, parse_local_time
 from ringward.cli.node_commands.as_of import as_of_option, state_fields
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_one
@@ -48,8 +48,8 @@ Exit code: 0 allowed, 1 denied, 2 not answered."""
 def _moment(text: str) -> datetime | str:
     """Parse a time, or return the text unchanged if it is a snap token."""
     try:
-        return datetime.fromisoformat(text).astimezone(UTC)
-    except (ValueError, OverflowError) as error:
+        return moment_of(parse_local_time(text))
+    except InvalidRequest as error:
         with suppress(InvalidRequest):
             decode_snap_token(text)
             return text

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from datetime import datetime
+from copy import deepcopy
+from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import Any
 
 import click
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.arguments import TIME
+from ringward.cli.arguments import TIME, UNTIL
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_each
 from ringward.cli.node_commands.warnings import warn_of_wildcards
-from ringward.cli.terminal import say_line
+from ringward.cli.terminal import say_line, warn
 from ringward.convert import period_from_proto
 from ringward.model.errors import InvalidRequest
 from ringward.model.history import ItemKind
+from ringward.model.periods import text_of_time
+from ringward.model.times import WrittenTime
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataPattern
 from ringward.node_access.pages import PAGE_SIZE, pages
@@ -52,7 +55,7 @@ Examples:
 @click.option("--written", "operation", flag_value="WRITE", help="Only writes, such as grants.")
 @click.option("--deleted", "operation", flag_value="DELETE", help="Only deletions, such as revocations.")
 @click.option("--since", type=TIME, metavar="TIME|DURATION", help="Changes from then on.")
-@click.option("--until", type=TIME, metavar="TIME|DURATION", help="Changes up to then.")
+@click.option("--until", type=UNTIL, metavar="TIME|DURATION", help="Changes up to then.")
 @click.option(
     "--limit",
     type=click.IntRange(0, 2**32 - 1),
@@ -83,6 +86,31 @@ def history(node: NodeClient, limit: int | None, output: str, **given: Any) -> N
         say_line(f"no matching changes in the history of tenant {node.tenant!r}", style="dim", is_error=True)
     elif next(entries, None):
         say_line("there are older changes; --limit 0 prints all", style="dim", is_error=True)
+    if given["until"] and (last := last_change_cut_off(node, request, given["until"])):
+        warn(cut_off_note(given["until"], last))
+
+
+def last_change_cut_off(node: NodeClient, where: pb.HistoryRequest, until: WrittenTime) -> datetime | None:
+    """Return the time of the last matching change that is after ``until``, but within its last digit.
+
+    Only a time with seconds is examined, since it may be that of an entry with its decimals cut off.
+    """
+    if until.unit > timedelta(seconds=1) or until.upper_bound == until.end:
+        return None
+    rest = deepcopy(where)
+    rest.since.FromDatetime(until.time + timedelta(microseconds=1))
+    rest.until.FromDatetime(until.end)
+    rest.page_size = 1
+    rest.continuous_token = ""
+    return next((entry.time.ToDatetime(UTC) for entry in _entries(node, rest)), None)
+
+
+def cut_off_note(until: WrittenTime, last: datetime) -> str:
+    """Return the advice for a result of ``last_change_cut_off``."""
+    return (
+        f"--until {text_of_time(until.time)} leaves out matching changes of the same second;"
+        f" use --until {text_of_time(last)} to include them, or {until.time:%Y-%m-%dT%H:%M:%S.%fZ} to leave them out"
+    )
 
 
 def _request(
@@ -91,7 +119,7 @@ def _request(
     kinds: Sequence[str],
     operation: str | None,
     since: datetime | None,
-    until: datetime | None,
+    until: WrittenTime | None,
     **fields: Any,
 ) -> pb.HistoryRequest:
     for name, value in _fields_of(pattern).items():
@@ -104,7 +132,7 @@ def _request(
     if since:
         request.since.FromDatetime(since)
     if until:
-        request.until.FromDatetime(until)
+        request.until.FromDatetime(until.upper_bound)
     return request
 
 
@@ -129,7 +157,7 @@ def _entries(node: NodeClient, request: pb.HistoryRequest) -> Iterator[pb.Histor
 
 
 def _line_of(entry: pb.HistoryEntry) -> str:
-    time = entry.time.ToDatetime().isoformat(timespec="seconds")
+    time = entry.time.ToDatetime().isoformat(timespec="microseconds")
     sign = "-" if entry.operation == pb.HISTORY_OPERATION_DELETE else "+"
     item = f"{_PREFIXES.get(entry.kind, '')}{entry.item} {period_from_proto(entry)}".rstrip()
     line = f"{time}Z  {sign} {item}  by {entry.author.caller or 'an unknown caller'}"

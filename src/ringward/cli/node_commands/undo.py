@@ -10,8 +10,9 @@ import click
 import grpc
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.arguments import TIME, TextForm
+from ringward.cli.arguments import TIME, UNTIL, TextForm
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, long_running
+from ringward.cli.node_commands.history import cut_off_note, last_change_cut_off
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.node_commands.undo_id import say_undo_command
 from ringward.cli.node_commands.undo_text import (
@@ -24,8 +25,10 @@ from ringward.cli.node_commands.undo_text import (
 )
 from ringward.cli.terminal import give_up, warn
 from ringward.model.errors import InvalidRequest
+from ringward.model.times import WrittenTime
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.undo import apply_undo, plan_undo
+from ringward.proto.ringward.v1 import insight_pb2
 from ringward.proto.ringward.v1 import undo_pb2 as pb
 from ringward.sdk.errors import Unavailable
 from ringward.text.escapes import one_line, printable
@@ -60,7 +63,7 @@ _SELECTOR = TextForm(_selector, "text")
 @click.option("--request-id", type=_SELECTOR, metavar="ID", help="Changes by the calls with this x-request-id.")
 @click.option("--caller", type=_SELECTOR, metavar="NAME", help="Changes by this key or token subject.")
 @click.option("--since", type=TIME, metavar="TIME|DURATION", help="Changes from then on; 1h is an hour ago.")
-@click.option("--until", type=TIME, metavar="TIME|DURATION", help="Changes up to then; 0s is now.")
+@click.option("--until", type=UNTIL, metavar="TIME|DURATION", help="Changes up to then; 0s is now.")
 @click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask. Without it, nothing is changed where no terminal answers.")
 @output_option
@@ -74,6 +77,8 @@ def undo(node: NodeClient, *, dry_run: bool, yes: bool, output: str, **given: An
     """
     selection = _selection(node.tenant, **given)
     with long_running(node, "planning", if_cancelled="nothing was changed") as client:
+        if given["until"]:
+            _ensure_not_cut_off(client, selection, given["until"])
         plan = plan_undo(client, selection)
     may_apply = has_work(plan.summary) and not dry_run
     will_ask = may_apply and not yes and sys.stdin is not None and sys.stdin.isatty()
@@ -95,13 +100,26 @@ def undo(node: NodeClient, *, dry_run: bool, yes: bool, output: str, **given: An
 
 
 def _selection(
-    tenant: str, *, request_id: str | None, caller: str | None, since: datetime | None, until: datetime | None
+    tenant: str, *, request_id: str | None, caller: str | None, since: datetime | None, until: WrittenTime | None
 ) -> pb.UndoRequest:
     if not request_id and not (caller and since and until):
         raise click.UsageError("give --request-id, or --caller with both --since and --until")
-    if since and until and since > until:
-        raise click.UsageError(f"--since {since.isoformat()} is later than --until {until.isoformat()}")
-    return pb.UndoRequest(tenant_id=tenant, request_id=request_id, caller=caller, since=since, until=until)
+    end = until.upper_bound if until else None
+    if since and end and since > end:
+        raise click.UsageError(f"--since {since.isoformat()} is later than --until {end.isoformat()}")
+    return pb.UndoRequest(tenant_id=tenant, request_id=request_id, caller=caller, since=since, until=end)
+
+
+def _ensure_not_cut_off(node: NodeClient, selection: pb.UndoRequest, until: WrittenTime) -> None:
+    """Refuse a time that may have lost its decimals, if that matters: half of a job can be a grant without its ban."""
+    where = insight_pb2.HistoryRequest(
+        tenant_id=selection.tenant_id,
+        caller=selection.caller,
+        request_id=selection.request_id,
+        kinds=[insight_pb2.HISTORY_KIND_RELATIONSHIP, insight_pb2.HISTORY_KIND_ATTRIBUTE],
+    )
+    if last := last_change_cut_off(node, where, until):
+        raise click.UsageError(cut_off_note(until, last))
 
 
 def _show_plan(node: NodeClient, plan: pb.UndoResponse, *, output: str, will_ask: bool) -> None:
