@@ -41,9 +41,12 @@ FILES = f"(SELECT abs(sum(hashoid(relfilenode))) FROM {_TABLES})::text::xid8"
 """SQL: a digest of the files that hold the data. It is cast to xid8 to fit an unused column of the head query."""
 
 # A trigger that was disabled and enabled again no longer has the mode ALWAYS, so a TRUNCATE in between is found too.
-_LACKS_TRIGGER = (
-    "NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = tables.oid AND tgname = 'reset' AND tgenabled = 'A')"
-)
+# Only ``transactions`` has the other two triggers (migration 10).
+_IS_DISABLED = "tgname IN ('reset', 'reset_once', 'reset_at_commit') AND tgenabled <> 'A'"
+_LACKS_TRIGGER = f"""(
+    NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = tables.oid AND tgname = 'reset')
+    OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = tables.oid AND {_IS_DISABLED})
+)"""
 
 LACKING_TRIGGERS = f"SELECT oid::regclass::text FROM {_TABLES} WHERE {_LACKS_TRIGGER}"
 """SQL: the names of the tables whose TRUNCATE may go unrecorded."""
@@ -63,26 +66,13 @@ SELECT {FILES}, ARRAY({LACKING_TRIGGERS}), EXISTS (
 """
 _RESET = "INSERT INTO ringward.transactions (tenant) VALUES ('')"
 
-# Writes queue behind a waiting lock, so each attempt is short, but long enough for autovacuum to give way. Reads don't
-# wait. The worker of a subscription has no query: it receives the publisher's reset, and must not record another.
-ADD_TRIGGERS = f"""
-DO $$ DECLARE
-    patience text := current_setting('lock_timeout');
-    lacking regclass;
-BEGIN
+# Writes queue behind a waiting lock, so each attempt is short, but long enough for autovacuum to give way.
+RETRY_WHILE_LOCKED = """
+DO $$ DECLARE patience text := current_setting('lock_timeout'); BEGIN
     SET LOCAL lock_timeout = '2s';
     LOOP
         BEGIN
-            FOR lacking IN
-                SELECT oid FROM {_TABLES} WHERE {_LACKS_TRIGGER}
-                    AND pg_has_role((SELECT relowner FROM pg_class WHERE oid = tables.oid), 'USAGE')
-            LOOP
-                IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = lacking AND tgname = 'reset') THEN
-                    EXECUTE 'CREATE TRIGGER reset AFTER TRUNCATE ON ' || lacking
-                        || ' WHEN (current_query() IS NOT NULL) EXECUTE FUNCTION ringward.record_transactions()';
-                END IF;
-                EXECUTE 'ALTER TABLE ' || lacking || ' ENABLE ALWAYS TRIGGER reset';
-            END LOOP;
+            {};
             EXIT;
         EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
             IF clock_timestamp() - statement_timestamp() > patience::interval THEN RAISE; END IF;
@@ -92,7 +82,29 @@ BEGIN
     PERFORM set_config('lock_timeout', patience, true);
 END $$
 """
-"""SQL: adds the trigger to the user's own tables that lack it. It tries for as long as ``lock_timeout`` says."""
+"""SQL: a template for PL/pgSQL that changes triggers. It tries for as long as ``lock_timeout`` says."""
+
+# The worker of a subscription has no query: it receives the publisher's reset, and must not record another.
+ADD_TRIGGERS = RETRY_WHILE_LOCKED.format(f"""
+DECLARE
+    lacking regclass;
+    disabled name;
+BEGIN
+    FOR lacking IN
+        SELECT oid FROM {_TABLES} WHERE {_LACKS_TRIGGER}
+            AND pg_has_role((SELECT relowner FROM pg_class WHERE oid = tables.oid), 'USAGE')
+    LOOP
+        IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = lacking AND tgname = 'reset') THEN
+            EXECUTE 'CREATE TRIGGER reset AFTER TRUNCATE ON ' || lacking
+                || ' WHEN (current_query() IS NOT NULL) EXECUTE FUNCTION ringward.record_transactions()';
+        END IF;
+        FOR disabled IN SELECT tgname FROM pg_trigger WHERE tgrelid = lacking AND {_IS_DISABLED} LOOP
+            EXECUTE 'ALTER TABLE ' || lacking || ' ENABLE ALWAYS TRIGGER ' || disabled;
+        END LOOP;
+    END LOOP;
+END
+""")
+"""SQL: adds the trigger to the user's own tables that lack it. Writes wait for a moment; reads don't."""
 
 _MAX_NAMED_TABLES = 5
 

@@ -6,7 +6,8 @@ UPDATE.
 
 Every id is lowered by the same number, and ``ringward.horizon.id_offset`` grows by it. Nodes add the offset to the ids
 that callers see, so snap tokens keep their meaning. Ids that would become too low belong to the oldest row versions.
-They become the lowest id, which every snapshot sees, and the horizon moves past them.
+They become the lowest id, which every snapshot sees, and the horizon moves past them. The stored moments are
+replaced by one for the new horizon, from which ``read/times.py`` finds the later states.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import asyncpg
 
 from ringward.model.errors import StorageFailed
 from ringward.model.snapshot import Snapshot
+from ringward.storage.postgres.epochs import CONCURRENT
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, wire_of
 
@@ -42,12 +44,29 @@ SELECT id_offset >= 0 AND (
 _READ_HORIZON = f"SELECT snapshot, id_offset, mark FROM {HORIZON}"  # noqa: S608 - a constant
 _REPLACE_HORIZON = "INSERT INTO ringward.horizon VALUES (DEFAULT, $1, DEFAULT, $2, $3)"  # by position, as HORIZON
 
+# The moment needs a time by which all that the horizon sees had committed, but the times of removed transactions are
+# unknown. ``witness`` is the first transaction, from the horizon's newest on, that ran beside none of those. Moments
+# are ordered by number, so this one gets the lowest.
+ADD_FIRST_MOMENT = f"""
+INSERT INTO ringward.moments (number, seen_at, snapshot) OVERRIDING SYSTEM VALUE
+SELECT coalesce((SELECT min(number) FROM ringward.moments), 1) - 1,
+    coalesce((SELECT max(created_at) FROM ringward.transactions WHERE id <= witness.id), clock_timestamp()),
+    horizon.snapshot
+FROM {HORIZON} LEFT JOIN LATERAL (
+    SELECT id FROM ringward.transactions AS recorded
+    WHERE id >= (pg_snapshot_xmax(horizon.snapshot)::text::bigint - 1)::text::xid8 AND '{LOWEST}' < ALL ({CONCURRENT})
+    ORDER BY id LIMIT 1
+) AS witness ON true
+WHERE id_offset > 0 AND NOT EXISTS (
+    SELECT FROM ringward.moments
+    WHERE snapshot::text = horizon.snapshot::text OR pg_snapshot_xmax(snapshot) < pg_snapshot_xmax(horizon.snapshot)
+)
+"""  # noqa: S608 - constants
+"""SQL: stores the horizon as a moment, if ids were lowered and no moment reaches back to it."""
+
 
 async def ensure_owner(connection: asyncpg.Connection) -> None:
-    """Raise StorageFailed unless the user owns the tables.
-
-    If a migration is missing, this raises the driver's error.
-    """
+    """Raise StorageFailed unless the user owns the tables."""
     if not await connection.fetchval(_IS_OWNER):
         raise StorageFailed("the user of the database may not rewrite its tables; it must own the schema ringward")
 

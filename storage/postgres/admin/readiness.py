@@ -25,7 +25,7 @@ from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 OLDEST_SERVER = 13
 
-COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8, 9})
+COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8, 9, 10})
 """The migrations that earlier releases can run on without knowing them.
 
 A node refuses to start if it does not know Alembic's version. So that version stays at the step before these, and only
@@ -115,10 +115,10 @@ def ensure_counter(*, next_id: int, newest_id: int) -> None:
 
 async def has_current_tables(fetch: Fetch) -> bool:
     """Return whether the tables are of this version, so that there is nothing to migrate."""
-    return await _current_step(fetch) == max(step_files())
+    return await current_step(fetch) == max(step_files())
 
 
-async def _current_step(fetch: Fetch) -> int:
+async def current_step(fetch: Fetch) -> int:
     """Return the number of the newest migration applied, 0 for none."""
     ((found,),) = await fetch("SELECT to_regclass('ringward.alembic_version') IS NOT NULL")
     versions = await fetch("SELECT version_num FROM ringward.alembic_version") if found else ()
@@ -140,14 +140,16 @@ def newest_step(required: int, applied: Iterable[Sequence[Any]]) -> int:
     return newest
 
 
+def migration_advice(current: int) -> str:
+    """Return the message for tables that are at an earlier migration than this version's."""
+    return f"the database is at migration {current} of {max(step_files())}; run `ringward migrate up`"
+
+
 async def _ensure_tables(fetch: Fetch) -> None:
-    current = await _current_step(fetch)
+    current = await current_step(fetch)
     known = max(step_files())
     if current < known:
-        raise StorageFailed(
-            f"the database is at migration {current} of {known}; run `ringward migrate up`, or start with"
-            " database.auto_migrate"
-        )
+        raise StorageFailed(f"{migration_advice(current)}, or start with database.auto_migrate")
     if current > known:
         raise StorageFailed(NEWER_TABLES.format(found=current, known=known))
 

@@ -22,8 +22,14 @@ from typing import NamedTuple
 import asyncpg
 
 from ringward.model.errors import DeadlineExceeded, ErrorCode, StorageFailed, Unavailable
-from ringward.storage.postgres.admin.lowering import LOWEST, ensure_owner, lock_tables, lower_ids
-from ringward.storage.postgres.admin.readiness import COUNTER, has_current_tables, open_connection
+from ringward.storage.postgres.admin.lowering import ADD_FIRST_MOMENT, LOWEST, ensure_owner, lock_tables, lower_ids
+from ringward.storage.postgres.admin.readiness import (
+    COUNTER,
+    current_step,
+    migration_advice,
+    open_connection,
+    step_files,
+)
 from ringward.storage.postgres.errors import DRIVER_ERRORS, translated
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.pool.connection import PooledConnection
@@ -44,6 +50,12 @@ LIMIT_S = 1800.0
 _IDS_PER_EPOCH = 2**32
 _UNUSED_S = 10.0  # for which no node may have written
 _PAUSE_S = 0.2
+
+# A dump of an earlier release can be repaired before it is migrated. These are the migrations that each part needs.
+_MIN_STEP = 2
+_MIN_STEP_TO_LOWER = 5
+_MIN_STEP_FOR_TRIGGERS = 9
+_MIN_STEP_FOR_MOMENT = 10
 
 _COUNTER = f"""
 SELECT next_id, newest_id, pg_snapshot_xmin(pg_current_snapshot())::text::numeric AS running_from,
@@ -161,7 +173,17 @@ class Repair:
         Raises StorageFailed or Unavailable.
         """
         async with self._connection() as connection:
+            await _ensure_step(connection, _MIN_STEP)
             return await self._counter(connection)
+
+    async def missing_migration(self) -> str | None:
+        """Return what to do if the tables need a migration; None if they don't.
+
+        Raises as ``examine``.
+        """
+        async with self._connection() as connection:
+            step = await current_step(connection.fetch)
+        return migration_advice(step) if step < max(step_files()) else None
 
     async def run(self, report: Callable[[Counter], None]) -> Counter:
         """Close the gap, and return the state of the counter at the end.
@@ -204,7 +226,7 @@ class Repair:
         Raises as ``examine``.
         """
         async with self._connection() as connection:
-            if not await has_current_tables(connection.fetch):  # the migration will add it
+            if await current_step(connection.fetch) < _MIN_STEP_FOR_TRIGGERS:  # the migration will add it
                 return []
             return [name for (name,) in await connection.fetch(LACKING_TRIGGERS)]
 
@@ -276,6 +298,8 @@ class Repair:
             if not counter.is_lowering:  # another repair was faster
                 return counter
             await lower_ids(connection, counter.newest_id + MARGIN + 1 - counter.running_from)
+            if await current_step(connection.fetch) >= _MIN_STEP_FOR_MOMENT:  # otherwise the migration will add it
+                await connection.execute(ADD_FIRST_MOMENT)
         await _run_outside_transaction(
             connection, "VACUUM (ANALYZE) ringward.tuples, ringward.attributes, ringward.transactions"
         )
@@ -316,6 +340,12 @@ async def _run_outside_transaction(connection: PooledConnection, statement: str)
             raise
 
 
+async def _ensure_step(connection: PooledConnection, needed: int) -> None:
+    step = await current_step(connection.fetch)
+    if step < needed:
+        raise StorageFailed(f"{migration_advice(step)}, and then the repair again")
+
+
 async def _ensure_no_writes(connection: PooledConnection) -> None:
     ago_s = await connection.fetchval(_LAST_WRITE)
     if ago_s is not None and ago_s < _UNUSED_S:
@@ -326,7 +356,8 @@ async def _ensure_no_writes(connection: PooledConnection) -> None:
 
 
 async def _ensure_may_lower(connection: PooledConnection) -> None:
-    """Raise StorageFailed if rows with higher ids may still arrive, or if the user is not allowed to lower ids."""
+    """Raise StorageFailed if rows with higher ids may still arrive, or if the tables or the user don't allow it."""
+    await _ensure_step(connection, _MIN_STEP_TO_LOWER)
     await ensure_owner(connection)
     subscription = await connection.fetchval(_FILLING)
     if subscription is not None:

@@ -15,6 +15,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from ringward.cli.main import main
+from tests.support.extended import if_extended
 from tests.support.passwords import ask_for_passwords, set_password
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
@@ -32,6 +33,7 @@ STEPS = (
     "0007_epochs.py",
     "0008_authors.py",
     "0009_truncation.py",
+    "0010_resets.py",
 )
 FIRST, LAST = STEPS[0], STEPS[-1]
 
@@ -252,6 +254,28 @@ def test_a_repair_that_is_not_verbose_leaves_out_the_progress(server: PostgresSe
 def test_large_transaction_id_gap_suggests_pg_resetwal(server: PostgresServer, uri: str) -> None:
     result = run("repair", "datastore", restored(server, uri, ahead=2**33), "--dry-run")
     assert "pg_resetwal --epoch=3" in result.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("step", [1, 4, 9, *if_extended(2, 3, 5, 6, 7, 8)])
+def test_repair_says_that_old_tables_need_a_migration(server: PostgresServer, uri: str, step: int) -> None:
+    at = f"--database-uri={uri}"
+    run("migrate", "up", at, f"--target={step}")
+    ahead = "(pg_current_xact_id()::text::bigint + 500)::text::xid8"
+    server.execute(f"INSERT INTO ringward.transactions (tenant, id) VALUES ('t1', {ahead})", uri.rpartition("/")[2])
+    first = run("repair", "datastore", at)
+    assert f"at migration {step} of {len(STEPS)}; run `ringward migrate up`" in " ".join(first.output.split())
+    assert first.exit_code == (step == 1)
+    assert run("migrate", "up", at).exit_code == 0
+    assert ("repaired:" in run("repair", "datastore", at).output) == (step == 1)
+
+
+@pytest.mark.slow
+def test_repair_asks_for_the_migration_before_it_begins_to_lower_ids(server: PostgresServer, uri: str) -> None:
+    run("migrate", "up", f"--database-uri={uri}", "--target=4")
+    server.execute(f"UPDATE ringward.horizon SET snapshot = '{10**10}:{10**10}:'", uri.rpartition("/")[2])
+    result = run("repair", "datastore", f"--database-uri={uri}")
+    assert (result.exit_code, "at migration 4 of" in result.stderr) == (1, True)
 
 
 def test_repair_fails_without_tables(uri: str) -> None:

@@ -11,6 +11,7 @@ from ringward.model.periods import Period
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from tests.support.documented_sql import statements_with
 from tests.support.eventually import eventually
 from tests.support.pipeline import Pipeline, write
 from tests.support.postgres import migrate, postgres_server
@@ -21,6 +22,7 @@ from tests.support.writes import write_to
 OPEN = "entity user {} entity doc { relation viewer @user relation banned @user permission view = viewer }"
 WITH_BANS = OPEN.replace("= viewer", "= viewer not banned")
 ANN, BEN = "doc:1#viewer@user:ann", "doc:1#viewer@user:ben"
+RESET = statements_with("(tenant) VALUES ('')")
 TIMED = Changeset(tuples(BEN), periods=dict.fromkeys(tuples(BEN), Period(None, 4_000_000_000)))
 
 
@@ -63,6 +65,7 @@ async def test_a_switch_keeps_times_and_takes_new_schemas_and_writes(tmp_path):
         shape = blue.folder / "shape.sql"
         blue.run("pg_dump", "--schema-only", "--schema=ringward", "--file", shape, blue.uri())
         green.run("psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", "-d", green.uri(), "-f", shape)
+        blue.execute(RESET)  # arrives with the first copy
         blue.execute("CREATE PUBLICATION moving FOR ALL TABLES")
         green.execute(f"CREATE SUBSCRIPTION moving CONNECTION '{blue.uri()}' PUBLICATION moving")
         async with opened(blue.uri()) as store:
@@ -70,6 +73,7 @@ async def test_a_switch_keeps_times_and_takes_new_schemas_and_writes(tmp_path):
                 await store.schemas.write("t1", OPEN)
             await until_copied(blue, green)
             blue.execute("TRUNCATE ringward.tuples")  # the subscriber must not record a reset of its own
+            blue.execute(f"SET session_replication_role = replica; {RESET}")
             await write(store, ANN, "doc:1#banned@user:ann")
             with pytest.raises(FailedPrecondition, match="subscribers of the publication moving"):
                 await write_to(store, "t1", [TIMED])

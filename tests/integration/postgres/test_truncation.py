@@ -20,9 +20,11 @@ from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, Wanted
 from tests.support.documented_sql import statements_with
 from tests.support.eventually import eventually
+from tests.support.patience import PATIENCE_S
 from tests.support.pipeline import Pipeline, write
 from tests.support.postgres import migrate
-from tests.support.releases import RELEASE_0_5, node_running, program_of
+from tests.support.programs import started
+from tests.support.releases import RELEASE_0_5, RELEASE_0_6, node_running, program_of
 from tests.support.store_examples import head_of, tuples, tuples_at
 from tests.support.writes import write_to
 
@@ -36,6 +38,9 @@ entity doc {
 """
 ANN, BEN = "doc:1#viewer@user:ann", "doc:1#viewer@user:ben"
 TRUNCATE = "TRUNCATE ringward.tuples"
+RESET = statements_with("(tenant) VALUES ('')")
+DELETE = "DELETE FROM ringward.tuples"
+AS_REPLICA = "SET session_replication_role = replica"
 PARTITION = statements_with("PARTITION BY HASH").partition("ANALYZE")[0].replace(":= 64", ":= 3")
 PARTITION_OF_T1 = "SELECT tableoid::regclass::text FROM ringward.tuples WHERE tenant = 't1'"
 WAITING = "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
@@ -93,16 +98,49 @@ async def ensure_kept(site):
         f"{TRUNCATE}; TRUNCATE ringward.transactions; TRUNCATE ringward.moments",
         f"BEGIN ISOLATION LEVEL SERIALIZABLE; {TRUNCATE}; COMMIT",
         f"BEGIN; SAVEPOINT a; TRUNCATE ringward.schemas; ROLLBACK TO a; SAVEPOINT b; {TRUNCATE}; COMMIT",
-        f"SET session_replication_role = replica; {TRUNCATE}",
+        f"{AS_REPLICA}; {TRUNCATE}; TRUNCATE ringward.transactions",
         f"ALTER TABLE ringward.tuples DISABLE TRIGGER ALL; {TRUNCATE}; ALTER TABLE ringward.tuples ENABLE TRIGGER ALL",
         f"SELECT ringward.force_fence(); {TRUNCATE}",
-        f"DELETE FROM ringward.tuples; {statements_with('''(tenant) VALUES ('')''')}",
     ],
 )
 async def test_a_truncation_ends_the_grants_and_all_earlier_states(site, statements):
     await site.sql.execute(statements)
     await ensure_reset(site)
     assert site.warnings == []
+
+
+@pytest.mark.parametrize("role", ["origin", "replica"])
+@pytest.mark.parametrize(
+    "statements",
+    [
+        f"{DELETE}; {RESET}",
+        f"{TRUNCATE}; {RESET}",
+        f"{RESET} {TRUNCATE}",
+        f"{RESET} {DELETE}; {RESET}",
+        f"SAVEPOINT a; {RESET} ROLLBACK TO a; {DELETE}; {RESET}",
+    ],
+)
+async def test_the_reset_of_the_manual_works_anywhere_in_a_transaction(site, role, statements):
+    await site.sql.execute(f"SET session_replication_role = {role}; BEGIN; {statements}; COMMIT")
+    await ensure_reset(site)
+
+
+async def test_a_reset_before_its_change_counts_from_the_commit(site):
+    await site.sql.execute(f"{AS_REPLICA}; BEGIN; {RESET}")
+    await write(site.store, BEN)
+    written = await site.store.times.now()
+    await site.sql.execute(f"{DELETE}; COMMIT")
+    assert await site.store.history.complete_since() > written
+
+
+async def test_a_repair_restores_the_reset_after_triggers_were_disabled(site):
+    for change in ("DISABLE TRIGGER ALL", "ENABLE TRIGGER ALL", "ENABLE ALWAYS TRIGGER reset"):
+        await site.sql.execute(f"ALTER TABLE ringward.transactions {change}")
+    repair = Repair(PostgresSettings(site.uri))
+    assert await repair.lacking_triggers() == ["ringward.transactions"]
+    assert await repair.add_triggers() == []
+    await site.sql.execute(f"{AS_REPLICA}; {DELETE}; {RESET} {RESET}")
+    await ensure_reset(site)
 
 
 async def test_a_truncation_of_the_attributes_is_noticed(site):
@@ -211,9 +249,9 @@ async def test_a_truncation_of_one_partition_is_noticed_with_or_without_its_trig
 async def test_a_truncation_without_a_trigger_is_recorded_once_by_whichever_node_comes_first(site):
     await site.sql.execute(PARTITION)
     await site.sql.execute(TRUNCATE)
-    started = await PostgresStorage.open(PostgresSettings(site.uri))
-    token = await write(started, BEN)
-    await started.close()
+    other = await PostgresStorage.open(PostgresSettings(site.uri))
+    token = await write(other, BEN)
+    await other.close()
     assert await site.node.can("ann", "ben") == [False, True]
     assert await tuples_at(site.store, decode_snap_token(token)) == [BEN]
     assert await site.sql.fetchval("SELECT count(*) FROM ringward.transactions WHERE tenant = ''") == 1
@@ -247,16 +285,33 @@ async def test_a_truncated_temporary_grant_does_not_return_while_another_is_due(
 
 
 @pytest.mark.slow
-async def test_a_node_of_0_5_notices_a_truncation_once_the_database_is_migrated(server, tmp_path):
-    async with node_running(program_of(RELEASE_0_5), tmp_path, "postgres", server.uri()) as client:
+@pytest.mark.parametrize(
+    ("release", "change"),
+    [(RELEASE_0_5, TRUNCATE), (RELEASE_0_6, f"{AS_REPLICA}; {DELETE}; {RESET}")],
+    ids=["0.5.0", "0.6.0"],
+)
+async def test_an_earlier_node_notices_a_reset_once_the_database_is_migrated(server, tmp_path, release, change):
+    async with node_running(program_of(release), tmp_path, "postgres", server.uri()) as client:
         await client.write_schema(SCHEMA)
         await client.write(ANN)
         dump = server.folder / "dump"
         server.run("pg_dump", "--format=custom", "--file", dump, server.uri())
         await asyncio.to_thread(migrate, server.uri())
         assert await client.can("doc:1#view@user:ann")
-        server.execute(TRUNCATE)
+        server.execute(change)
         assert not await client.can("doc:1#view@user:ann")
         await client.write(BEN)
         assert await client.can("doc:1#view@user:ben")
     server.run("pg_restore", "--clean", "--single-transaction", "-d", server.uri(), dump)  # finds no unknown function
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("is_upgraded_again", [False, True])
+async def test_the_reset_works_after_0_6_has_redone_its_last_migration(site, tmp_path, is_upgraded_again):
+    for way in ("down", "up"):
+        with started("migrate", way, f"--database-uri={site.uri}", home=tmp_path, code=program_of(RELEASE_0_6)) as old:
+            assert "0009_truncation.py" in old.communicate(timeout=PATIENCE_S)[0]
+    if is_upgraded_again:
+        await asyncio.to_thread(migrate, site.uri)
+    await site.sql.execute(f"{AS_REPLICA}; {DELETE}; {RESET} {RESET}")
+    await ensure_reset(site)

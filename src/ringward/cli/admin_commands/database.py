@@ -261,6 +261,8 @@ async def _repair(work: Repair, *, is_dry: bool, is_verbose: bool) -> None:
         say("nothing to repair")
     elif is_dry:
         say("dry run: nothing was changed")
+    if missing := await work.missing_migration():
+        say(missing, style="yellow")
     if subscription := await work.filling_subscription():
         say(
             f"the subscription {subscription} still brings rows: run the repair again when it has ended", style="yellow"

@@ -94,7 +94,7 @@ VALUES (clock_timestamp(), {AUTHOR}, {{}})
 """
 _ERASE = "DELETE FROM ringward.history WHERE tenant = NEW.tenant AND kind <> 5;"
 
-_TRIGGERS = {  # by table: the events, and the body of the function. Writers lock ``transactions`` first.
+TRIGGERS = {  # by table: the events, and the body of the function. Writers lock ``transactions`` first.
     "transactions": ("INSERT", RECORD_DATA),
     "tenants": ("INSERT OR UPDATE", _RECORD.format("5, false, NEW.id, ''")),
     "schemas": ("INSERT", _RECORD.format("3, false, NEW.tenant, NEW.version")),
@@ -126,7 +126,7 @@ def upgrade() -> None:
         op.execute(_INDEX.format(side=side))
     op.execute(_GRANT)
     _drop_triggers()
-    for table, (events, body) in _TRIGGERS.items():
+    for table, (events, body) in TRIGGERS.items():
         is_data = table == "transactions"
         op.execute(FUNCTION.format(name=f"record_{table}", settings=FIXED_PLAN if is_data else "", body=body))
         op.execute(
@@ -143,5 +143,5 @@ def downgrade() -> None:
 
 
 def _drop_triggers() -> None:
-    for table in _TRIGGERS:
+    for table in TRIGGERS:
         op.execute(f"DROP FUNCTION IF EXISTS ringward.record_{table} CASCADE")

@@ -79,7 +79,7 @@ END
 """
 
 # Without a horizon all tables were emptied, for a restore that must find them empty. A restored reset has another id.
-_BODY = f"""
+BODY = f"""
 IF TG_OP = 'TRUNCATE' THEN
     IF EXISTS (SELECT FROM ringward.horizon) THEN
         {_RECORD_TRUNCATION};
@@ -109,7 +109,7 @@ def upgrade() -> None:
 
     Writes wait for a moment; reads and dumps go on.
     """
-    _schedule.replace_trigger_body(_BODY)
+    _schedule.replace_trigger_body(BODY)
     op.execute(ADD_TRIGGERS)
 
 

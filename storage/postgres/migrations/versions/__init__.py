@@ -7,7 +7,8 @@ A step that has been released is never changed. Earlier releases can run on the 
     0003         the decision log
     0004, 0008   the history and its triggers; several authors in one transaction
     0005, 0006   the schedule of timed relationships, and the fence that keeps earlier releases away from it
-    0007, 0009   epochs, which reveal lost transactions; the triggers that record a TRUNCATE
+    0007         epochs, which reveal lost transactions
+    0009, 0010   the triggers that record a TRUNCATE, and those for a reset that users insert
 
 Start at 0001_tables.py.
 """

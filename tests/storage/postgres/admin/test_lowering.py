@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from datetime import timedelta
+from functools import partial
 
 import asyncpg
 import pytest
@@ -13,11 +15,14 @@ from ringward.model.errors import DeadlineExceeded, SnapshotExpired, StorageFail
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.admin import repair
+from ringward.storage.postgres.admin.migrating import Migrations
+from ringward.storage.postgres.admin.readiness import open_connection
 from ringward.storage.postgres.admin.repair import MARGIN, Counter, Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.documented_sql import statements_with
 from tests.support.eventually import eventually
+from tests.support.extended import if_extended
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, migrate, postgres_server, replica_of
 from tests.support.store_examples import head_of, tuples, tuples_at
@@ -135,6 +140,40 @@ async def test_writes_feed_and_collection_work_after_the_repair(
         assert [one.snapshot for one in await store.feed.commits_since("t1", snapshots[2], 9)] == [written]
         report = await store.collect_garbage(0)
         assert not snapshots[1].covers(report.horizon)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_collected", [False, *if_extended(True)])
+@pytest.mark.parametrize("is_by_0_6", [False, True])
+async def test_past_moments_are_answered_from_the_oldest_kept_write_on(
+    source: PostgresServer, target: PostgresServer, snapshots: list[Snapshot], is_by_0_6: bool, is_collected: bool
+) -> None:
+    async with opened(source.uri("app")) as store:
+        times = [await store.times.time_of(each) for each in snapshots]
+        if is_collected:
+            await store.collect_garbage(0)
+            target.execute("DROP SCHEMA ringward CASCADE", "app")
+            restore(source, target)
+    await repair_of(target).run(ignored)
+    if is_by_0_6:  # which left no moment; garbage collection may have added some since
+        await run(target, "DELETE FROM ringward.moments")
+        async with opened(target.uri("app")) as store:
+            await write_to(store, "t2", [Changeset(tuples(ANN))])
+            await store.collect_garbage(3600)
+        migrations = Migrations(partial(open_connection, PostgresSettings(target.uri("app"))))
+        await migrations.down(9)
+        await migrations.up()
+
+    async with opened(target.uri("app")) as store:
+        await write_to(store, "t1", [Changeset(tuples_deleted=tuples(BEN))])
+        times.append(await store.times.now())
+        oldest = 2 if is_collected else 1
+        found = [await tuples_at(store, await store.times.snapshot_at(time)) for time in times[oldest:]]
+        assert found == [[ANN], [ANN, BEN], [BEN, EVE], [EVE]][oldest:]
+        assert await store.times.oldest_time("t1") == times[oldest]
+        with pytest.raises(SnapshotExpired):
+            await store.times.snapshot_at(times[oldest] - timedelta(microseconds=1))
+        assert (await store.collect_garbage(0)).tuples_removed
 
 
 @pytest.mark.slow
