@@ -1,12 +1,14 @@
 """A part of a request that does not reach the call is refused if it was a filter, and logged otherwise."""
 
 import json
+import re
 
 import pytest
 from structlog.testing import capture_logs
 
 from ringward.api import ignored_input
 from ringward.api.rest.calls import parse_request
+from ringward.api.rest.field_names import is_well_known, map_value_of
 from ringward.api.rest.filter_names import RESTRICTIONS
 from ringward.api.services import Rpc
 from ringward.model.errors import InvalidRequest
@@ -163,6 +165,62 @@ def test_other_lost_filters_are_refused(call, body, query, message):
 )
 def test_harmless_extras_and_those_of_base_v1_change_nothing(call, body, extra, query):
     assert parse(call, body | extra, query) == parse(call, body)
+
+
+def fields_of(message, above=()):
+    """Yield the path to each field of a message, at any depth, as a tuple of descriptors."""
+    for field in message.fields:
+        yield (*above, field)
+        held = field.message_type
+        if held and field not in above and not is_well_known(held) and not map_value_of(field):
+            yield from fields_of(held, (*above, field))
+
+
+def body_with(path, name, value):
+    body = {name: value}
+    for field in reversed(path[:-1]):
+        body = {field.name: [body] if field.is_repeated else body}
+    return json.dumps(body).encode()
+
+
+@pytest.mark.parametrize("name", RPCS)
+def test_a_field_in_camel_case_is_refused_at_any_depth_if_it_selects_data_in_ringward_v1(name):
+    rpc = RPCS[name]
+    safeguards = [each.field for each in RESTRICTIONS.get(name, ())]
+    for path in fields_of(rpc.request_type.DESCRIPTOR):
+        field = path[-1]
+        camel = re.sub("_(.)", lambda found: found[1].upper(), field.name)
+        if camel in (field.name, field.json_name):
+            continue
+        parse_request(rpc, (), body_with(path, camel, None))
+        body = body_with(path, camel, "x")
+        is_option = isinstance(field.default_value, int | float) and not field.enum_type
+        if name.startswith("/base.") or field.name == "tenant_id" or (is_option and field.name not in safeguards):
+            parse_request(rpc, (), body)
+        else:
+            with pytest.raises(InvalidRequest, match=f"{camel}.*did you mean .*{field.name}'"):
+                parse_request(rpc, (), body)
+
+
+@pytest.mark.parametrize("question", ["read_relationships", "count_relationships"])
+def test_a_nested_request_refuses_what_its_own_call_refuses(question):
+    for body, _ in READS:
+        with pytest.raises(InvalidRequest):
+            parse("Past/Ask", {"time": TIME, question: body})
+    with pytest.raises(InvalidRequest, match="send 'entity_id_prefix' in the body"):
+        parse("Past/Ask", {"time": TIME, question: {}}, "id_prefix=n")
+    parse("Past/Ask", {"time": TIME, question: {"entity_id_prefix": "n", "entityIdPrefix": "n"}}, "id_prefix=n")
+
+
+async def test_a_node_refuses_a_nested_filter_or_token_in_camel_case(rest):
+    pinned = {"metadata": {"depth": 5, "snapToken": "x"}}
+    for path, body in [
+        ("past", {"time": TIME, "count_relationships": {"filter": ROOMS, "entityIdPrefix": "n"}}),
+        ("permissions/explain", CHECK | pinned),
+        ("permissions/decide", {"items": [{"entity": LAB, "permission": "guest", "subject": KIM}], **pinned}),
+    ]:
+        answer = await rest.post(T1 + path, body)
+        assert (answer.status, "did you mean" in str(answer.body)) == (400, True), path
 
 
 def test_each_restriction_is_a_field_of_its_call():

@@ -2,21 +2,24 @@
 
 A dropped filter makes a call return or change too much. So a dropped part is refused if it stands for a restriction in
 ``filter_names``, and the request does not set that restriction too. Inside ``filter``, every dropped value but a
-comment is refused. Any other dropped part is logged.
+comment is refused. So is a field in camel case that can select data, at any depth. All this holds for ``ringward.v1``
+only. Any other dropped part is logged.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
 from itertools import islice
 from typing import Any
 from urllib.parse import parse_qsl
 
+from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from ringward.api.ignored_input import warn_ignored, warn_of_headers
-from ringward.api.rest.field_names import DroppedField
+from ringward.api.rest.field_names import DroppedField, field_in_camel_case
 from ringward.api.rest.filter_names import (
     RESTRICTIONS,
     WRAPPERS,
@@ -27,11 +30,14 @@ from ringward.api.rest.filter_names import (
 )
 from ringward.api.rest.request import HttpRequest
 from ringward.model.errors import InvalidRequest
+from ringward.proto.served import SERVICE_FILES
 
 _MAX_LOGGED = 10  # per request, so that one cannot use up the log's limit
 _MAX_PATH_LENGTH = 100  # no restriction has a longer name
 _MAX_LEVELS = 4  # how deep a dropped value is examined
 _INDEX = re.compile(r"\[.*?\]")
+# Numbers and switches only tune a call, as the size of a page does, unless ``filter_names`` lists them.
+_SELECTING_TYPES = (FieldDescriptor.CPPTYPE_STRING, FieldDescriptor.CPPTYPE_MESSAGE, FieldDescriptor.CPPTYPE_ENUM)
 
 
 def refuse_dropped_filters(rpc: str, dropped: Sequence[DroppedField], request: Message) -> None:
@@ -40,11 +46,12 @@ def refuse_dropped_filters(rpc: str, dropped: Sequence[DroppedField], request: M
     if rpc in RESTRICTIONS:
         _refuse_lost_restrictions(rpc, dropped, request)
     if rpc.startswith("/ringward.v1."):
+        _refuse_camel_case(dropped, request)
         _refuse_keys_in_filter(rpc, dropped, request)
 
 
 def refuse_filters_in_query(rpc: str, query: bytes, request: Message) -> None:
-    """Raise InvalidRequest for a parameter of the query string that was meant to restrict the call."""
+    """Raise InvalidRequest for a parameter of the query string that was meant to restrict the call or a nested one."""
     if rpc not in RESTRICTIONS:
         return
     for name, value in _parameters(query):
@@ -53,6 +60,9 @@ def refuse_filters_in_query(rpc: str, query: bytes, request: Message) -> None:
         if restriction := _lost_restriction(rpc, name, request):
             advice = f"send {restriction.field!r} in the body" if restriction.field else _advice(rpc, restriction)
             raise InvalidRequest(f"the query string has {name!r}, but this call reads only its JSON body; {advice}")
+    for _, value in request.ListFields():
+        if isinstance(value, Message):
+            refuse_filters_in_query(_restricted_rpc_of(value.DESCRIPTOR.full_name), query, value)
 
 
 def warn_of_fields(rpc: str, dropped: Sequence[DroppedField]) -> None:
@@ -72,6 +82,30 @@ def warn_of_head(call: str, request: HttpRequest) -> None:
     if request.query:
         for name, _ in _parameters(request.query)[:_MAX_LOGGED]:
             warn_ignored(call, "the query parameter", "send fields in the JSON body", name=name)
+
+
+@cache
+def _restricted_rpc_of(request_type: str) -> str:
+    """Return the name of an RPC with restrictions that takes a type of request; empty if there is none."""
+    for file in SERVICE_FILES:
+        for service in file.services_by_name.values():
+            for method in service.methods:
+                rpc = f"/{service.full_name}/{method.name}"
+                if rpc in RESTRICTIONS and method.input_type.full_name == request_type:
+                    return rpc
+    return ""
+
+
+def _refuse_camel_case(dropped: Iterable[DroppedField], request: Message) -> None:
+    for field in dropped:
+        name = field.path.rpartition(".")[2]
+        meant = field_in_camel_case(name, field.message)
+        # The tenant comes from the path.
+        if meant is None or meant.name == "tenant_id":
+            continue
+        if meant.cpp_type in _SELECTING_TYPES and not _is_empty(field.value):
+            path = field.path[-_MAX_PATH_LENGTH:]
+            raise InvalidRequest(f"{request.DESCRIPTOR.name} has no field {path!r}; did you mean {meant.name!r}?")
 
 
 def _refuse_keys_in_filter(rpc: str, dropped: Iterable[DroppedField], request: Message) -> None:

@@ -72,6 +72,12 @@ def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *
             raise meant.error(name, place)
 
 
+def field_in_camel_case(name: str, message: Descriptor) -> FieldDescriptor | None:
+    """Return the field that an unknown name spells in camel case, if any."""
+    twin = _camel_case_names(message).get(name)
+    return _fields(message)[twin] if twin and twin != name else None
+
+
 @cache
 def plain_names(message: Descriptor) -> frozenset[str]:
     """Return the names of the fields whose values are never dropped: all but enums."""
