@@ -6,6 +6,7 @@ import json
 import signal
 import socket
 import urllib.request
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ import trustme
 from ringward.cli.serve_commands.serve import reachable
 from tests.support.certificates import Files, issue
 from tests.support.patience import PATIENCE_S
+from tests.support.processes import free_ports
 from tests.support.programs import REAL_START, finished, read_until, started
 
 
@@ -136,3 +138,19 @@ def test_metrics_port_in_use_is_reported_in_one_line(tmp_path: Path) -> None:
     assert result.returncode == 1
     assert f"metrics.port: cannot listen on 127.0.0.1:{port}: address already in use" in result.stderr
     assert "Traceback" not in result.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("host", ["", "::", "::0"])
+def test_every_port_of_a_node_on_every_interface_takes_ipv4_and_ipv6(tmp_path: Path, host: str) -> None:
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        pytest.skip("this machine has no IPv6")
+    ports = dict(zip(("grpc", "http", "metrics"), free_ports(3), strict=True))
+    arguments = [f"--{name}-port={port}" for name, port in ports.items()]
+    arguments += [f"--server-host={host}", "--database-engine=memory", "--metrics-enabled"]
+    with started("serve", *arguments, home=tmp_path) as process:
+        read_until(process, "metrics")
+        for address in product(("127.0.0.1", "::1"), ports.values()):
+            socket.create_connection(address, timeout=PATIENCE_S).close()

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
+from ipaddress import AddressValueError, IPv6Address
 from typing import cast
 
 import structlog
@@ -149,8 +150,11 @@ class HttpServer:
 
 
 def _listen(host: str, port: int) -> socket.socket:
-    """Return a listening socket; an empty host means every interface, including IPv6 where available."""
+    """Return a listening socket; as for gRPC, an empty host and ``::`` mean IPv4, and IPv6 where available."""
     wanted = wanted_address(host, port)
+    with suppress(AddressValueError):
+        if IPv6Address(host).is_unspecified:
+            host = ""
     both = not host and socket.has_dualstack_ipv6()
     family = socket.AF_INET6 if both or ":" in host else socket.AF_INET
     try:
