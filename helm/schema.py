@@ -216,6 +216,8 @@ def schema_of(entries: Sequence[ChartValue]) -> Schema:
         "type": "object",
         "description": "Helm's own, for subcharts; nothing is read of it.",
     }
+    # It has no default, which would override the parent's tags.
+    root["properties"]["enabled"] = {"type": "boolean", "description": "For the condition of a parent chart."}
     for entry in entries:
         _put(root, entry.place, _section() if entry.is_section else _value(entry), entry.comment)
     return root

@@ -83,7 +83,7 @@ def test_the_schema_covers_exactly_the_chart_values() -> None:
     schema = json.loads((CHART / "values.schema.json").read_text("utf-8"))
     values = yaml.safe_load((CHART / "values.yaml").read_text("utf-8"))
     assert schema["additionalProperties"] is False
-    assert schema["properties"].keys() == values.keys() | {"global"}
+    assert schema["properties"].keys() == values.keys() | {"enabled", "global"}
     assert CONSTRAINTS.keys() <= set(_schema_keys(schema))
 
 

@@ -1,6 +1,9 @@
 {{/* Rules over several values, told all at once: what the schema of single values cannot say. */}}
 {{- define "ringward.check" -}}
 {{- $problems := list -}}
+{{- if eq (toJson .Values.enabled) "false" -}}
+  {{- $problems = append $problems (printf "enabled: it is false, but only a parent chart can leave this one out; add `condition: %s.enabled` to the dependency in its Chart.yaml" .Chart.Name) -}}
+{{- end -}}
 {{- $database := .Values.database -}}
 {{- $isPostgres := eq $database.engine "postgres" -}}
 {{- $hasOne := or $database.uri $database.uriSecret.name -}}

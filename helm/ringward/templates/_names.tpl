@@ -8,7 +8,8 @@
 {{- else if contains .Chart.Name .Release.Name -}}
 {{- .Release.Name | trunc 40 | trimSuffix "-" -}}
 {{- else -}}
-{{- printf "%s-%s" .Release.Name .Chart.Name | trunc 40 | trimSuffix "-" -}}
+{{- /* A parent chart's alias replaces the name, and may have capitals and underscores. */ -}}
+{{- printf "%s-%s" .Release.Name .Chart.Name | lower | replace "_" "-" | trunc 40 | trimSuffix "-" -}}
 {{- end -}}
 {{- end }}
 
