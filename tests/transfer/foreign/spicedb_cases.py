@@ -180,7 +180,10 @@ def _leaves(tree: Tree) -> Iterator[Tree]:
         yield tree
 
 
-def _text(tree: Tree) -> str:
+def _text(tree: Tree, min_precedence: int = 0) -> str:
+    """Print a tree with only the parentheses that it needs."""
     if tree[0] in "+&-":
-        return f"({_text(tree[1])} {tree[0]} {_text(tree[2])})"
+        precedence = "-&+".index(tree[0])
+        text = f"{_text(tree[1], precedence)} {tree[0]} {_text(tree[2], precedence + 1)}"
+        return f"({text})" if precedence < min_precedence else text
     return "{1}.{0}({2})".format(*tree) if tree[1:] else tree[0]

@@ -52,11 +52,28 @@ def test_a_translated_schema_keeps_its_semantics() -> None:
 
 
 @pytest.mark.parametrize(
+    ("expression", "meaning"),
+    [
+        ("a & b - c", "(a and b) not c"),
+        ("a - b & c", "a not (b and c)"),
+        ("(a - b) & c", "(a not b) and c"),
+        ("a - b + c", "a not (b or c)"),
+        ("a + b & c", "(a or b) and c"),
+        ("a - b & c - d", "a not (b and c) not d"),
+        ("a & b - c & d + a", "(a and b) not (c and (d or a))"),
+    ],
+)
+def test_unions_bind_first_then_intersections_then_exclusions(expression: str, meaning: str) -> None:
+    relations = "".join(f"relation {name}: user\n" for name in "abcd")
+    schema = f"definition user {{}}\ndefinition room {{\n{relations} permission p = {expression}\n}}"
+    assert permissions(translate_spicedb(schema, "a.zed").text) == [f"permission p = {meaning}"]
+
+
+@pytest.mark.parametrize(
     ("member", "problem"),
     [
         ("relation r: user with at_night", "'at_night' is not defined"),
         ("relation r: acme/team | acme_team", "would both be named 'acme_team'"),
-        ("relation r: user permission p = r & r - r", "put one of them in parentheses"),
         ("relation r: document permission p = r.all(p)", "r.all(p) is recursive"),
         ("relation r user", "expected ':', got 'user'"),
     ],

@@ -1,6 +1,6 @@
 """Translates SpiceDB's schemas.
 
-In that language, unions bind more tightly than intersections and exclusions.
+In that language, unions bind most tightly, then intersections, then exclusions: ``a - b & c`` is ``a - (b & c)``.
 
 The first pass checks the syntax of each file, and keeps a cursor at each statement. The second translates from these
 cursors, so the members of a partial are read again for each definition that includes it.
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence, Set
 from copy import copy
+from functools import reduce
 
 from ringward.schema.source import with_line_feeds
 from ringward.text.documents import SourceDocument, UnusableFile, read_document
@@ -34,7 +35,6 @@ SPICEDB_START = (
 """A pattern for the first statement of a schema."""
 
 _WORD = r"""(?:\w|/(?![/*]))+|\.\.\.|"{3}[^"\n]*"{3}|"[^"\n]*"|'[^'\n]*'"""
-_LOW_PRECEDENCE = {"&": "and", "-": "not"}
 
 
 def translate_spicedb(
@@ -157,17 +157,14 @@ def _targets(tokens: Tokens, schema: Translation) -> tuple[list[ForeignTarget], 
 
 
 def _expression(tokens: Tokens, schema: Translation) -> Expression:
-    """Parse intersections or exclusions of unions; mixing the two needs parentheses."""
-    line = tokens.line
-    found = _union(tokens, schema)
-    signs = set()
-    while tokens.next in _LOW_PRECEDENCE:
-        sign = tokens.take()
-        signs.add(sign)
-        found = Operation(_LOW_PRECEDENCE[sign], (found, _union(tokens, schema)))
-    if len(signs) > 1:
-        schema.complain(line, "'&' and '-' are mixed: put one of them in parentheses")
-    return found
+    """Parse exclusions of intersections of unions."""
+    intersections = [_union(tokens, schema)]
+    while tokens.next in ("&", "-"):
+        if tokens.take() == "&":
+            intersections[-1] = Operation("and", (intersections[-1], _union(tokens, schema)))
+        else:
+            intersections.append(_union(tokens, schema))
+    return reduce(lambda kept, excluded: Operation("not", (kept, excluded)), intersections)
 
 
 def _union(tokens: Tokens, schema: Translation) -> Expression:
