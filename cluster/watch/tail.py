@@ -57,6 +57,7 @@ class Tail(Generic[T]):
 
     Attributes:
         first: The number of the oldest entry that is kept.
+        catch_ups: How often the tail has found no further commit, which an idle one does at each refresh.
         behind_since_s: Since when, in the event loop's time, there have been unread commits; None if there are none.
     """
 
@@ -74,6 +75,7 @@ class Tail(Generic[T]):
         self.tenant = tenant
         self.followers = 0
         self.base = self.position = start
+        self.catch_ups = 0
         self.first = 0
         self.behind_since_s: float | None = None
         self._entries: deque[TailEntry[T]] = deque()
@@ -138,6 +140,7 @@ class Tail(Generic[T]):
                 ahead = self.position
                 continue
             self.position = ahead
+            self.catch_ups += 1
             self.behind_since_s = None
             try:
                 async with asyncio.timeout(self._refresh_s):
@@ -177,6 +180,10 @@ class ChangeCursor(Generic[T]):
     resumed from it would get 10 again. So an entry is used only if its snapshot covers ``at``; otherwise the cursor
     reads from the store. Each snapshot that a follower gets then covers the one before.
 
+    A cursor can be ahead of the tail, so a failover can lose ``at`` and spare the tail's position. New commits then
+    reuse ids that ``at`` sees, and would be skipped. So whenever the tail reaches another epoch, the store validates
+    ``at`` before the two are compared again.
+
     Args:
         readers: Limits the number of cursors that read from the store at once.
 
@@ -194,6 +201,8 @@ class ChangeCursor(Generic[T]):
         readers: asyncio.Semaphore,
     ) -> None:
         self.at = at
+        self._validated_epoch = at.epoch
+        self._validated_catch_ups = tail.catch_ups
         self._readers = readers
         self._tail = tail
         self._storage = storage
@@ -213,6 +222,9 @@ class ChangeCursor(Generic[T]):
         """
         while True:
             self._tail.ensure_running()
+            if not self._read_ahead and self._needs_validation():
+                await self._validate()
+                continue
             if not self._read_ahead and self._is_in_tail():
                 entry = self._next_entry()
                 if entry is None:
@@ -226,6 +238,22 @@ class ChangeCursor(Generic[T]):
             item = await self._read_from_store()
             if item is not None:
                 return item
+
+    def _needs_validation(self) -> bool:
+        tail = self._tail
+        if tail.position.epoch != self._validated_epoch:
+            return True
+        # An epoch begins with its first write. Until then, a loss shows only in that the tail never reaches ``at``.
+        return tail.catch_ups != self._validated_catch_ups and not tail.position.covers(self.at)
+
+    async def _validate(self) -> None:
+        """Raise SnapshotExpired if ``at`` is lost."""
+        epoch = self._tail.position.epoch
+        catch_ups = self._tail.catch_ups
+        async with self._readers:
+            await self._storage.feed.commits_since(self._tail.tenant, self.at, 0)
+        self._validated_epoch = epoch
+        self._validated_catch_ups = catch_ups
 
     def _is_in_tail(self) -> bool:
         """Return whether the tail has all commits that are still to come, and enter it if so."""
@@ -252,7 +280,7 @@ class ChangeCursor(Generic[T]):
             if self._number < self._tail.end:
                 return True
             # Follow an idle tail, so that the cursor's snapshot does not fall behind the horizon either.
-            if self._tail.position.covers(self.at):
+            if self._tail.position.covers(self.at) and not self._needs_validation():
                 self.at = self._tail.position
             return False
         return True

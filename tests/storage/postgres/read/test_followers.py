@@ -1,18 +1,24 @@
 """Watchers get each commit once, although two reads of the feed can order concurrent commits differently."""
 
 import asyncio
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, asynccontextmanager
 from itertools import cycle
+from unittest.mock import patch
 
 import pytest
 
+from ringward.cluster.watch.tail import Tail
 from ringward.cluster.watch.tails import Tails
+from ringward.model.errors import SnapshotExpired
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.storage.postgres.transactions import SlowWriter
-from tests.support.patience import PATIENCE_S
+from tests.support.eventually import eventually
+from tests.support.patience import NEVER_S, PATIENCE_S
+from tests.support.postgres import migrate, postgres_server, replica_of
 from tests.support.seeds import seeded
+from tests.support.server_name import ServerName
 from tests.support.store_examples import head_of, tuples
 from tests.support.writes import write_to
 
@@ -110,3 +116,68 @@ async def test_watchers_that_move_between_nodes_get_each_concurrent_commit_once(
             await write(store, "last")
     for task in following:
         assert sorted(task.result()) == sorted(names)
+
+
+@asynccontextmanager
+async def follower_across_a_failover(*, loses_writes, refresh_s):
+    """Yield the store and a cursor that began ahead of its tail, at writes of another tenant."""
+    with postgres_server(synchronous_commit="on") as primary:
+        await asyncio.to_thread(migrate, primary.uri())
+        name = ServerName(primary.port)
+        async with name.listening(), AsyncExitStack() as stack:
+            store = await PostgresStorage.open(PostgresSettings(f"postgres://postgres@127.0.0.1:{name.port}/postgres"))
+            stack.push_async_callback(store.close)
+            await write(store, "first")
+            tails = Tails(store, names_and_snapshot, kept_commits=20, refresh_s=refresh_s)
+            may_read = asyncio.Event()
+            with patch.object(Tail, "run", held_until(may_read)):
+                await stack.enter_async_context(tails.running())
+                await stack.enter_async_context(tails.following("t1", None))
+                standby = promoted_copy(primary, stack) if loses_writes else None
+                for number in range(10):
+                    await write(store, f"elsewhere{number}", "other")
+            cursor = await stack.enter_async_context(tails.following("t1", None))
+            name.server_port = (standby or promoted_copy(primary, stack)).port
+            await asyncio.to_thread(primary.stop, "immediate")
+            stack.callback(primary.start)
+            await head_of(store)
+            may_read.set()
+            yield store, cursor
+
+
+def held_until(event, run=Tail.run):
+    async def run_later(tail):
+        await event.wait()
+        await run(tail)
+
+    return run_later
+
+
+def promoted_copy(primary, stack):
+    standby = stack.enter_context(replica_of(primary))
+    standby.execute("SELECT pg_promote()")
+    return standby
+
+
+@pytest.mark.slow
+async def test_a_follower_at_lost_writes_does_not_skip_the_commits_that_reuse_their_ids():
+    async with follower_across_a_failover(loses_writes=True, refresh_s=NEVER_S) as (store, cursor):
+        for number in range(40):
+            await write(store, f"later{number}", "t1" if number in (0, 39) else "other")
+        with pytest.raises(SnapshotExpired, match="lost"):
+            await next_of(cursor)
+
+
+@pytest.mark.slow
+async def test_a_follower_at_lost_writes_is_told_although_nothing_is_written():
+    async with follower_across_a_failover(loses_writes=True, refresh_s=0.05) as (_, cursor):
+        with pytest.raises(SnapshotExpired, match="lost"):
+            await eventually(lambda: cursor.next(0.05))
+
+
+@pytest.mark.slow
+async def test_a_follower_goes_on_after_a_failover_that_loses_nothing():
+    async with follower_across_a_failover(loses_writes=False, refresh_s=NEVER_S) as (store, cursor):
+        for name in ("second", "third"):
+            await write(store, name)
+            assert (await next_of(cursor))[0] == [name]
