@@ -513,6 +513,9 @@ class HistoryStore(Protocol):
         Before it, ``remove`` may have removed entries on any node, or rows were changed by SQL.
         """
 
+    async def last_reset(self) -> datetime | None:
+        """Return when a change by SQL was last recorded; None if none ever was."""
+
     async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
         """Count the erasure of a subject as unfinished, until ``Storage.erase`` succeeds or the tenant is deleted.
 
@@ -603,7 +606,8 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
     async def undo(self, tenant: str, undo: Undo, *, schema: RequiredSchema, author: Author) -> AppliedUndo:
         """Decide about each row of an undo and apply the result, in one transaction without a time limit.
 
-        No other write of the tenant comes between the decisions and the commit. Raises as ``apply``.
+        No other write of the tenant comes between the decisions and the commit. Raises as ``apply``, and
+        FailedPrecondition if changes that the undo relies on are gone.
         """
 
     async def collect_garbage(self, window_s: float) -> CollectionReport:

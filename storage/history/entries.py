@@ -62,15 +62,20 @@ def entry_of(tenant: str, row: Sequence[Any]) -> HistoryEntry:
     period = ALWAYS
     item: RelationTuple | Attribute | str
     if kind is ItemKind.RELATIONSHIP:
-        item = RelationTuple._make(key)
+        item = RelationTuple(_shared(key[0]), key[1], _shared(key[2]), _shared(key[3]), key[4], _shared(key[5]))
         period = decode_period(value)
     elif kind is ItemKind.ATTRIBUTE:
-        item = Attribute(key[0], key[1], key[2], decode_value(value_kind, value))
+        item = Attribute(_shared(key[0]), key[1], _shared(key[2]), decode_value(value_kind, value))
     else:
         item = tenant if kind is ItemKind.TENANT else key[2]
         is_deletion = is_deletion or kind is ItemKind.ERASURE
     author = _author_of(caller, request_id, reason)
     return HistoryEntry(f"{_text_of_time(time)}-{id_}", time, kind, bool(is_deletion), item, author, period)
+
+
+def position_of(entry: HistoryEntry) -> HistoryPosition:
+    """Return the position of an entry's row."""
+    return HistoryPosition(entry.time, int(entry.id.rpartition("-")[2]))
 
 
 def stored_author(author: Author) -> tuple[str, str, str]:
@@ -97,6 +102,12 @@ def microseconds_of(time: datetime) -> int:
 def time_of(microseconds: int) -> datetime:
     """Return the time for microseconds since 1970."""
     return _EPOCH + timedelta(microseconds=microseconds)
+
+
+@lru_cache(256)
+def _shared(name: str) -> str:
+    """Return one object for equal names of a schema, since an undo keeps many entries in memory."""
+    return name
 
 
 # The entries of a transaction follow each other, and share their time and author. Small caches save half of the time.

@@ -4,7 +4,7 @@ The nodes of a database may have different retentions, and a retention can be ra
 tell it which entries are complete, but the *watermark* does. That is an entry of a placeholder tenant, whose column
 ``value`` has the time. Like the mark of an erasure, it is written by the trigger of ``deletions_of_tenants``, since a
 node's role may lack the right to insert entries. A reset on PostgreSQL adds such an entry too, since the history has no
-entries for changes by SQL (migration 9).
+entries for changes by SQL (migration 9). The retention raises the value of them all, so its own entry has a reason.
 """
 # ruff: noqa: S608 - names in statements are constants
 
@@ -51,6 +51,9 @@ OLD_SCHEMA_ENTRIES = f"""tenant = $1 AND entity_type = '' AND entity_id = '' AND
 _FULL_PASS_S = 86_400
 _OF_WATERMARK = f"tenant = '{WATERMARK_TENANT}'"
 
+WATERMARK = f"SELECT max(value) FROM ringward.history WHERE {_OF_WATERMARK}"
+"""SQL for the value that ``watermark_of`` takes."""
+
 
 class RetentionProgress:
     """Remembers up to which time old entries were examined, since the retention may keep millions of them.
@@ -87,11 +90,17 @@ async def raise_watermark(runner: SqlRunner, end_us: int) -> None:
     await runner.execute(
         Sql(f"INSERT INTO {table} (tenant) SELECT '{WATERMARK_TENANT}' WHERE NOT {exists}"),
         Sql(f"DELETE FROM {table} WHERE {_OF_WATERMARK}"),
+        Sql(f"UPDATE ringward.history SET reason = 'retention' WHERE {_OF_WATERMARK} AND value IS NULL"),
         Sql(update, (f"{end_us:020d}",)),  # padded, so that texts compare like times
     )
 
 
 async def read_watermark(runner: SqlRunner) -> datetime | None:
     """See ``HistoryStore.complete_since``."""
-    ((value,),) = await runner.fetch(Sql(f"SELECT max(value) FROM ringward.history WHERE {_OF_WATERMARK}"))
+    ((value,),) = await runner.fetch(Sql(WATERMARK))
+    return watermark_of(value)
+
+
+def watermark_of(value: str | None) -> datetime | None:
+    """Return the time in the result of ``WATERMARK``."""
     return None if value is None else time_of(int(value))

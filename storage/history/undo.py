@@ -1,8 +1,11 @@
-"""Divides the rows of an undo into parts whose entries one statement reads, and collects the decisions about them.
+"""Searches the entries of an undo's rows, and collects the decisions about them. The stores run the reads.
 
-The history has no index by row, only by entity and by subject. So a statement reads all entries of some entities, and
-returns those that have one of the part's subject ids. An entity with more rows than fit into a part would be read
-again for each part, so its rows are found by their subjects instead.
+A row's entries are searched from the newest backwards, and only as far as its decision needs: to the first selected
+one, or the one before. A change by another call settles the decision, so the search skips from there to the first.
+
+The history has no index by row, only by entity and by subject, and either may have far more entries than the row. So
+the search reads growing windows from both indexes in turn, and costs about twice as much as the shorter way. Rows are
+searched in *parts*, in which those with the same entity or subject share a window.
 """
 
 from __future__ import annotations
@@ -10,40 +13,70 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from itertools import cycle
 from operator import itemgetter
 from typing import Any, NamedTuple
 
 from ringward.model.attributes import Attribute
 from ringward.model.erasure import SubjectMentions
-from ringward.model.history import HistoryEntry
+from ringward.model.history import HistoryEntry, ItemKind
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.tuples import EntityRef, RelationTuple
-from ringward.model.undo import RowKey, RowUndo, Undo, UndoAction, key_of_entry
+from ringward.model.undo import (
+    RowEntries,
+    RowKey,
+    RowUndo,
+    Undo,
+    UndoAction,
+    ensure_complete,
+    needs_earlier_state,
+    plan_lost,
+)
 from ringward.storage.base import Changeset
-from ringward.storage.history.entries import entry_of
+from ringward.storage.history.entries import HistoryPosition, entry_of, position_of
 
 _KEYS_PER_PART = 400  # a few milliseconds of the event loop
+_FIRST_DEPTH = 4  # entries that a window scans for each of its rows; it doubles with each read
+_MAX_READ_ENTRIES = 8000
+_MAX_WINDOW_ENTRIES = 2000
+_END_OF_TIME = HistoryPosition(datetime(9999, 1, 1, tzinfo=UTC), 0)
+OTHER_SIDE = {"entity": "subject", "subject": "entity"}
 
 
 class KeyPart(NamedTuple):
-    """Some keys, and how to search their entries.
+    """Keys that are searched together.
 
     Attributes:
-        side: ``entity`` or ``subject``: by which index to search.
-        types: With ``ids``, the entities or subjects to search for.
-        other_ids: The ids on the other side of the keys. An attribute's subject id is empty.
+        side: ``entity`` or ``subject``: the index that is read first.
     """
 
     keys: Sequence[RowKey]
     side: str
-    other_side: str
-    types: Sequence[str]
-    ids: Sequence[str]
+
+
+class EntryWindow(NamedTuple):
+    """The newest ``size`` entries of an entity or a subject before a position.
+
+    A store returns the oldest entry of a full window, and at least those whose id on the other side is among
+    ``other_ids``. An attribute's subject id is empty. Each row has ``entries.COLUMNS``, and then whether it is that
+    oldest entry.
+    """
+
+    side: str
+    type: str
+    id: str
+    before: HistoryPosition
+    size: int
+    keys: Sequence[RowKey]
     other_ids: Sequence[str]
 
 
 class UndoDecisions:
     """Collects the decisions about the rows of an undo.
+
+    For each part, a store calls ``add`` for each window of ``reads``, and then ``decide``.
 
     Args:
         marks: The rows of ``erasure.MARKS``.
@@ -55,25 +88,106 @@ class UndoDecisions:
         self._undo = undo
         self._erasures = [SubjectMentions(EntityRef(*mark)) for mark in marks]
         self._time = time
-        self._decided: dict[RowKey, RowUndo | None] = dict.fromkeys(undo.keys)
+        self._decided: dict[RowKey, RowUndo | None] = dict.fromkeys(undo.first_entries)
+        self._searches: dict[RowKey, _RowSearch] = {}
 
-    def add(self, part: KeyPart, rows: Iterable[Any]) -> None:
-        """Decide about the keys of a part, given the rows of its search with ``entries.COLUMNS``, in any order."""
-        entries: dict[RowKey, list[HistoryEntry]] = defaultdict(list)
-        for row in sorted(rows, key=itemgetter(0, 1)):
-            entry = entry_of(self._tenant, row)
-            entries[key_of_entry(entry)].append(entry)
-        for key in part.keys:
-            self._decided[key] = self._undo.decide(key, entries[key], time=self._time, erasures=self._erasures)
+    def reads(self, part: KeyPart) -> Iterator[Sequence[EntryWindow]]:
+        """Yield windows of one side at a time, until all entries that a part needs were added."""
+        self._searches = {key: _RowSearch(self._undo.first_entries[key]) for key in part.keys}
+        sides = cycle((part.side, OTHER_SIDE[part.side]))
+        depth = _FIRST_DEPTH
+        while keys := [key for key, search in self._searches.items() if not search.is_done]:
+            depth = min(depth, _MAX_READ_ENTRIES // len(keys))
+            if windows := list(self._windows(next(sides), keys, depth)):
+                yield windows
+                depth *= 2
+
+    def add(self, window: EntryWindow, rows: Sequence[Sequence[Any]]) -> None:
+        """Add the rows of a window, in any order."""
+        searches: dict[Sequence[str], _RowSearch] = {key: self._searches[key] for key in window.keys}
+        end = None
+        for row in sorted(rows, key=itemgetter(0, 1), reverse=True):
+            position = HistoryPosition(row[0], row[1])
+            search = searches.get(_key_of(row))
+            # A shared window begins at its newest search, so it can have entries that another one has passed.
+            if search and not search.is_done and position < search.before:
+                entry = entry_of(self._tenant, row[:-1])
+                search.add(entry, position, is_selected=entry.id in self._undo.selected)
+            if row[-1]:
+                end = position
+        for search in searches.values():
+            if end is None:
+                search.is_done = True
+            else:
+                search.before = min(search.before, end)
+
+    def decide(self, watermark: datetime | None) -> None:
+        """Decide about the rows of the part that was read.
+
+        Args:
+            watermark: Read after the part, since the retention and a reset don't wait for the tenant's lock.
+
+        Raises:
+            FailedPrecondition: Entries have gone since they were selected, or may have.
+        """
+        undo = self._undo
+        ensure_complete(undo.since, watermark)
+        complete_since = max(filter(None, (watermark, undo.gaps.complete_since)), default=None)
+        undo = replace(undo, gaps=undo.gaps._replace(complete_since=complete_since))
+        for key, search in self._searches.items():
+            if not search.has_found_first:
+                raise plan_lost()
+            self._decided[key] = undo.decide(key, search.entries, time=self._time, erasures=self._erasures)
 
     def rows(self) -> Sequence[RowUndo]:
-        """Return the decisions in the order of the undo's keys."""
-        return [row for row in self._decided.values() if row is not None]
+        """Return the decisions in the order of each row's first selected change."""
+        return [row for row in reversed(self._decided.values()) if row is not None]
+
+    def _windows(self, side: str, keys: Sequence[RowKey], depth: int) -> Iterator[EntryWindow]:
+        groups: dict[tuple[str, str], dict[RowKey, str]] = defaultdict(dict)  # each key with its id on the other side
+        for key in keys:
+            if side == "entity":
+                groups[key.entity_type, key.entity_id][key] = key.subject_id if isinstance(key, RelationTuple) else ""
+            elif isinstance(key, RelationTuple):
+                groups[key.subject_type, key.subject_id][key] = key.entity_id
+        for (type_, id_), own in groups.items():
+            before = max(self._searches[key].before for key in own)
+            size = min(depth * len(own), _MAX_WINDOW_ENTRIES)
+            yield EntryWindow(side, type_, id_, before, size, list(own), list(own.values()))
+
+
+class _RowSearch:
+    """The backward search for one row's entries.
+
+    Attributes:
+        before: The search needs only entries before this position.
+    """
+
+    def __init__(self, first: HistoryEntry) -> None:
+        self.entries = RowEntries(first)
+        self.before = _END_OF_TIME
+        self.has_found_first = False
+        self.is_done = False
+        self._first = position_of(first)
+
+    def add(self, entry: HistoryEntry, position: HistoryPosition, *, is_selected: bool) -> None:
+        self.before = position
+        if position > self._first:
+            self.entries.add_later(entry, is_selected=is_selected)
+            if self.entries.changed_by:
+                self.before = self._first._replace(id=self._first.id + 1)
+        elif position == self._first:
+            # An erasure may have hidden or redacted the entry since it was selected.
+            self.has_found_first = entry == self.entries.first
+            self.is_done = not needs_earlier_state(entry)
+        else:
+            self.entries.previous = entry
+            self.is_done = True
 
 
 async def parts_of(undo: Undo) -> Sequence[KeyPart]:
     """Divide the keys of an undo into parts, on a thread."""
-    return await asyncio.to_thread(lambda: list(_parts_of(undo.keys)))
+    return await asyncio.to_thread(lambda: list(_parts_of(undo.first_entries)))
 
 
 def changeset_of(rows: Sequence[RowUndo]) -> Changeset:
@@ -90,7 +204,16 @@ def changeset_of(rows: Sequence[RowUndo]) -> Changeset:
     )
 
 
-def _parts_of(keys: Sequence[RowKey]) -> Iterator[KeyPart]:
+def _key_of(row: Sequence[Any]) -> Sequence[str]:
+    """Return the key of a window's row, without decoding its value; empty if the entry is not of data."""
+    # The kind is at place 2, and the six columns of a relationship's key begin at 9.
+    if row[2] == ItemKind.RELATIONSHIP:
+        return row[9:15]
+    return row[9:12] if row[2] == ItemKind.ATTRIBUTE else ()
+
+
+def _parts_of(keys: Iterable[RowKey]) -> Iterator[KeyPart]:
+    """Yield parts by entity, but by subject for an entity that each of several parts would have to read again."""
     of_entities: dict[Sequence[str], list[RowKey]] = defaultdict(list)
     for key in keys:
         of_entities[key[:2]].append(key)
@@ -103,12 +226,7 @@ def _parts_of(keys: Sequence[RowKey]) -> Iterator[KeyPart]:
             else:
                 by_entity.append(key)
     for start in range(0, len(by_entity), _KEYS_PER_PART):
-        some = by_entity[start : start + _KEYS_PER_PART]
-        types, ids = zip(*{key[:2] for key in some}, strict=True)
-        subject_ids = {key.subject_id if isinstance(key, RelationTuple) else "" for key in some}
-        yield KeyPart(some, "entity", "subject", types, ids, list(subject_ids))
+        yield KeyPart(by_entity[start : start + _KEYS_PER_PART], "entity")
     by_subject.sort(key=lambda key: key.subject_id)
     for start in range(0, len(by_subject), _KEYS_PER_PART):
-        tuples = by_subject[start : start + _KEYS_PER_PART]
-        types, ids = zip(*{(key.subject_type, key.subject_id) for key in tuples}, strict=True)
-        yield KeyPart(tuples, "subject", "entity", types, ids, list({key.entity_id for key in tuples}))
+        yield KeyPart(by_subject[start : start + _KEYS_PER_PART], "subject")

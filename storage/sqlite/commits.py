@@ -11,7 +11,7 @@ from typing import TypeVar
 from ringward.model.errors import AuthzError
 from ringward.model.history import SCHEDULE_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
-from ringward.model.undo import RowUndo, Undo
+from ringward.model.undo import RowUndo, Undo, plan_lost
 from ringward.storage.atomic import deletions_of
 from ringward.storage.base import AppliedChange, AppliedUndo, RequiredSchema
 from ringward.storage.history.entries import stored_author
@@ -64,6 +64,8 @@ class SqliteCommitter:
 
     async def undo(self, tenant: str, undo: Undo, *, schema: RequiredSchema, author: Author) -> AppliedUndo:
         """See Storage."""
+        if not self._commit_range.epochs.has(undo.planned_at):
+            raise plan_lost()
         parts = await parts_of(undo)
         rows: list[RowUndo] = []
 

@@ -23,12 +23,10 @@ from ringward.storage.history.retention import (
     windows_between,
 )
 from ringward.storage.history.scans import Sql, SqlRunner
-from ringward.storage.history.undo import parts_of
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.layout import for_sqlite, microseconds
 from ringward.storage.sqlite.reader import Reader
-from ringward.storage.sqlite.undo import decide_undo
-from ringward.storage.sqlite.writer import SqliteWriter
+from ringward.storage.sqlite.undo import plan_undo
 
 _NEXT_TENANT = "SELECT tenant, changed_at FROM history WHERE tenant > ? ORDER BY tenant, changed_at LIMIT 1"
 _HAS_ENTRY = "SELECT 1 FROM history WHERE tenant = ? AND changed_at >= ? AND changed_at < ? LIMIT 1"
@@ -45,10 +43,9 @@ class SqliteHistory:
     window_rows = 1000  # about a millisecond
     max_rows = 200
 
-    def __init__(self, reader: Reader, writer: SqliteWriter, runner: SqlRunner, clock: Callable[[], float]) -> None:
+    def __init__(self, reader: Reader, runner: SqlRunner, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._reader = reader
-        self._writer = writer
         self._runner = runner
         self._progress = RetentionProgress()
 
@@ -91,6 +88,10 @@ class SqliteHistory:
         """See HistoryStore."""
         return await read_watermark(self._runner)
 
+    async def last_reset(self) -> datetime | None:
+        """See HistoryStore; this store has no resets."""
+        return None
+
     async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
         """See HistoryStore."""
         await add_mark(self._runner, tenant, subject)
@@ -104,9 +105,5 @@ class SqliteHistory:
         return [time for (time,) in await self.fetch(*for_sqlite(Sql(WITHOUT_TRACE, (tenant,))))]
 
     async def plan_undo(self, tenant: str, undo: Undo) -> Sequence[RowUndo]:
-        """See HistoryStore.
-
-        It runs on the writer thread, since one entity's entries can be too many to read on the event loop.
-        """
-        parts = await parts_of(undo)
-        return await self._writer.run(lambda connection: decide_undo(connection, tenant, undo, parts, self._clock()))
+        """See HistoryStore."""
+        return await plan_undo(self._reader, tenant, undo, self._clock())

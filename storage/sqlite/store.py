@@ -104,7 +104,7 @@ class SqliteStorage:
         self.schemas: SchemaStore = self._schemas
         self.tenants: TenantStore = SqliteTenants(reader, commit_range, committer)
         self.bundles: BundleStore = SqliteBundles(reader, committer)
-        self.history: HistoryStore = SqliteHistory(reader, self._writer, self._runner, clock)
+        self.history: HistoryStore = SqliteHistory(reader, self._runner, clock)
 
         self.read_head = versions.read_head
         self.count_versions = versions.count

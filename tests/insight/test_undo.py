@@ -1,12 +1,9 @@
 """Undo through running nodes: its plan, its refusals, and what it does where the history is incomplete."""
 
 import re
-import sqlite3
-from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-import asyncpg
 import grpc
 import pytest
 
@@ -14,74 +11,24 @@ from ringward.insight import erasure, undo_selection
 from ringward.model.errors import Unavailable
 from ringward.node.settings import DatabaseEngine, DatabaseSettings
 from ringward.proto.base.v1 import service_pb2 as base
-from ringward.proto.ringward.v1 import changes_pb2, erasure_pb2
-from ringward.proto.ringward.v1 import undo_pb2 as pb
+from ringward.proto.ringward.v1 import erasure_pb2
 from ringward.storage.history import undo as undo_parts
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.sqlite import SqliteStorage
 from tests.insight.nodes import SCHEMA, refusal, running
-from tests.support.client import Client, tuple_message
+from tests.insight.undo_calls import ALL_DOCS, BAN, as_call, call, outcomes, run_sql, undo, write_until
+from tests.support.client import tuple_message
 from tests.support.eventually import eventually
 from tests.support.insight_calls import history
 from tests.support.releases import RELEASE_0_5, node_running, program_of
 
-BAN = "doc:1#blocked@user:ann"
-ALL_DOCS = changes_pb2.DeleteRequest(tenant_id="t1", filters=[{"tuple_filter": {"entity": {"type": "doc"}}}])
 ERASE_ANN = {"tenant_id": "t1", "subject": {"type": "user", "id": "ann"}}
 
 
 @pytest.fixture(autouse=True)
 def _no_pause(monkeypatch):
     monkeypatch.setattr(erasure, "SETTLE_S", 0)
-
-
-def as_call(client, request_id="bad"):
-    """The same client, with another request id."""
-    other = Client(client._channel)
-    other._metadata = (*(each for each in client._metadata if each[0] != "x-request-id"), ("x-request-id", request_id))
-    return other
-
-
-async def call(client, method, **fields):
-    """All messages of Plan or Apply as one; by default for the request id ``bad``."""
-    send = client._channel.unary_stream(
-        f"/ringward.v1.Undo/{method}", pb.UndoRequest.SerializeToString, pb.UndoResponse.FromString
-    )
-    whole = pb.UndoResponse()
-    request = pb.UndoRequest(**{"tenant_id": "t1", "request_id": "bad", **fields})
-    async for message in send(request, metadata=client._metadata):
-        whole.MergeFrom(message)
-    return whole
-
-
-async def undo(client, **fields):
-    return await call(client, "Apply", plan_id=(await call(client, "Plan", **fields)).summary.plan_id, **fields)
-
-
-def outcomes(response):
-    names = (
-        (row.key, pb.UndoObstacle.Name(row.obstacle) if row.obstacle else pb.UndoAction.Name(row.action))
-        for row in response.rows
-    )
-    return {key: name.split("_", 2)[2] for key, name in names}
-
-
-def write_until(client, text, ends_at):
-    row = {"tuple": tuple_message(text), "ends_at": {"seconds": ends_at}}
-    return client.call("Changes.Apply", changes_pb2.ApplyRequest(tenant_id="t1", relationships=[row]))
-
-
-async def run_sql(database, statement):
-    if database.engine is DatabaseEngine.SQLITE:
-        with closing(sqlite3.connect(database.path)) as connection, connection:
-            connection.execute(statement.replace("ringward.", ""))
-        return
-    connection = await asyncpg.connect(database.postgres.writer_uri)
-    try:
-        await connection.execute(statement)
-    finally:
-        await connection.close()
 
 
 async def test_the_plan_lists_the_bans_that_it_lifts_or_shortens(memory_node):
@@ -110,9 +57,9 @@ async def test_a_row_that_is_changed_after_the_selection_is_left(any_node, monke
 
     async def change_meanwhile(*_, **__):
         await write_until(client, "doc:1#viewer@user:ben", 2**32)
-        return set()
+        return []
 
-    monkeypatch.setattr("ringward.insight.undo.doubtful_rows", change_meanwhile)
+    monkeypatch.setattr("ringward.insight.undo.possible_gaps", change_meanwhile)
     applied = await call(client, "Apply", plan_id=plan.summary.plan_id)
     assert outcomes(applied) == {"doc:1#viewer@user:ann": "RESTORE", "doc:1#viewer@user:ben": "CHANGED"}
 
@@ -199,7 +146,7 @@ async def test_a_time_before_the_retention_is_refused(memory_node):
 
 
 @pytest.mark.parametrize("is_collected", [False, True])
-async def test_new_times_of_a_row_that_is_older_than_the_history_are_left(stored_in, is_collected):
+async def test_new_times_of_a_row_that_is_older_than_the_history_need_the_earlier_state(stored_in, is_collected):
     async with running(stored_in) as node:
         await node.client.write_schema(SCHEMA)
         await node.client.write(BAN)
@@ -214,7 +161,7 @@ async def test_new_times_of_a_row_that_is_older_than_the_history_are_left(stored
         await store.close()
     async with running(stored_in) as node:
         assert outcomes(await undo(node.client)) == {
-            BAN: "UNKNOWN_TIMES",
+            BAN: "UNKNOWN_TIMES" if is_collected else "RESTORE",
             "doc:2#viewer@user:ann": "UNKNOWN_TIMES" if is_collected else "REMOVE",
             "doc:3#viewer@user:ann": "REMOVE",
         }
@@ -228,7 +175,7 @@ async def test_a_ban_that_an_earlier_release_has_kept_is_not_removed(database, t
         await old.call("Erasure.Erase", erasure_pb2.EraseSubjectRequest(**ERASE_ANN, keep_bans=True))
     async with running(DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(database))) as node:
         await as_call(node.client).write(BAN, "doc:2#blocked@user:ben")
-        assert outcomes(await undo(node.client)) == {BAN: "UNKNOWN_TIMES", "doc:2#blocked@user:ben": "REMOVE"}
+        assert outcomes(await undo(node.client)) == {BAN: "RESTORE", "doc:2#blocked@user:ben": "REMOVE"}
 
 
 async def test_an_interrupted_erasure_blocks_its_subject_until_the_tenant_is_deleted(any_node, monkeypatch):
@@ -277,6 +224,7 @@ async def test_a_role_that_may_not_insert_entries_erases_and_keeps_a_retention(d
         ("Plan", {"since": {"seconds": 2}, "until": {"seconds": 1}}, "is after until"),
         ("Plan", {"request_id": "job-(erased)"}, "several calls or callers"),
         ("Plan", {"plan_id": "1"}, "plan_id is for Apply"),
+        ("Plan", {"plan_token": "1"}, "plan_token is for Apply"),
         ("Apply", {}, "needs the plan_id"),
     ],
 )

@@ -38,20 +38,22 @@ UNDO_OBSTACLE_ERASED: UndoObstacle
 UNDO_OBSTACLE_SCHEMA: UndoObstacle
 
 class UndoRequest(_message.Message):
-    __slots__ = ("tenant_id", "request_id", "caller", "since", "until", "plan_id")
+    __slots__ = ("tenant_id", "request_id", "caller", "since", "until", "plan_id", "plan_token")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     CALLER_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
     UNTIL_FIELD_NUMBER: _ClassVar[int]
     PLAN_ID_FIELD_NUMBER: _ClassVar[int]
+    PLAN_TOKEN_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     request_id: str
     caller: str
     since: _timestamp_pb2.Timestamp
     until: _timestamp_pb2.Timestamp
     plan_id: str
-    def __init__(self, tenant_id: _Optional[str] = ..., request_id: _Optional[str] = ..., caller: _Optional[str] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., plan_id: _Optional[str] = ...) -> None: ...
+    plan_token: str
+    def __init__(self, tenant_id: _Optional[str] = ..., request_id: _Optional[str] = ..., caller: _Optional[str] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., plan_id: _Optional[str] = ..., plan_token: _Optional[str] = ...) -> None: ...
 
 class UndoResponse(_message.Message):
     __slots__ = ("rows", "summary")
@@ -80,7 +82,7 @@ class UndoRow(_message.Message):
     def __init__(self, action: _Optional[_Union[UndoAction, str]] = ..., earlier: _Optional[str] = ..., current: _Optional[str] = ..., key: _Optional[str] = ..., obstacle: _Optional[_Union[UndoObstacle, str]] = ..., changed_by: _Optional[_Union[_insight_pb2.HistoryEntry, _Mapping[str, object]]] = ..., lifts_ban: _Optional[str] = ...) -> None: ...
 
 class UndoSummary(_message.Message):
-    __slots__ = ("calls", "call_count", "restored", "removed", "left", "ended", "other_changes", "since", "until", "plan_id", "snap_token", "request_id", "warnings")
+    __slots__ = ("calls", "call_count", "restored", "removed", "left", "ended", "other_changes", "since", "until", "plan_id", "snap_token", "request_id", "warnings", "plan_token")
     CALLS_FIELD_NUMBER: _ClassVar[int]
     CALL_COUNT_FIELD_NUMBER: _ClassVar[int]
     RESTORED_FIELD_NUMBER: _ClassVar[int]
@@ -94,6 +96,7 @@ class UndoSummary(_message.Message):
     SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    PLAN_TOKEN_FIELD_NUMBER: _ClassVar[int]
     calls: _containers.RepeatedCompositeFieldContainer[UndoneCall]
     call_count: int
     restored: int
@@ -107,7 +110,8 @@ class UndoSummary(_message.Message):
     snap_token: str
     request_id: str
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, calls: _Optional[_Iterable[_Union[UndoneCall, _Mapping[str, object]]]] = ..., call_count: _Optional[int] = ..., restored: _Optional[int] = ..., removed: _Optional[int] = ..., left: _Optional[int] = ..., ended: _Optional[int] = ..., other_changes: _Optional[int] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., plan_id: _Optional[str] = ..., snap_token: _Optional[str] = ..., request_id: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    plan_token: str
+    def __init__(self, calls: _Optional[_Iterable[_Union[UndoneCall, _Mapping[str, object]]]] = ..., call_count: _Optional[int] = ..., restored: _Optional[int] = ..., removed: _Optional[int] = ..., left: _Optional[int] = ..., ended: _Optional[int] = ..., other_changes: _Optional[int] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., plan_id: _Optional[str] = ..., snap_token: _Optional[str] = ..., request_id: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., plan_token: _Optional[str] = ...) -> None: ...
 
 class UndoneCall(_message.Message):
     __slots__ = ("author", "since", "until", "written", "deleted")

@@ -1,13 +1,13 @@
 """Handles the Undo service: plans how to take back the changes of some calls, and applies that plan.
 
-Both calls select the changes from the history without a lock (``undo_selection.py``). The store then reads all entries
+Both calls select the changes from the history without a lock (``undo_selection.py``). The store then reads the entries
 of their rows, and ``model/undo.py`` decides about each row. For Apply, that happens under the lock of the write.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from typing import NamedTuple
@@ -18,18 +18,18 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import latest_version
 from ringward.convert import time_from_proto, time_to_proto
 from ringward.engine.plan import Plan
-from ringward.insight.bans import BanFinder, FactReader, SubjectFact
+from ringward.insight.bans import BanFinder, ExcludedMembers, FactReader, SubjectFact
 from ringward.insight.history import author_to_proto, entry_to_proto
-from ringward.insight.undo_selection import SelectedChanges, doubtful_rows, ensure_complete, possible_gaps, select
+from ringward.insight.undo_selection import SelectedChanges, history_gaps, possible_gaps, select, stored_before
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.erasure import REDACTED
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
 from ringward.model.history import HistoryFilter
 from ringward.model.periods import ALWAYS, Relationship
-from ringward.model.snapshot import encode_snap_token
+from ringward.model.snapshot import decode_snap_token, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
-from ringward.model.undo import RowKey, RowUndo, StoredRow, Undo, UndoAction
+from ringward.model.undo import RowKey, RowUndo, StoredRow, Undo, UndoAction, UndoObstacle, ensure_complete
 from ringward.proto.ringward.v1 import undo_pb2 as pb
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
@@ -68,14 +68,17 @@ class UndoService:
 
     async def plan(self, request: pb.UndoRequest) -> Responses:
         """Stream what an undo would do, with the bans that it lifts."""
-        if request.plan_id:
-            raise InvalidRequest("plan_id is for Apply; leave it out to make a plan", ErrorCode.VALIDATION)
+        for field in ("plan_id", "plan_token"):
+            if getattr(request, field):
+                raise InvalidRequest(f"{field} is for Apply; leave it out to make a plan", ErrorCode.VALIDATION)
         tenant = request.tenant_id
         prepared = await self._prepare(request)
         rows = await self._storage.history.plan_undo(tenant, prepared.undo)
+        summary = _summary_of(prepared, rows)
+        summary.plan_token = await self._plan_token(tenant, prepared)
         async for message in _messages_of(rows, await self._lifted_bans(tenant, prepared.plan, rows)):
             yield message
-        yield pb.UndoResponse(summary=_summary_of(prepared, rows))
+        yield pb.UndoResponse(summary=summary)
 
     async def apply(self, request: pb.UndoRequest) -> Responses:
         """Commit an undo, then stream what it did.
@@ -83,7 +86,7 @@ class UndoService:
         It can also fail like any write.
 
         Raises:
-            FailedPrecondition: The request's plan is of other changes, or of another schema version.
+            FailedPrecondition: The request's plan is of other changes or another schema version, or saw lost writes.
         """
         if not request.plan_id:
             raise InvalidRequest("Apply needs the plan_id of a plan; call Plan first", ErrorCode.VALIDATION)
@@ -119,11 +122,25 @@ class UndoService:
         ensure_complete(selection.since, complete_since)
         head = await self._storage.head(tenant)
         plan = await self._invoker.plan(tenant, latest_version(tenant, head))
-        doubtful = await doubtful_rows(self._storage, self._invoker, tenant, selection, complete_since=complete_since)
-        keys = list(reversed(selection.first_entries))
-        undo = Undo(selection.ids, keys, doubtful, partial(_admits, plan.schema))
+        undo = Undo(
+            selected=selection.ids,
+            first_entries=selection.first_entries,
+            since=selection.since,
+            gaps=await history_gaps(self._storage, self._invoker, tenant, selection, complete_since=complete_since),
+            stored_before=await stored_before(self._storage, tenant, selection),
+            planned_at=decode_snap_token(request.plan_token) if request.plan_token else head.snapshot,
+            admits=partial(_admits, plan.schema),
+        )
         warnings = await possible_gaps(self._storage, tenant, where, selection)
         return _PreparedUndo(undo, selection, head, plan, warnings)
+
+    async def _plan_token(self, tenant: str, prepared: _PreparedUndo) -> str:
+        """Return a snap token with the writes that a finished plan has seen."""
+        before = prepared.head.snapshot
+        after = (await self._storage.head(tenant)).snapshot
+        # After a failover in between, only the earlier snapshot shows what was lost.
+        is_continued = after.epoch == before.epoch and after.xmax >= before.xmax
+        return encode_snap_token(after if is_continued else before, self._storage.mark)
 
     async def _complete_since(self) -> datetime | None:
         """Return from when on the retention has certainly removed no entry; None if it never removes any."""
@@ -234,6 +251,17 @@ def _text_of_row(row: StoredRow, text_of_key: str) -> str:
     return text_of_key if isinstance(row, Relationship) and row.period == ALWAYS else str(row)
 
 
+def _unknown_bans(plan: Plan, rows: Sequence[RowUndo]) -> Iterator[str]:
+    """Yield a warning if a row whose earlier state is unknown may have been a ban."""
+    exclusions = ExcludedMembers(plan)
+    unknown = (row.key for row in rows if row.obstacle is UndoObstacle.UNKNOWN_TIMES)
+    if ban := next((key for key in unknown if isinstance(key, RelationTuple) and exclusions.may_be_ban(key)), None):
+        yield (
+            f"Rows that may be bans are left because their earlier state is unknown, such as {ban}. Write those that"
+            " existed before you apply the undo, or it can allow more than was ever allowed."
+        )
+
+
 def _summary_of(prepared: _PreparedUndo, rows: Sequence[RowUndo]) -> pb.UndoSummary:
     selection = prepared.selection
     counts = Counter(row.action for row in rows)
@@ -257,6 +285,6 @@ def _summary_of(prepared: _PreparedUndo, rows: Sequence[RowUndo]) -> pb.UndoSumm
         other_changes=selection.other_changes,
         since=time_to_proto(selection.since),
         until=time_to_proto(selection.until),
-        warnings=prepared.warnings,
+        warnings=[*prepared.warnings, *_unknown_bans(prepared.plan, rows)],
         plan_id=selection.plan_id(prepared.head.schema_version),
     )

@@ -2,26 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
 from hashlib import blake2b
+from typing import cast
 
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.insight.bans import ExcludedMembers
 from ringward.insight.moments import version_at
-from ringward.model.errors import FailedPrecondition, LimitExceeded, SnapshotExpired
+from ringward.model.errors import LimitExceeded, SnapshotExpired
 from ringward.model.history import SCHEDULE_AUTHOR, Author, HistoryEntry, HistoryFilter, ItemKind
-from ringward.model.periods import ALWAYS, Period, text_of_time
+from ringward.model.periods import ALWAYS, Period, Relationship, text_of_time
+from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way, in_turns
-from ringward.model.undo import RowKey, key_of_entry
+from ringward.model.undo import HistoryGaps, RowKey, key_of_entry, needs_earlier_state
 from ringward.storage.base import HistoryStore, Storage, newest_entry
-from ringward.storage.reads import PageRequest
+from ringward.storage.reads import PageRequest, TupleFilter
 
 MAX_CHANGES = 250_000
-"""The most changes of one undo. The node needs about a kilobyte of memory for each."""
+"""The most changes of one undo. The node needs about 1.5 kB of memory for each."""
 
+_DATA_KINDS = frozenset({ItemKind.RELATIONSHIP, ItemKind.ATTRIBUTE})
 _PAGE_SIZE = 400  # a few milliseconds of the event loop
 
 
@@ -64,7 +67,7 @@ class SelectedChanges:
 
     def add(self, entry: HistoryEntry) -> None:
         """Add an entry that is older than those before it."""
-        if entry.kind not in (ItemKind.RELATIONSHIP, ItemKind.ATTRIBUTE):
+        if entry.kind not in _DATA_KINDS:
             self.other_changes += 1
             return
         self.ids.add(entry.id)
@@ -105,17 +108,8 @@ async def select(history: HistoryStore, tenant: str, where: HistoryFilter) -> Se
     return selection
 
 
-def ensure_complete(oldest: datetime, complete_since: datetime | None) -> None:
-    """Raise FailedPrecondition if the retention may have removed changes from a time on."""
-    if complete_since is not None and oldest < complete_since:
-        raise FailedPrecondition(
-            f"changes from {text_of_time(oldest)} cannot be undone: the history is complete only since"
-            f" {text_of_time(complete_since)}, because of database.history.retention or a change by SQL"
-        )
-
-
 async def possible_gaps(storage: Storage, tenant: str, where: HistoryFilter, selection: SelectedChanges) -> list[str]:
-    """Return a warning for each reason why changes that match a filter may have lost their entries."""
+    """Return a warning for each reason why a selection may have only a part of the calls' changes."""
     warnings = []
     watermark = await storage.history.complete_since()
     if watermark and where.since is None:
@@ -131,56 +125,80 @@ async def possible_gaps(storage: Storage, tenant: str, where: HistoryFilter, sel
             f"A subject was erased since, last at {text_of_time(erasure.time)}. If these calls deleted a ban of that"
             " subject, it does not return, although a grant to a wildcard or a group does."
         )
+    if where.until and not where.until.microsecond:
+        rest = replace(where, since=where.until, until=where.until.replace(microsecond=999_999))
+        last = await newest_entry(storage.history, tenant, replace(rest, kinds=_DATA_KINDS))
+        if last and last.time > where.until:
+            warnings.append(
+                f"These calls go on within the second of {text_of_time(where.until)}, until {text_of_time(last.time)}."
+                " The undo takes back only the earlier changes, which can allow more than was ever allowed."
+            )
     return warnings
 
 
-async def doubtful_rows(
+async def history_gaps(
     storage: Storage, invoker: Invoker, tenant: str, selection: SelectedChanges, *, complete_since: datetime | None
-) -> set[RowKey]:
-    """Return the relationships whose first selected write may have changed the times of a row without entries.
+) -> HistoryGaps:
+    """Return where the history may lack entries from before the selected ones.
 
     A relationship has no entries if it is older than the history, or is a ban that an earlier release has kept in an
-    erasure. The retention also removes the entries of one that has ended.
+    erasure.
     """
     versions = await storage.schemas.stored_times(tenant)
     is_older_than_history = not (versions and versions[0].is_in_history)
-    has_lost_entries = is_older_than_history or (complete_since is not None and versions[0].time < complete_since)
     erased_at = [time for time in await storage.history.erasures_without_trace(tenant) if time < selection.until]
     erased_under = {version_at(versions, time) for time in erased_at} - {""}
     exclusions = [ExcludedMembers(await invoker.plan(tenant, version)) for version in erased_under]
-    if not (has_lost_entries or exclusions):
-        return set()
-    now = (await storage.times.now()).timestamp()
 
-    def is_in_doubt(row: RelationTuple, period: Period) -> bool:
+    def may_be_unrecorded(row: RelationTuple) -> bool:
         # Rows that are older than the history have no times, so a write without times would have left no entry.
-        if is_older_than_history and period != ALWAYS:
+        if is_older_than_history and selection.first_entries[row].period != ALWAYS:
             return True
-        return (has_lost_entries and period.has_ended(now)) or any(each.may_be_ban(row) for each in exclusions)
+        return any(each.may_be_ban(row) for each in exclusions)
 
-    rows: list[RelationTuple] = []
-    async for entries in in_turns(list(selection.first_entries.values()), _PAGE_SIZE):
-        writes = (entry for entry in entries if not entry.is_deletion)
-        rows += (
-            one.item for one in writes if isinstance(one.item, RelationTuple) and is_in_doubt(one.item, one.period)
-        )
+    unrecorded = {row async for rows in _first_written(selection) for row in rows if may_be_unrecorded(row)}
+    tenant_since = datetime.min.replace(tzinfo=UTC) if is_older_than_history else versions[0].time
+    return HistoryGaps(tenant_since, complete_since, await storage.history.last_reset(), unrecorded)
+
+
+async def stored_before(
+    storage: Storage, tenant: str, selection: SelectedChanges
+) -> Mapping[RelationTuple, Period] | None:
+    """Return ``Undo.stored_before``."""
+    found: dict[RelationTuple, Period] = {}
+    since = selection.since
     try:
-        return await _stored_before(storage, tenant, rows, selection.since)
+        snapshot = await storage.times.snapshot_at(since - timedelta(microseconds=1))
+        async for rows in _first_written(selection):
+            times = await storage.times.stored_since(tenant, snapshot, rows)
+            found.update((row, ALWAYS) for row, time in zip(rows, times, strict=True) if time is not None)
+            periods = await storage.schedule.read_periods(tenant, snapshot, rows)
+            # SQL may have deleted a tuple and left its times, which then grant nothing unless they are pending.
+            for row, period in periods.items():
+                if row in found or await _is_pending(storage, tenant, snapshot, Relationship(row, period), since):
+                    found[row] = period
     except SnapshotExpired:
-        return set(rows)
-
-
-async def _stored_before(storage: Storage, tenant: str, rows: Sequence[RelationTuple], time: datetime) -> set[RowKey]:
-    """Return the relationships that held or were pending right before a time, or raise SnapshotExpired."""
-    found: set[RowKey] = set()
-    if not rows:
-        return found
-    snapshot = await storage.times.snapshot_at(time - timedelta(microseconds=1))
-    async for some in in_turns(rows, _PAGE_SIZE):
-        times = await storage.times.stored_since(tenant, snapshot, some)
-        found.update(row for row, since in zip(some, times, strict=True) if since is not None)
-        found.update(await storage.schedule.read_periods(tenant, snapshot, some))
+        return None
     return found
+
+
+async def _is_pending(storage: Storage, tenant: str, snapshot: Snapshot, row: Relationship, time: datetime) -> bool:
+    """Return whether a row of the schedule is pending in the snapshot of a time."""
+    key, period = row
+    if period.starts_at is None:
+        return False
+    if period.starts_at > time.timestamp():
+        return True
+    # Its start was due, but may not have been applied yet.
+    where = TupleFilter(key.entity_type, [key.entity_id], key.relation, key.subject_type, [key.subject_id])
+    return row in (await storage.schedule.read_pending(tenant, snapshot, where, PageRequest(_PAGE_SIZE))).items
+
+
+async def _first_written(selection: SelectedChanges) -> AsyncIterator[Sequence[RelationTuple]]:
+    """Yield the relationships whose first selected change is a write, some at a time."""
+    async for entries in in_turns(list(selection.first_entries.values()), _PAGE_SIZE):
+        if rows := [cast("RelationTuple", entry.item) for entry in entries if needs_earlier_state(entry)]:
+            yield rows
 
 
 def _too_many(reached: datetime, newest: datetime) -> LimitExceeded:

@@ -8,19 +8,26 @@ another call has changed it since. Starts and ends that the schedule has applied
     [write]                                                removes it
     write until Monday, [write until Friday]               restores the end on Monday; after that day, removes it
     write, [delete], write, delete                         leaves it
+
+A deletion's entry has the row as it was. But new times of a relationship are recorded as a plain write, so what came
+before a write must be looked up: in the row's previous entry, or where that may be missing, in the stored state before
+the selected changes. If neither can tell, the row is left as unknown.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass
+from datetime import datetime
 from enum import Enum, auto
 from typing import NamedTuple
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.erasure import REDACTED, SubjectMentions
+from ringward.model.errors import FailedPrecondition
 from ringward.model.history import SCHEDULE_AUTHOR, HistoryEntry
-from ringward.model.periods import ALWAYS, Relationship
+from ringward.model.periods import ALWAYS, Period, Relationship, text_of_time
+from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 
 RowKey = RelationTuple | EntityAttribute
@@ -62,46 +69,97 @@ class RowUndo(NamedTuple):
     changed_by: HistoryEntry | None = None
 
 
+@dataclass(slots=True)
+class RowEntries:
+    """What an undo needs of one row's entries.
+
+    Attributes:
+        first: The oldest selected entry.
+        newest: The newest entry after ``first``, if there is one.
+        changed_by: The newest change by another call after ``first``.
+        previous: The entry before ``first``, if there is one and ``needs_earlier_state`` holds.
+        was_always_stored: Whether the row is known to have been stored ever since ``first``.
+    """
+
+    first: HistoryEntry
+    newest: HistoryEntry | None = None
+    changed_by: HistoryEntry | None = None
+    previous: HistoryEntry | None = None
+    was_always_stored: bool = True
+
+    def add_later(self, entry: HistoryEntry, *, is_selected: bool) -> None:
+        """Add an entry after ``first``. Call it from the newest entry backwards, until ``changed_by`` is set."""
+        self.newest = self.newest or entry
+        if not is_selected and entry.author != SCHEDULE_AUTHOR:
+            self.changed_by = entry
+        if entry.is_deletion or self.changed_by:
+            self.was_always_stored = False
+
+
+class HistoryGaps(NamedTuple):
+    """Where a tenant's history may lack entries.
+
+    Attributes:
+        tenant_since: When the tenant got its first schema; the earliest possible time if that is unknown.
+        complete_since: Before this time, the retention may have removed the entries of rows that were not stored.
+        last_reset: Before this time, any row may have been changed by SQL.
+        unrecorded: The relationships that may have been stored without any entry.
+    """
+
+    tenant_since: datetime
+    complete_since: datetime | None
+    last_reset: datetime | None
+    unrecorded: Set[RowKey]
+
+    def may_hide_previous(self, key: RowKey, entries: RowEntries) -> bool:
+        """Return whether a row may have had a change without an entry, right before its first selected one."""
+        if entries.previous is None and key in self.unrecorded:
+            return True
+        known_at = entries.previous.time if entries.previous else self.tenant_since
+        if self.last_reset and known_at < self.last_reset:
+            return True
+        return not entries.was_always_stored and self.complete_since is not None and known_at < self.complete_since
+
+
 @dataclass(frozen=True, slots=True)
 class Undo:
     """The changes that an undo takes back.
 
     Attributes:
         selected: The ids of their entries.
-        keys: Their rows, in the order of the first change of each.
-        doubtful: The relationships that may be older than their oldest entry.
+        first_entries: The oldest selected entry of each row, the newest of these first.
+        since: The time of the oldest change.
+        stored_before: The relationships that held or were pending right before ``since``, among those for which
+            ``needs_earlier_state`` holds. None if that state is gone.
+        planned_at: A snapshot with the writes that the plan relies on. The undo is refused if any of them is lost.
         admits: Returns whether the latest schema admits a row.
     """
 
     selected: Set[str]
-    keys: Sequence[RowKey]
-    doubtful: Set[RowKey]
+    first_entries: Mapping[RowKey, HistoryEntry]
+    since: datetime
+    gaps: HistoryGaps
+    stored_before: Mapping[RelationTuple, Period] | None
+    planned_at: Snapshot
     admits: Callable[[StoredRow], bool]
 
     def decide(
-        self, key: RowKey, entries: Sequence[HistoryEntry], *, time: float, erasures: Sequence[SubjectMentions]
+        self, key: RowKey, entries: RowEntries, *, time: float, erasures: Sequence[SubjectMentions]
     ) -> RowUndo | None:
         """Return what to do with a row; None if it already is as it was before.
 
         Args:
-            entries: All entries of the row, the oldest first.
             time: The present Unix time.
             erasures: The subjects whose erasure is unfinished.
         """
-        is_selected = [entry.id in self.selected for entry in entries]
-        # An erasure has removed the entries after they were selected.
-        if True not in is_selected:
-            return None
-        first = is_selected.index(True)
-        earlier = _row_before(entries, first)
-        current = None if entries[-1].is_deletion else _in_effect(_row_of(entries[-1]), time)
+        is_known, earlier = self._row_before(key, entries, time)
+        newest = entries.newest or entries.first
+        current = None if newest.is_deletion else _in_effect(_row_of(newest), time)
         wanted = _in_effect(earlier, time)
-        for place in range(len(entries) - 1, first, -1):
-            if not is_selected[place] and entries[place].author != SCHEDULE_AUTHOR:
-                return RowUndo(key, UndoAction.LEAVE, earlier, current, UndoObstacle.CHANGED, entries[place])
-        # New times are recorded as a plain write, so only an earlier entry can tell them from a new relationship.
-        if first == 0 and not entries[0].is_deletion and key in self.doubtful:
-            return RowUndo(key, UndoAction.LEAVE, earlier, current, UndoObstacle.UNKNOWN_TIMES)
+        if entries.changed_by:
+            return RowUndo(key, UndoAction.LEAVE, earlier, current, UndoObstacle.CHANGED, entries.changed_by)
+        if not is_known:
+            return RowUndo(key, UndoAction.LEAVE, None, current, UndoObstacle.UNKNOWN_TIMES)
         # Two values that read the same after an erasure may differ.
         if wanted == current and not _is_redacted(wanted):
             return RowUndo(key, UndoAction.ENDED, earlier, None) if earlier and not wanted else None
@@ -112,6 +170,49 @@ class Undo:
         if not self.admits(wanted):
             return RowUndo(key, UndoAction.LEAVE, earlier, current, UndoObstacle.SCHEMA)
         return RowUndo(key, UndoAction.RESTORE, wanted, current)
+
+    def _row_before(self, key: RowKey, entries: RowEntries, time: float) -> tuple[bool, StoredRow | None]:
+        """Return whether a row's state before its first selected change is known, and the row if there was one."""
+        if entries.first.is_deletion:
+            return True, _row_of(entries.first)
+        # Replacing a value begins with a deletion, so this attribute had none.
+        if not isinstance(key, RelationTuple):
+            return True, None
+        recorded = _row_by_previous(entries)
+        # Such an entry is newer than the stored state, and than any gap.
+        if entries.previous and entries.previous.time >= self.since:
+            return True, recorded
+        has_gap = self.gaps.may_hide_previous(key, entries)
+        if self.stored_before is None:
+            return (False, None) if has_gap else (True, recorded)
+        stored = Relationship(key, self.stored_before[key]) if key in self.stored_before else None
+        # Without a known gap, either may be wrong: the history after a change by SQL that had no reset, and the state
+        # if the clock was set back, or a large transaction was still running.
+        if not has_gap and _in_effect(stored, time) != _in_effect(recorded, time):
+            return False, None
+        return True, stored
+
+
+def needs_earlier_state(entry: HistoryEntry) -> bool:
+    """Return whether an entry fails to show what its row was before."""
+    return isinstance(entry.item, RelationTuple) and not entry.is_deletion
+
+
+def ensure_complete(oldest: datetime, complete_since: datetime | None) -> None:
+    """Raise FailedPrecondition if the history may lack changes from a time on."""
+    if complete_since is not None and oldest < complete_since:
+        raise FailedPrecondition(
+            f"changes from {text_of_time(oldest)} cannot be undone: the history is complete only since"
+            f" {text_of_time(complete_since)}, because of database.history.retention or a change by SQL"
+        )
+
+
+def plan_lost() -> FailedPrecondition:
+    """Return the error for an undo whose plan relies on changes that are gone."""
+    return FailedPrecondition(
+        "the plan is outdated: a failover, a restore or an erasure has removed changes that it relies on;"
+        " nothing was undone, so plan again"
+    )
 
 
 def key_of_entry(entry: HistoryEntry) -> RowKey:
@@ -127,16 +228,13 @@ def _row_of(entry: HistoryEntry) -> StoredRow:
     return item if isinstance(item, Attribute) else Relationship(item, entry.period)
 
 
-def _row_before(entries: Sequence[HistoryEntry], place: int) -> StoredRow | None:
-    """Return the row as it was before one of its entries; None if there was none."""
-    entry = entries[place]
-    if entry.is_deletion:
-        return _row_of(entry)
-    if place == 0 or entries[place - 1].is_deletion:
+def _row_by_previous(entries: RowEntries) -> StoredRow | None:
+    """Return a relationship as its previous entry has left it; None if there was none."""
+    previous = entries.previous
+    if previous is None or previous.is_deletion:
         return None
-    previous = entries[place - 1]
     # Two writes in a row mean new times. If neither has times, the row was removed by SQL in between.
-    return None if previous.period == entry.period == ALWAYS else _row_of(previous)
+    return None if previous.period == entries.first.period == ALWAYS else _row_of(previous)
 
 
 def _in_effect(row: StoredRow | None, time: float) -> StoredRow | None:

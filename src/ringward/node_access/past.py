@@ -10,6 +10,7 @@ from typing import Any
 
 import grpc
 
+from ringward.model.snapshot import LOST
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.proto.ringward.v1.past_pb2 import PastMoment, PastRequest, PastResponse
 from ringward.sdk.steps import Call, Pause, Receive
@@ -80,7 +81,26 @@ class PastClient(NodeClient):
             raise CallFailed(f"{self.address} sent a response without the field {field}", grpc.StatusCode.DATA_LOSS)
         if self.moment is None:
             self._pin(response.moment)
+        elif response.moment.snap_token != self.moment.snap_token:
+            self._ensure_not_lost(request, self.moment)
+            self.moment = response.moment
         return getattr(response, field)
+
+    def _ensure_not_lost(self, request: PastRequest, earlier: PastMoment) -> None:
+        """Raise CallFailed if a failover has changed the moment's state since an earlier answer.
+
+        Tokens of the same state can differ, so only the node can tell.
+        """
+        request.snap_token = earlier.snap_token
+        try:
+            super().perform(Call(_ASK, request, PastResponse))
+        except CallFailed as error:
+            if LOST in str(error):
+                text = "a failover or a restore has lost writes of this moment meanwhile; run the command again"
+                raise CallFailed(text, error.code) from error
+            # A token may select an older schema than its time, which need not fit the question.
+            if error.code not in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.INVALID_ARGUMENT):
+                raise
 
     def _pin(self, moment: PastMoment) -> None:
         """Make all later calls ask for the moment of the first answer."""

@@ -34,6 +34,7 @@ def apply_undo(node: NodeClient, selection: pb.UndoRequest, plan: pb.UndoSummary
     """
     request = deepcopy(selection)
     request.plan_id = plan.plan_id
+    request.plan_token = plan.plan_token
     request.since.CopyFrom(plan.since)
     request.until.CopyFrom(plan.until)
     return _receive_all(node, "/ringward.v1.Undo/Apply", request)

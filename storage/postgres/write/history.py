@@ -5,15 +5,15 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Any
+from typing import Any, cast
 
 import asyncpg
 
 from ringward.model.errors import Conflict
-from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter, ItemKind
+from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
-from ringward.model.undo import RowUndo, Undo
+from ringward.model.undo import RowUndo, Undo, plan_lost
 from ringward.storage.base import Changeset
 from ringward.storage.history.entries import COLUMNS, HIDE, microseconds_of, stored_author, time_of
 from ringward.storage.history.erasure import MARKS, WITHOUT_TRACE, add_mark, read_unfinished
@@ -21,14 +21,18 @@ from ringward.storage.history.pages import read_history
 from ringward.storage.history.retention import (
     IS_REMOVABLE,
     OLD_SCHEMA_ENTRIES,
+    WATERMARK,
     WATERMARK_TENANT,
     RetentionProgress,
     raise_watermark,
     read_watermark,
+    watermark_of,
     windows_between,
 )
 from ringward.storage.history.scans import Sql, SqlRunner
-from ringward.storage.history.undo import KeyPart, UndoDecisions, parts_of
+from ringward.storage.history.undo import OTHER_SIDE, EntryWindow, KeyPart, UndoDecisions, parts_of
+from ringward.storage.postgres.epochs import EpochReader
+from ringward.storage.postgres.horizon import TIMELINE
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.head_query import CLOCK
 from ringward.storage.postgres.write.changes import FIND_BY_KEY, USE_INDEXES
@@ -58,16 +62,29 @@ WHERE ctid = ANY (ARRAY(SELECT ctid FROM ringward.history WHERE {OLD_SCHEMA_ENTR
 """  # noqa: S608 - constants
 _UNLESS_LOCKED = f"AND {IS_REMOVABLE} FOR UPDATE SKIP LOCKED))"
 
-# Parameters: $1 tenant, then the fields of a ``KeyPart``. The range and its order leave the planner only the index by
+# Parameters: $1 tenant, then the fields of the windows. The range and its order leave the planner only the index by
 # that side, since sorting is disabled. IS TRUE makes it hash the other ids, instead of repeating the search for each.
-_ENTRIES_OF_PART = f"""
-SELECT {COLUMNS} FROM unnest($2::text[], $3::text[]) AS wanted (wanted_type, wanted_id) CROSS JOIN LATERAL (
-    SELECT * FROM ringward.history
-    WHERE tenant = $1 AND {{side}}_type = wanted_type AND {{side}}_id BETWEEN wanted_id AND wanted_id
-    ORDER BY {{side}}_id OFFSET 0
+_WINDOWS = f"""
+SELECT place, {COLUMNS}, number = size
+FROM unnest($2::text[], $3::text[], $4::timestamptz[], $5::bigint[], $6::int[])
+    WITH ORDINALITY AS wanted (wanted_type, wanted_id, before_time, before_id, size, place)
+CROSS JOIN LATERAL (
+    SELECT *, row_number() OVER (ROWS UNBOUNDED PRECEDING) AS number FROM (
+        SELECT * FROM ringward.history
+        WHERE tenant = $1 AND {{side}}_type = wanted_type AND {{side}}_id >= wanted_id
+            AND ({{side}}_id, changed_at, id) < (wanted_id, before_time, before_id)
+        ORDER BY {{side}}_id DESC, changed_at DESC, id DESC LIMIT size
+    ) AS scanned
 ) AS history
-WHERE kind <= {ItemKind.ATTRIBUTE:d} AND ({{other}}_id IN (SELECT unnest($4::text[]))) IS TRUE
+WHERE number = size OR ({{other}}_id IN (SELECT unnest($7::text[]))) IS TRUE
 """  # noqa: S608 - constants
+
+# The value of a reset's entry is at least its own time. Release 0.6.0 gave the retention's entry no reason, so once
+# the retention has passed that entry, it counts as a reset too.
+_LAST_RESET = f"""
+SELECT max(changed_at) FROM ringward.history WHERE tenant = '{WATERMARK_TENANT}' AND reason = ''
+    AND value >= lpad((extract(epoch FROM changed_at) * 1e6)::bigint::text, 20, '0')
+"""  # noqa: S608 - a constant
 
 
 def author_statement(author: Author) -> str:
@@ -103,13 +120,31 @@ async def decide_undo(
     connection: asyncpg.Connection, tenant: str, undo: Undo, parts: Sequence[KeyPart]
 ) -> Sequence[RowUndo]:
     """Read the entries of an undo's rows, and return what to do with each; the transaction needs ``FIND_BY_KEY``."""
-    time = await connection.fetchval(f"SELECT {CLOCK}")
+    ((time, timeline),) = await connection.fetch(f"SELECT {CLOCK}, {TIMELINE}")
+    # Tested in the transaction, since a retry after a lost connection may run on another server.
+    if await EpochReader().is_lost(connection.fetch, timeline, undo.planned_at):
+        raise plan_lost()
     decisions = UndoDecisions(tenant, undo, marks=await connection.fetch(MARKS, tenant), time=time)
     for part in parts:
-        statement = _ENTRIES_OF_PART.format(side=part.side, other=part.other_side)
-        decisions.add(part, await connection.fetch(statement, tenant, part.types, part.ids, part.other_ids))
-        await give_way()
+        for windows in decisions.reads(part):
+            for window, rows in zip(windows, await _read_windows(connection, tenant, windows), strict=True):
+                decisions.add(window, rows)
+                await give_way()
+        decisions.decide(watermark_of(await connection.fetchval(WATERMARK)))
     return decisions.rows()
+
+
+async def _read_windows(
+    connection: asyncpg.Connection, tenant: str, windows: Sequence[EntryWindow]
+) -> Sequence[Sequence[Sequence[Any]]]:
+    """Return the rows of each window; all windows are of one side."""
+    side = windows[0].side
+    columns = zip(*((each.type, each.id, *each.before, each.size) for each in windows), strict=True)
+    other_ids = list({id_ for each in windows for id_ in each.other_ids})
+    found: list[list[Sequence[Any]]] = [[] for _ in windows]
+    for row in await connection.fetch(_WINDOWS.format(side=side, other=OTHER_SIDE[side]), tenant, *columns, other_ids):
+        found[row[0] - 1].append(row[1:])
+    return found
 
 
 class PostgresHistory:
@@ -140,7 +175,7 @@ class PostgresHistory:
 
     async def remove(self, retention_s: float) -> int:
         """See HistoryStore; it stops early if another node is removing entries."""
-        ((end,),) = await self._pool.fetch("SELECT now() - make_interval(secs => $1)", retention_s)
+        ((end,),) = await self._pool.fetch("SELECT clock_timestamp() - make_interval(secs => $1)", retention_s)
         start_us = self._progress.start_of_pass(microseconds_of(end), retention_s)
         removed = 0
         is_marked = False
@@ -163,6 +198,11 @@ class PostgresHistory:
     async def complete_since(self) -> datetime | None:
         """See HistoryStore."""
         return await read_watermark(self._runner)
+
+    async def last_reset(self) -> datetime | None:
+        """See HistoryStore."""
+        ((time,),) = await self._pool.fetch(_LAST_RESET)
+        return cast("datetime | None", time)
 
     async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
         """See HistoryStore."""

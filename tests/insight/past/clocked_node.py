@@ -45,6 +45,7 @@ def timestamp(time):
 class ClockedNode:
     def __init__(self, services, storage, clock):
         self.storage = storage
+        self.uri = clock.uri
         self._clock = clock
         self._endpoints = {name.rpartition(".")[2]: endpoint for name, endpoint in services.endpoints.items()}
         self._request_ids = RequestIds()

@@ -56,11 +56,13 @@ class Interrupted(Exception):
 
 
 class RandomHistory:
-    """A history of two tenants. Each step is one of the methods that ``_WEIGHTS`` names.
+    """A history of two tenants. Each step is one of the methods that ``weights`` names.
 
     Args:
         seen: Counts the cases that have occurred.
     """
+
+    weights = _WEIGHTS
 
     def __init__(self, node, random, seen):
         self._node = node
@@ -76,7 +78,7 @@ class RandomHistory:
     async def run(self, steps):
         for _ in range(steps):
             (tenant,) = self._random.choices(self._tenants, [6, 1])
-            (step,) = self._random.choices(list(_WEIGHTS), list(_WEIGHTS.values()))
+            (step,) = self._random.choices(list(self.weights), list(self.weights.values()))
             if tenant.schema is None and step != "ask":
                 step = self._random.choice(["write_schema", "restore_schema"])
             self._node.wait()
@@ -289,7 +291,7 @@ class RandomHistory:
             return
         history = await node.history(tenant.name)
         plan = await node.call("Undo/Plan", selection.request(tenant.name))
-        planned = verify_undo(plan, rows_to_undo(tenant, selection, node.now), node.now)
+        planned = verify_undo(plan, self._rows_to_undo(tenant, selection), node.now)
         assert await node.history(tenant.name) == history, "the plan has changed something"
         request = selection.request(tenant.name, plan[-1].summary.plan_id)
         if self._random.random() < 0.75:
@@ -297,6 +299,9 @@ class RandomHistory:
         else:
             await self._apply_undo_later(tenant, selection, request)
         await self._verify_stored_rows()
+
+    def _rows_to_undo(self, tenant, selection):
+        return rows_to_undo(tenant, selection, self._node.now)
 
     def _selection(self, tenant):
         """Select the calls around a change, mostly a recent one, and sometimes one of the other tenant."""
@@ -329,7 +334,7 @@ class RandomHistory:
     async def _apply_undo(self, tenant, selection, request):
         now = self._node.now
         actor = self._actor()
-        expected = rows_to_undo(tenant, selection, now)
+        expected = self._rows_to_undo(tenant, selection)
         responses = await self._node.call("Undo/Apply", request, actor)
         outcomes = verify_undo(responses, expected, now)
         summary = responses[-1].summary

@@ -5,6 +5,7 @@ from collections import Counter
 import pytest
 
 from tests.insight.past.clocked_node import clocked_node
+from tests.insight.past.incomplete_history import IncompleteHistory
 from tests.insight.past.questions import CAUSES, KINDS
 from tests.insight.past.random_history import RandomHistory
 from tests.support.seeds import seeded
@@ -33,18 +34,26 @@ CASES = {
     "an erased subject stays away",
     "a redacted value stays away",
 }
+CASES_WITH_GAPS = {"entries are removed", "refused as incomplete", "UNKNOWN_TIMES", "earlier times replace others"}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("store", ["sqlite", "postgres"])
-async def test_past_answers_and_undos_agree_with_the_model(store, databases, rounds, capsys):
+@pytest.mark.parametrize(
+    ("kind", "cases"),
+    [
+        pytest.param(RandomHistory, CASES, id="complete"),
+        pytest.param(IncompleteHistory, CASES_WITH_GAPS, id="incomplete", marks=pytest.mark.extended),
+    ],
+)
+async def test_past_answers_and_undos_agree_with_the_model(kind, cases, store, databases, rounds, capsys):
     seen = Counter()
     wanted = len(rounds(HISTORIES))
     for number in range(wanted + MAX_FURTHER_HISTORIES):
         # Go on until every case has occurred, so that no seed lets the test pass without one.
-        if number >= wanted and CASES.issubset(+seen):
+        if number >= wanted and cases.issubset(+seen):
             break
         capsys.readouterr()  # a failure shows only the steps of its own history
         async with clocked_node(databases if store == "postgres" else None) as node:
-            await RandomHistory(node, seeded(f"{store} {number}"), seen).run(STEPS)
-    assert CASES - set(+seen) == set()
+            await kind(node, seeded(f"{store} {number}"), seen).run(STEPS)
+    assert cases - set(+seen) == set()

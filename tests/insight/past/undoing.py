@@ -37,6 +37,7 @@ class RowToUndo:
     Attributes:
         earlier: The row as it would be now without the first selected change and all after it.
         conflicts: The changes by other calls since the first selected one.
+        may_be_unknown: Whether neither the history nor a stored state has to show ``earlier``.
     """
 
     def __init__(self, tenant, key, selection, now):
@@ -47,6 +48,7 @@ class RowToUndo:
         self.conflicts = [each for each in effects if each.time > self.first.time and not selection.has(each)]
         self.earlier = settled(self.first.before, now)
         self.current = settled(tenant.rows.get(key), now)
+        self.may_be_unknown = False
         self._tenant = tenant
         self._now = now
 
@@ -56,11 +58,10 @@ class RowToUndo:
         return any(self.first.time <= each.began for each in self._erasures())
 
     def outcomes(self):
-        """Return the actions, and the obstacles, that are right.
-
-        UNKNOWN_TIMES never is, since these histories are complete.
-        """
+        """Return the actions, and the obstacles, that are right."""
         right = self._outcomes_by_history()
+        if self.may_be_unknown:
+            right.add("UNKNOWN_TIMES")
         if self.is_erased:
             right.discard("RESTORE")
         if self._erasures():
