@@ -4,6 +4,9 @@ A file is JSON lines: a header, the schema versions from the oldest, bundles, re
 with counts and the SHA-256 of all lines before it. Rows are read exactly as they were written, without the heuristics
 that other formats need. An unknown header field is not an error.
 
+Git and editors change line ends. So the checksum is verified without blank lines and the white space around a line,
+and with a line feed after each. That hides no change of a value, since JSON escapes line ends inside of strings.
+
 If any relationship has a start or an end, the trailer begins with their count and not with the checksum. That makes
 releases that don't support times reject the whole file.
 """
@@ -18,6 +21,7 @@ from contextlib import contextmanager
 from datetime import datetime
 from hashlib import sha256
 from itertools import chain, islice
+from operator import itemgetter
 from tempfile import NamedTemporaryFile
 from typing import Any, NamedTuple, cast
 
@@ -49,6 +53,7 @@ _DEFINITION_KEYS = frozenset(
 _ROW_KEYS = frozenset({"timed", "entity", "attribute", "kind", "value"})
 _GAPS_OF_OLD_FILES = (Omission.REGISTRATION, Omission.SCHEMA_LAYOUT)  # assumed if the header has no "gaps"
 
+_WHITE_SPACE = " \t\r\n"  # that of JSON
 _LINES_AT_ONCE = 200
 _START_LENGTH = 11  # so many characters show the kind of a line
 
@@ -115,7 +120,7 @@ def is_export(file: TextFile) -> bool:
     Raises:
         UnusableFile: The file cannot be read.
     """
-    head = file.head()[: len(_START)]
+    head = file.head().lstrip(_WHITE_SPACE)[: len(_START)]
     return bool(head) and _START.startswith(head)
 
 
@@ -141,7 +146,7 @@ class ExportFile:
         self._place = file.place
         self._file = file if file.path else self._copy_of(file)
         # Read the whole file once now, so that a wrong checksum is found before anything is imported.
-        lines = [each for each in enumerate(self._verified_lines(), 1) if each[1].startswith(_DEFINITIONS)]
+        lines = [each for each in self._verified_lines() if each[1].startswith(_DEFINITIONS)]
         with self._decoding():
             header, *values = (self._parse(number, line, _DEFINITION_KEYS) for number, line in lines)
             self.run = ExportRun(**header["run"]) if "run" in header else None
@@ -158,10 +163,10 @@ class ExportFile:
     def rows(self, after: int) -> Iterator[Row]:
         """See ``ImportSource``."""
         with self._decoding():
-            for number, line in enumerate(self._verified_lines(), 1):
+            for number, line in self._verified_lines():
                 if number > after and not line.startswith(_DEFINITIONS):
                     item = _unescaped_relationship(line) or _decode_row(self._parse(number, line, _ROW_KEYS))
-                    yield new_tuple(Row, (number, [item], [line.rstrip()], ""))
+                    yield new_tuple(Row, (number, [item], [line], ""))
 
     def _copy_of(self, stream: TextFile) -> TextFile:
         """Copy a stream to a temporary file, since an export is read twice.
@@ -204,29 +209,30 @@ class ExportFile:
             gaps=frozenset(map(Omission, header.get("gaps", _GAPS_OF_OLD_FILES))),
         )
 
-    def _verified_lines(self) -> Iterator[str]:
-        """Yield all lines but the trailer, then raise UnusableFile if the trailer does not match them."""
+    def _verified_lines(self) -> Iterator[tuple[int, str]]:
+        """Yield the stripped lines before the trailer with their numbers; then raise UnusableFile unless it matches."""
         return chain.from_iterable(self._verified_blocks())
 
-    def _verified_blocks(self) -> Iterator[list[str]]:
+    def _verified_blocks(self) -> Iterator[list[tuple[int, str]]]:
         digest = sha256()
         relationships = attributes = timed = 0
         with self._file.opened() as text:
-            lines = self._file.lines(text)
+            stripped = (line.strip(_WHITE_SPACE) for line in self._file.lines(text))
+            lines = filter(itemgetter(1), enumerate(stripped, 1))
             # Stay one line behind, since only the end of the file shows which line is the trailer.
-            last = next(lines, "")
+            last = next(lines, (0, ""))
             while following := list(islice(lines, _LINES_AT_ONCE)):
                 block = [last, *following]
                 last = block.pop()
-                content = "".join(block)
+                content = "\n".join([line for _, line in block]) + "\n"
                 digest.update(content.encode(errors="surrogateescape"))
-                starts = "\n" + "\n".join([line[:_START_LENGTH] for line in block])
+                starts = "\n" + "\n".join([line[:_START_LENGTH] for _, line in block])
                 relationships += starts.count('\n"')
                 attributes += starts.count('\n{"entity":')
                 timed += starts.count('\n{"timed": "')
                 yield block
         expected = _trailer(digest.hexdigest(), relationships=relationships, attributes=attributes, timed=timed)
-        if last.rstrip() != expected:
+        if last[1] != expected:
             raise UnusableFile(f"{self._place}: the checksum at its end is missing or another: it is not whole")
 
     @contextmanager
@@ -246,8 +252,8 @@ def _trailer(checksum: str, *, relationships: int, attributes: int, timed: int) 
 
 def _unescaped_relationship(line: str) -> Relationship | None:
     """Return the relationship of a line that is a JSON string without escapes, as most are; else None."""
-    text = line[1:-2]
-    is_string = line[0] == '"' and line.endswith('"\n') and '"' not in text and "\\" not in text
+    text = line[1:-1]
+    is_string = line[0] == '"' and line.endswith('"') and '"' not in text and "\\" not in text
     return plain_relationship(text) if is_string else None
 
 
