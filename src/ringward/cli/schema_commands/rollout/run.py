@@ -170,6 +170,8 @@ class Rollout:
         ordered = [one for group in report.by_schema(tenants) for one in group if not one.error]
         try:
             _for_each(ordered, lambda one: one.write(text), "writing")
+            written = [one for one in ordered if one.is_written and not one.error]
+            _for_each(written, TenantRollout.verify, "verifying")
         except KeyboardInterrupt:
             warn("interrupted; run the command again to finish")
             raise

@@ -150,6 +150,12 @@ class TenantRollout:
         if newest_two != [self.version, planned]:
             self._refuse_others_since(planned, text)
 
+    def verify(self) -> None:
+        """Raise CallFailed if the written version is gone, as after a failover during later tenants."""
+        if self.version not in schema_versions(self.node):
+            self.is_written = False
+            raise CallFailed("its new version is gone, as after a failover or a restore", grpc.StatusCode.DATA_LOSS)
+
     def _refuse_others_since(self, planned: str, text: str) -> None:
         """Raise CallFailed if a version with another schema was written since the planned one."""
         for each in reversed(read_versions(self.node)):
