@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import csv
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -23,6 +23,7 @@ from ringward.transfer.files.reading import FileOptions
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.opening import open_source
 from ringward.transfer.source import RowRules
+from ringward.transfer.writing import BatchOutcome
 
 TEMPLATES = ("doc:{id}#viewer@user:{viewer}", "doc:{id}#banned@user:{banned}")
 PERMIFY_WRITES = ("write.json", "writes.jsonl", "seed.json")
@@ -40,12 +41,12 @@ class FakeWriter:
         self.stored: set[str] = set()
         self._calls_left = fails_at
 
-    def write(self, items: Sequence[Stored]) -> Mapping[Stored, str]:
+    def write(self, items: Sequence[Stored]) -> BatchOutcome:
         self._calls_left -= 1
         if self._calls_left == 0:
             raise ConnectionError
         self.stored |= {str(item) for item in items if "refused" not in str(item)}
-        return {item: "no" for item in items if "refused" in str(item)}
+        return BatchOutcome({item: "no" for item in items if "refused" in str(item)})
 
     def stop(self) -> None:
         pass

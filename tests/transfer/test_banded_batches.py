@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Condition, Event
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 from hypothesis import given, settings
@@ -25,7 +25,9 @@ from ringward.transfer import batch_queue, import_log, importing
 from ringward.transfer.batch_queue import BatchQueue, RowChunk
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.importing import import_rows
+from ringward.transfer.journal import BatchJournal
 from ringward.transfer.source import Rejected, Row, RowRules, has_ended
+from ringward.transfer.writing import BatchOutcome
 from tests.support.patience import PATIENCE_S
 
 FUTURE = 4_000_000_000
@@ -77,7 +79,7 @@ class ModelNode:
                 self.stored[item.key] = item.value
             else:
                 self.stored[item.key] = item.period.union(self.stored.get(item.key, item.period))
-        return refused
+        return BatchOutcome(refused)
 
     def takes_bands(self):
         return True
@@ -151,7 +153,17 @@ def run(source, node, folder, *, calls=4, on_progress=lambda _: None):
             stack.enter_context(node.pacing())
         log = ImportLog(["a"], 1, folder / "rejected.csv")
         log.resume()
-        import_rows(source, RowRules(None), node, log, calls=calls, on_progress=lambda: on_progress(log.progress))
+        journal = BatchJournal(folder / "journal", Mock(checkpoint=""), "id")
+        journal.resume(log.progress.position)
+        import_rows(
+            source,
+            RowRules(None),
+            node,
+            log,
+            calls=calls,
+            on_progress=lambda: on_progress(log.progress),
+            journal=journal,
+        )
     return log.progress
 
 
@@ -213,7 +225,7 @@ def test_a_killed_and_resumed_import_equals_writing_row_by_row(seed, batch_size,
         elif all(map(has_ended, row.items)):
             skipped += 1
         else:
-            refused = model.write(row.items)
+            refused = model.write(row.items).refused
             written += sum(item not in refused for item in row.items)
             rejected += [row.position] if refused else []
 
@@ -241,6 +253,17 @@ def test_a_killed_and_resumed_import_equals_writing_row_by_row(seed, batch_size,
     for row in rows:
         if len(row.items) > 1 and not isinstance(row.items[1], Rejected):
             assert any(batch >= {item.key for item in row.items} for batch in batches)
+
+
+def test_a_resumed_import_sends_no_acknowledged_row_again(tmp_path):
+    rows = rows_of([owner(number)] for number in range(600))
+    node = SlowNode()
+    with small_batches(batch_size=8, bands=4):
+        with pytest.raises(KeyboardInterrupt):
+            run(ListedRows(rows, then=Mock(side_effect=KeyboardInterrupt)), node, tmp_path)
+        progress = run(ListedRows(rows), node, tmp_path)
+    assert sum(map(len, node.batches)) == progress.written + progress.rejected == 600
+    assert rejected_lines(tmp_path) == list(range(1, 601, 13))
 
 
 def test_a_backlog_is_written_in_sorted_batches_that_lock_few_stripes(tmp_path):

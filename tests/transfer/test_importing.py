@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import csv
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -12,6 +12,7 @@ from ringward.node_access.data_text import DataItem, parse_item
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.importing import import_rows
 from ringward.transfer.source import Rejected, Row, RowRules
+from ringward.transfer.writing import BatchOutcome
 
 
 class Rows:
@@ -45,11 +46,11 @@ class Store:
         self.refused = refused
         self.broken = broken
 
-    def write(self, items: Sequence[DataItem]) -> Mapping[DataItem, str]:
+    def write(self, items: Sequence[DataItem]) -> BatchOutcome:
         if self.broken is not None and any(int(item.key.entity_id) >= self.broken for item in items):
             raise ConnectionError
         self.items |= {item.key: item for item in items}
-        return {item: "no" for item in items if int(item.key.entity_id) in self.refused}
+        return BatchOutcome({item: "no" for item in items if int(item.key.entity_id) in self.refused})
 
     def takes_bands(self) -> bool:
         return True

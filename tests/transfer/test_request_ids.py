@@ -156,7 +156,7 @@ def test_release_0_5_resumes_an_import_of_this_release(ringward, table):
 
 
 @pytest.mark.slow
-def test_a_resumed_folder_has_one_id_in_all_tenants(run, tmp_path):
+def test_a_resumed_folder_has_one_id_in_all_tenants_and_skips_the_finished_ones(run, tmp_path):
     folder = str(tmp_path / "backup")
     with node(tmp_path) as (_, source), node(tmp_path) as (_, target):
         for tenant in "abc":
@@ -165,8 +165,10 @@ def test_a_resumed_folder_has_one_id_in_all_tenants(run, tmp_path):
         assert run("export", folder, "--all-tenants", "--address", source).exit_code == 0
         with interrupted(after=2):
             first = undo_commands(run("import", folder, "--address", target).stderr)
-        commands = undo_commands(run("import", folder, "--address", target).stderr)
+        run("data", "delete", ROWS[0], "--address", target, "--tenant", "a")
+        commands = first[:1] + undo_commands(run("import", folder, "--address", target).stderr)
         assert commands[:2] == first
+        assert run("data", "read", "--address", target, "--tenant", "a").stdout.split() == ROWS[1:]
         assert [(words[2], words[4]) for words in commands] == [(first[0][2], tenant) for tenant in "abc"]
         assert [changes_under(run, words) for words in commands] == [6, 6, 6]
         assert first[0][2] not in run("import", folder, "--address", target).stderr

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from threading import Event
-from typing import TypeVar, cast
+from typing import Any, TypeVar, cast
 
 import grpc
 from google.protobuf.message import Message
 
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.sdk.errors import TRANSIENT, TooLarge
-from ringward.sdk.steps import Call, retried
+from ringward.sdk.steps import Call, retried, turn_page
 
 __all__ = ["PAUSES_S", "TRANSIENT", "RetryingCaller"]
 
@@ -52,6 +53,14 @@ class RetryingCaller:
             return PAUSES_S[retries] if error.code in self._retried_codes and retries < len(PAUSES_S) else None
 
         return cast("_M", self._node.run(retried(Call(method, request, response), policy), self._stopped.wait))
+
+    def pages(self, call: Call) -> Iterator[Any]:
+        """Yield the pages of a list, and retry each."""
+        has_more = True
+        while has_more:
+            page = self.call(call.method, call.request, call.response)
+            has_more = turn_page(call, page, address=self._node.address)
+            yield page
 
     def stop(self) -> None:
         """Stop retrying, also in calls that are waiting for their next attempt."""

@@ -8,14 +8,16 @@ A *row* is one record of the input, such as a line of CSV, and yields *items*: r
 is the reason why an item cannot be stored, and a *place* is a file name or address, perhaps with a line, for messages.
 
     import       source.py defines rows, importing.py checks them, batch_queue.py batches them, writing.py sends them,
-                 import_log.py saves progress
+                 import_log.py saves progress, journal.py the written batches, and resuming.py goes on from both
+    failovers    ledger.py verifies that the database has kept what was written
     files        opening.py detects the format, files/ reads CSV and JSON, foreign/ translates SpiceDB and OpenFGA;
                  file_source.py checks their rows, and unused_options.py warns of options without effect
     databases    permify/ imports from Permify, reconcile/ compares with an application's own tables
     backup/      export files, and restoring them
     validation   store_validation.py and validation_folder.py prepare files for ``ringward validate``
     others       comparing.py compares large sets, orphans.py finds the rows that a new schema drops,
-                 change_copier.py copies a node's changes to a second system, and schema_copier.py its schemas
+                 change_copier.py copies a node's changes to a second system, schema_copier.py its schemas,
+                 and copy_position.py keeps the token to resume from
 
 Start at source.py, then read importing.py.
 """

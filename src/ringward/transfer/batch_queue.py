@@ -50,6 +50,7 @@ class RowChunk:
         skipped: The number of rows that are skipped.
         rows: The rows to write.
         size: The number of their items.
+        written_before: The number of further items, which an earlier run has written.
         rejected: The rows that failed the checks or that the node refused, once for each reason.
         refused: The number of items that the node refused.
         unwritten: The number of items whose write has not ended.
@@ -61,6 +62,7 @@ class RowChunk:
     skipped: int = 0
     rows: list[Row] = field(default_factory=list)
     size: int = 0
+    written_before: int = 0
     rejected: list[tuple[Row, str]] = field(default_factory=list)
     refused: int = 0
     unwritten: int = 0

@@ -19,6 +19,7 @@ from ringward.node_access.feed import item_of, stores_times
 from ringward.node_access.pages import read_items, schema_versions
 from ringward.node_access.retries import RetryingCaller
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit
+from ringward.transfer.ledger import WriteLedger, WritesLost, WrittenDefinitions
 from ringward.transfer.schema_copier import SchemaCopier
 from ringward.transfer.writing import BatchWriter, delete_by_pattern, write_items
 
@@ -39,6 +40,7 @@ class ChangeCopier:
         with_schemas: Whether ``copy_schemas`` copies schema versions and bundles.
 
     Attributes:
+        ledger: Has the writes to the target.
         refused: The number of items that the target has refused.
         waiting: For a target without times, the relationships that have yet to be written or deleted there.
 
@@ -64,6 +66,9 @@ class ChangeCopier:
         if not (self._versions or with_schemas):
             message = f"cannot copy to {target.address}: tenant {target.tenant!r} has no schema there"
             raise CallFailed(message, grpc.StatusCode.NOT_FOUND)
+        self.ledger = WriteLedger(target)
+        self.ledger.track(target)
+        self.ledger.expect(target.tenant, WrittenDefinitions(self._versions))
 
     def copy_schemas(self) -> list[str]:
         """Copy new schema versions and the bundles, if that was asked for; return and raise as ``SchemaCopier.copy``.
@@ -74,6 +79,7 @@ class ChangeCopier:
             return []
         copied = self._schemas.copy()
         self._versions = self._schemas.versions[::-1]
+        self.ledger.expect(self._target.tenant, WrittenDefinitions(self._versions, self._schemas.former_bundles))
         return copied
 
     def copy(self, *transactions: FeedCommit) -> None:
@@ -83,6 +89,7 @@ class ChangeCopier:
 
         Raises:
             CallFailed: The target kept failing for about a minute.
+            WritesLost: It has lost earlier writes.
         """
         changes = ((item_of(change), change.operation) for each in transactions for change in each.data_changes)
         # Keep only the last change of each item: a new value arrives as a deletion followed by a write.
@@ -105,6 +112,8 @@ class ChangeCopier:
         try:
             self._delete(deleted, transactions[-1].snap_token)
             self._write(written)
+        except WritesLost:
+            raise
         except CallFailed as error:
             raise CallFailed(f"cannot copy to {self._target.address}: {error}", error.code) from error
 
@@ -159,6 +168,7 @@ class ChangeCopier:
             if not self._try_write(items, version):
                 self._pinned[shape_of(without_times(items[0]))] = version
                 return
+        self.ledger.look_for_loss()  # the version that admits the item may be lost
         self.refused += 1
         can_follow_schemas = self._is_ringward and not self._schemas
         hint = "; if it needs a newer schema, copy with --schemas" if can_follow_schemas else ""

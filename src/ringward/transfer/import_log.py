@@ -21,6 +21,9 @@ from ringward.text.limits import parse_json
 from ringward.text.text_file import is_stream
 from ringward.transfer.source import Row
 
+JOURNAL_SUFFIX = ".batches"
+"""Ends the name of the file of ``journal.py``, which is beside that of the progress."""
+
 _SAVE_EVERY_S = 1.0
 
 
@@ -224,6 +227,7 @@ def forget_import(request_id: str, tenant: str) -> None:
             saved = parse_json(file.read_text("utf-8"))
             if saved["request_id"] == request_id and saved["tenant"] in (tenant, ""):
                 file.with_suffix(".json").unlink(missing_ok=True)
+                file.with_suffix(JOURNAL_SUFFIX).unlink(missing_ok=True)
                 file.unlink()
 
 

@@ -24,7 +24,9 @@ from ringward.model.periods import Relationship
 from ringward.storage.stripes import BANDS
 from ringward.transfer.batch_queue import MIN_BACKLOG, BatchQueue, ImportBatch, RowChunk
 from ringward.transfer.import_log import ImportProgress
+from ringward.transfer.journal import BatchJournal
 from ringward.transfer.source import ImportSource, Row, RowRules, Writable, are_permanent, has_ended
+from ringward.transfer.writing import BatchOutcome
 
 BATCH_SIZE = 1000
 """The most items in one write, which is the default limit of nodes."""
@@ -38,8 +40,8 @@ MAX_BACKLOG_CHARACTERS = 32 << 20
 class Writer(Protocol):
     """A thread-safe sink for the items of an import."""
 
-    def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:
-        """Write the items, and return the refused ones, each with its reason."""
+    def write(self, items: Sequence[Writable]) -> BatchOutcome:
+        """Write the items, except for those that are refused."""
         ...
 
     def takes_bands(self) -> bool:
@@ -73,6 +75,7 @@ def import_rows(
     *,
     calls: int,
     on_progress: Callable[[], None],
+    journal: BatchJournal | None = None,
 ) -> None:
     """Import the rows after the log's position.
 
@@ -82,12 +85,16 @@ def import_rows(
     Args:
         calls: The number of concurrent writes.
         on_progress: Called whenever the log has advanced.
+        journal: Gets each written batch. The rows that it has from earlier runs are counted, and not sent.
     """
-    run = _ImportRun(writer, calls=calls)
+    run = _ImportRun(writer, journal, calls=calls)
 
     def record_written() -> None:
         while chunk := run.oldest_if_written():
-            log.settle(chunk.end, chunk.size - chunk.refused, _once_per_row(chunk.rejected), source.columns)
+            if journal:
+                journal.record_position(chunk.end)
+            written = chunk.written_before + chunk.size - chunk.refused
+            log.settle(chunk.end, written, _once_per_row(chunk.rejected), source.columns)
             # Drop it only now, or the position could pass a chunk whose rejected rows could not be saved.
             run.drop_oldest()
             log.progress.read += chunk.read
@@ -99,7 +106,7 @@ def import_rows(
             run.wait_for_oldest()
             record_written()
 
-    chunks = _UntilError(_chunks(source, rules, log.progress.position))
+    chunks = _UntilError(_chunks(source, rules, after=log.progress.position, journal=journal))
     with ThreadPoolExecutor(calls) as pool:
         try:
             for _ in range(calls):
@@ -143,7 +150,8 @@ class _UntilError:
 class _ImportRun:
     """Passes rows from the reading thread to the writing threads, and their outcomes back."""
 
-    def __init__(self, writer: Writer, *, calls: int) -> None:
+    def __init__(self, writer: Writer, journal: BatchJournal | None, *, calls: int) -> None:
+        self._journal = journal
         self._writer = writer
         self._calls = calls
         # The chunks that are not yet recorded, with their characters. Only the reading thread uses these two.
@@ -206,7 +214,10 @@ class _ImportRun:
         """Write batches until the run is closed, which a failure does too."""
         try:
             while batch := self._next_batch():
-                self._finish(batch, _write_batch(self._writer, batch))
+                refused, tokens = _write_batch(self._writer, batch)
+                if self._journal:
+                    self._journal.record([row for _, part in batch.parts for row in part.rows], tokens, refused)
+                self._finish(batch, refused)
         except BaseException as error:  # the reading thread raises it
             with self._changed:
                 self._failure = self._failure or error
@@ -241,8 +252,7 @@ class _ImportRun:
             self._changed.notify_all()
 
 
-def _write_batch(writer: Writer, batch: ImportBatch) -> Mapping[Writable, str]:
-    """Write a batch, and return the refused items, each with its reason."""
+def _write_batch(writer: Writer, batch: ImportBatch) -> BatchOutcome:
     items = batch.items
     if batch.band is not None:
         # The source's order is lost anyway, and the database inserts neighbouring keys faster.
@@ -254,17 +264,18 @@ def _write_batch(writer: Writer, batch: ImportBatch) -> Mapping[Writable, str]:
     # it gets. Sort by start, so that it keeps the earlier.
     now = time.time()
     items = sorted(items, key=lambda item: _start_of(item, now))
-    refused: dict[Writable, str] = {}
+    outcome = BatchOutcome()
     while items:
         latest = {item.key if isinstance(item, Attribute) else item: item for item in items}
-        newly_refused = writer.write(list(latest.values()))
-        if not newly_refused:
+        attempt = writer.write(list(latest.values()))
+        outcome = outcome.merged(attempt)
+        if not attempt.refused:
             break
-        refused |= newly_refused
+        refused = outcome.refused
         # Only the last value of each attribute was sent. Where that was refused, try the value before it.
-        unset = {item.key for item in newly_refused if isinstance(item, Attribute)}
+        unset = {item.key for item in attempt.refused if isinstance(item, Attribute)}
         items = [item for item in items if isinstance(item, Attribute) and item.key in unset and item not in refused]
-    return refused
+    return outcome
 
 
 def _start_of(item: Writable, now: float) -> float:
@@ -272,9 +283,10 @@ def _start_of(item: Writable, now: float) -> float:
     return max(start, now) if start else now
 
 
-def _chunks(source: ImportSource, rules: RowRules, after: int) -> Iterator[RowChunk]:
+def _chunks(source: ImportSource, rules: RowRules, *, after: int, journal: BatchJournal | None) -> Iterator[RowChunk]:
     chunk = RowChunk()
     fault_of = rules.fault_of
+    earlier_refusals = journal.earlier_refusals if journal and journal.written else None
     for row in source.rows(after):
         items = row.items
         count = len(items)
@@ -284,7 +296,11 @@ def _chunks(source: ImportSource, rules: RowRules, after: int) -> Iterator[RowCh
                 chunk.rejected += [(row, fault) for fault in map(fault_of, items) if fault]
                 break
         else:
-            if not items or (has_ended(item) and all(map(has_ended, items))):
+            refusals = earlier_refusals(row.position) if earlier_refusals else None
+            if refusals is not None:
+                chunk.rejected += [(row, reason) for reason in refusals]
+                chunk.written_before += count - len(refusals)
+            elif not items or (has_ended(item) and all(map(has_ended, items))):
                 chunk.skipped += 1
             else:
                 chunk.rows.append(row)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any
 
 import grpc
 
@@ -20,7 +19,7 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.base.v1.base_pb2 import DataBundle
 from ringward.proto.ringward.v1 import backup_pb2 as backup
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
-from ringward.sdk.steps import Call, turn_page
+from ringward.sdk.steps import Call
 from ringward.storage.base import SchemaRecord
 from ringward.transfer.backup.catalog import if_schema_exists, restore_versions
 from ringward.transfer.backup.schema_versions import is_same_schema
@@ -39,6 +38,7 @@ class SchemaCopier:
 
     Attributes:
         versions: The ids of the versions that both sides had after the last ``copy``, oldest first.
+        former_bundles: See ``WrittenDefinitions``.
 
     Raises:
         CallFailed: The target cannot store versions by id, or its key lacks a role.
@@ -46,6 +46,7 @@ class SchemaCopier:
 
     def __init__(self, source: NodeClient, target: NodeClient) -> None:
         self.versions: list[str] = []
+        self.former_bundles: dict[str, DataBundle | None] = {}
         self._source = source
         self._target = target
         with _failing_as(f"cannot copy schemas to {target.address}"):
@@ -88,7 +89,8 @@ class SchemaCopier:
         last_shared = self.versions[-1] if self.versions else ""
         request = backup.BackupListSchemasRequest(tenant_id=node.tenant)
         found: list[SchemaRecord] = []
-        for page in _pages(node, Call("/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse)):
+        listing = Call("/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse)
+        for page in RetryingCaller(node).pages(listing):
             for each in page.versions:
                 if each.version == last_shared:
                     return found[::-1]
@@ -120,6 +122,7 @@ class SchemaCopier:
             if stored.get(name) != bundle:
                 write = pb.BundleWriteRequest(tenant_id=tenant, bundles=[bundle])
                 caller.call("/base.v1.Bundle/Write", write, pb.BundleWriteResponse)
+                self.former_bundles[name] = stored.get(name)
                 _log.info(f"copied the bundle {name!r}")
         for name in sorted(stored.keys() - wanted.keys()):
             delete = pb.BundleDeleteRequest(tenant_id=tenant, name=name)
@@ -129,6 +132,7 @@ class SchemaCopier:
                 # The bundle is already gone if an earlier attempt deleted it and its answer was lost.
                 if error.code is not grpc.StatusCode.NOT_FOUND:
                     raise
+            self.former_bundles[name] = stored[name]
             _log.info(f"deleted the bundle {name!r}, which the source lacks")
 
 
@@ -146,14 +150,9 @@ def _failing_as(summary: str) -> Iterator[None]:
 
 def _bundles(node: NodeClient) -> dict[str, DataBundle]:
     listing = Call("/ringward.v1.Bundles/List", BundleListRequest(tenant_id=node.tenant), BundleListResponse)
-    return {each.name: each for page in _pages(node, listing) for each in page.bundles if each.name != DELETION_BUNDLE}
-
-
-def _pages(node: NodeClient, call: Call) -> Iterator[Any]:
-    """Yield the pages of a list, and retry each, since a copy has to outlast the restart of a node."""
-    caller = RetryingCaller(node)
-    has_more = True
-    while has_more:
-        page = caller.call(call.method, call.request, call.response)
-        has_more = turn_page(call, page, address=node.address)
-        yield page
+    return {
+        each.name: each
+        for page in RetryingCaller(node).pages(listing)
+        for each in page.bundles
+        if each.name != DELETION_BUNDLE
+    }

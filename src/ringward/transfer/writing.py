@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import grpc
 
@@ -37,6 +37,22 @@ DELETION_BUNDLE = "ringward_import_deletions"
 _W = TypeVar("_W", bound=Writable)
 
 
+class BatchOutcome(NamedTuple):
+    """What became of a batch.
+
+    Attributes:
+        refused: The items that the node refused, each with its reason.
+        tokens: The snap tokens of the transactions that wrote the others.
+    """
+
+    refused: Mapping[Writable, str] = {}
+    tokens: Sequence[str] = ()
+
+    def merged(self, other: BatchOutcome) -> BatchOutcome:
+        """Return the outcome of both batches together."""
+        return BatchOutcome({**self.refused, **other.refused}, [*self.tokens, *other.tokens])
+
+
 class BatchWriter:
     """Adds and deletes relationships and attributes.
 
@@ -52,8 +68,8 @@ class BatchWriter:
         self._tenant = node.tenant
         self._caller = RetryingCaller(node)
 
-    def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:
-        """Add the items, and return the ones that the node refuses, each with its reason.
+    def write(self, items: Sequence[Writable]) -> BatchOutcome:
+        """Add the items, except for those that the node refuses.
 
         A ``PatternChange`` is never split. Writes are idempotent, so a call without an answer is retried.
 
@@ -67,26 +83,27 @@ class BatchWriter:
                 changes.append(item)
             else:
                 by_version[self._version_for(item)].append(item)
-        refused: dict[Writable, str] = {}
+        outcome = BatchOutcome()
         for version, group in by_version.items():
             add = partial(write_items, self._caller, self._tenant, version=version, only_adds=True)
-            refused.update(self._write(group, add))
+            outcome = outcome.merged(self._write(group, add))
         for start in range(0, len(changes), _CHANGES_PER_CALL):
-            refused.update(self._write(changes[start : start + _CHANGES_PER_CALL], self._apply))
-        return refused
+            outcome = outcome.merged(self._write(changes[start : start + _CHANGES_PER_CALL], self._apply))
+        return outcome
 
     def takes_bands(self) -> bool:
         """Return whether the node has said that batches of different bands run side by side."""
         return self._node.locks_stripes
 
-    def _apply(self, changes: Sequence[PatternChange]) -> None:
+    def _apply(self, changes: Sequence[PatternChange]) -> str:
         delete = [pattern for change in changes for pattern in change.delete]
         write = [item for change in changes for item in change.write]
-        self._caller.call(APPLY, apply_request(self._tenant, PatternChange(delete=delete, write=write)), ApplyResponse)
+        request = apply_request(self._tenant, PatternChange(delete=delete, write=write))
+        return self._caller.call(APPLY, request, ApplyResponse).snap_token
 
-    def _write(self, items: Sequence[_W], send: Callable[[Sequence[_W]], object]) -> Mapping[Writable, str]:
+    def _write(self, items: Sequence[_W], send: Callable[[Sequence[_W]], str]) -> BatchOutcome:
         try:
-            send(items)
+            token = send(items)
         except CallFailed as error:
             if error.code is grpc.StatusCode.UNIMPLEMENTED:
                 raise CallFailed(f"importing times needs a newer node: {error}", error.code) from error
@@ -94,10 +111,10 @@ class BatchWriter:
             if error.code not in _REFUSALS or error.reason == _NO_SCHEMA:
                 raise
             if len(items) == 1:
-                return {items[0]: str(error)}
+                return BatchOutcome({items[0]: str(error)})
             middle = len(items) // 2
-            return {**self._write(items[:middle], send), **self._write(items[middle:], send)}
-        return {}
+            return self._write(items[:middle], send).merged(self._write(items[middle:], send))
+        return BatchOutcome(tokens=[token])
 
     def delete(self, items: Sequence[Stored]) -> None:
         """Delete exactly these items, in one transaction if the node accepts that many.
@@ -144,9 +161,9 @@ class BatchWriter:
 class NoWriter:
     """A writer for dry runs, which accepts everything and writes nothing."""
 
-    def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:  # noqa: ARG002 - as the protocol has it
+    def write(self, items: Sequence[Writable]) -> BatchOutcome:  # noqa: ARG002 - as the protocol has it
         """Return no refusals."""
-        return {}
+        return BatchOutcome()
 
     def takes_bands(self) -> bool:
         """Return False."""

@@ -43,6 +43,8 @@ from ringward.proto.ringward.v1.relationships_pb2 import (
     ReadRelationshipsRequest,
 )
 from ringward.transfer.change_copier import ChangeCopier
+from ringward.transfer.copy_position import CopyPosition
+from ringward.transfer.ledger import epoch_of
 from ringward.transfer.writing import delete_by_pattern, write_items
 
 _EPILOG = """\b
@@ -242,6 +244,9 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
         warn_of_wildcards(*unmatched)
         print_one({"snap_token": token}, f"deleted, snap token {token}", output)
         return
+    # Only a read could tell whether the earlier parts have survived, and the key need not allow one.
+    if len({epoch_of(response.snap_token) for response in responses} - {0}) > 1:
+        give_up("the database failed over or restarted midway, and may have lost deletions; run it again", code=FAILED)
     token = responses[-1].snap_token
     count = sum(response.deleted for response in responses)
     warn_of_wildcards(*(unmatched if count else patterns))
@@ -421,22 +426,20 @@ def _copy(
     ) as target:
         say_undo_on_write(target, second_node=other)
         copier = ChangeCopier(node, target, with_schemas=schemas)
-        snap_token = snap_token or present_token(node)
-        responses = (follow_to_present if once else follow)(node, snap_token, FeedRequest(with_schemas=schemas))
-        # One transaction at a time cannot keep up with concurrent writers. But a batch shows states that the source
-        # never had, so the plain copy, whose target may be answering checks, does without.
-        batches = in_batches(responses) if schemas else ([each] for each in responses)
+        position = CopyPosition(target, copier.ledger, snap_token or present_token(node))
         try:
-            say_line(f"copying changes to {target.address}", is_error=True)
-            for batch in batches:
-                # The first response has a version too. Waiting for it keeps a token of the wrong node from doing harm.
-                if any(response.schema_version for response in batch):
-                    for version in copier.copy_schemas():
-                        show(FeedResponse(changes={"snap_token": snap_token}, schema_version=version))
-                copier.copy(*(response.changes for response in batch))
-                for response in batch:
-                    snap_token = response.changes.snap_token
-                    show(FeedResponse(changes=response.changes))
+            with position.verified():
+                say_line(f"copying changes to {target.address}", is_error=True)
+                for batch in _batches_to_copy(node, position.token, schemas=schemas, once=once):
+                    # The first response has a version too. Waiting for it keeps a wrong node's token from doing harm.
+                    if any(response.schema_version for response in batch):
+                        for version in copier.copy_schemas():
+                            show(FeedResponse(changes={"snap_token": position.token}, schema_version=version))
+                    copier.copy(*(response.changes for response in batch))
+                    for response in batch:
+                        position.advance(response.changes.snap_token)
+                        show(FeedResponse(changes=response.changes))
+                    copier.ledger.poll()
         except KeyboardInterrupt:
             _require_no_difference(copier, target.address)
             raise
@@ -444,8 +447,15 @@ def _copy(
             _require_no_difference(copier, target.address)
             say_line(f"{target.address} has caught up", is_error=True)
         finally:
-            if snap_token:
-                say_line(f"to go on from here: --since {snap_token}", is_error=True)
+            if position.token:
+                say_line(f"to go on from here: --since {position.token}", is_error=True)
+
+
+def _batches_to_copy(node: NodeClient, snap_token: str, *, schemas: bool, once: bool) -> Iterator[list[FeedResponse]]:
+    responses = (follow_to_present if once else follow)(node, snap_token, FeedRequest(with_schemas=schemas))
+    # One transaction at a time cannot keep up with concurrent writers. But a batch shows states that the source never
+    # had, so the plain copy, whose target may be answering checks, does without.
+    return in_batches(responses) if schemas else ([each] for each in responses)
 
 
 def _require_no_difference(copier: ChangeCopier, address: str) -> None:

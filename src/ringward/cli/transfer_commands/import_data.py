@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -24,31 +24,31 @@ from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidSchema, LimitExceeded, RulesUnavailable
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.pages import listed_schemas, read_schema
+from ringward.node_access.pages import read_schema, schema_versions
 from ringward.node_access.retries import TRANSIENT
 from ringward.node_access.schema_text import print_definition
-from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.faults import likely_cause
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.text_file import TextFile
-from ringward.transfer.backup.catalog import parse_time, read_latest_version, read_versions
+from ringward.transfer.backup.catalog import read_latest_version, read_versions, write_version
 from ringward.transfer.backup.export_file import ExportFile, is_export
 from ringward.transfer.backup.folder import read_folder
 from ringward.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
-from ringward.transfer.backup.schema_versions import VersionRules
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.files.columns import KindOf
 from ringward.transfer.files.reading import FileOptions, RowFilter
 from ringward.transfer.files.time_columns import parse_date_format, parse_zone
-from ringward.transfer.import_log import ImportLog, SavedRequestId
+from ringward.transfer.import_log import SavedRequestId
 from ringward.transfer.importing import import_rows
+from ringward.transfer.ledger import WrittenDefinitions
 from ringward.transfer.opening import open_source
 from ringward.transfer.orphans import report_orphans
+from ringward.transfer.resuming import ResumableImport
 from ringward.transfer.source import RowRules
-from ringward.transfer.writing import BatchWriter, NoWriter
+from ringward.transfer.writing import NoWriter
 
 REJECTED = 1
 
@@ -177,31 +177,57 @@ def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
             remove_example_tenant(node, folder)
     except UnusableFile as error:
         give_up(*error.problems, code=FAILED)
-    # A resumed run passes over the finished tenants too, so the folder keeps its id until all are finished.
+    # A resumed run passes over the finished tenants too, so ids and progress are kept until all are finished.
     saved_id = SavedRequestId((_absolute_place(place), node.address, list(folder.files), given["dry_run"]), version)
     node = node.with_request_id(saved_id.choose(node.access.request_id, from_start=given["from_start"]))
     codes: dict[str, int] = {}
+    written: list[ResumableImport] = []
     for tenant, file in folder.files.items():
         say(f"tenant {tenant!r}", is_error=True)
-        try:
-            _import_one(client_for(node, tenant), file, **given)
-        except click.exceptions.Exit as ended:
-            codes[tenant] = ended.exit_code
-        except (CallFailed, RulesUnavailable) as error:
-            if isinstance(error, CallFailed) and error.code in TRANSIENT:
-                raise
-            say(f"error: {error}", style="red", is_error=True)
-            codes[tenant] = FAILED
+        with _noting_exit_code(codes, tenant):
+            _import_one(client_for(node, tenant), file, on_written=written.append, **given)
+    # A failover during a later tenant may have lost the writes of an earlier one.
+    for each in written:
+        with _noting_exit_code(codes, each.node.tenant):
+            each.verify()
     if FAILED not in codes.values():
+        for each in written:
+            each.finish()
         saved_id.finish()
     if codes:
-        give_up(f"not completely restored: {', '.join(codes)}", code=max(codes.values()))
+        give_up(f"not completely restored: {', '.join(sorted(codes))}", code=max(codes.values()))
+
+
+@contextmanager
+def _noting_exit_code(codes: dict[str, int], tenant: str) -> Iterator[None]:
+    """Print a tenant's failure and put its exit code into ``codes``, unless it is transient."""
+    try:
+        yield
+    except click.exceptions.Exit as ended:
+        codes[tenant] = ended.exit_code
+    except (CallFailed, RulesUnavailable, UnusableFile) as error:
+        if isinstance(error, CallFailed) and error.code in TRANSIENT:
+            raise
+        say(f"error: {error}", style="red", is_error=True)
+        codes[tenant] = FAILED
 
 
 def _import_one(
-    node: NodeClient, place: str, *, rejected: Path | None, calls: int, from_start: bool, dry_run: bool, **given: Any
+    node: NodeClient,
+    place: str,
+    *,
+    rejected: Path | None,
+    calls: int,
+    from_start: bool,
+    dry_run: bool,
+    on_written: Callable[[ResumableImport], None] = ResumableImport.finish,
+    **given: Any,
 ) -> None:
-    """Import one file into the node's tenant, resuming an interrupted run if possible."""
+    """Import one file into the node's tenant, resuming an interrupted run if possible.
+
+    Args:
+        on_written: Called once all rows are written and verified.
+    """
     options = _read_options(given)
     target = _ImportTarget(node)
     file = TextFile(place, given["encoding"])
@@ -217,29 +243,37 @@ def _import_one(
         if isinstance(source, ExportFile):
             # If the tenant lacks the export's schema versions, the rows of an earlier run may be gone too.
             from_start = from_start or not can_resume(node, source.state)
-            versions = restore_definitions(node, source.state, choice=given["schema"], is_dry_run=dry_run)
+            versions, definitions = restore_definitions(node, source.state, choice=given["schema"], is_dry_run=dry_run)
             rules = versions
             target.schema = versions.latest
         else:
             target.prepare(source, given["schema"], is_dry_run=dry_run)
             source.use_schema(target.schema, target.versions())
             rules = RowRules(target.schema)
+            definitions = WrittenDefinitions(target.version_ids)
         # The progress is saved under a digest of this text. Keep the class's former name in it, so that an import that
         # an earlier release left unfinished is resumed.
         options_text = str(options).replace("FileOptions", "ReadOptions", 1)
         # A run resumes only the progress of an import that is the same in all of these.
         subject = (_absolute_place(place), node.address, node.tenant, options_text, rejected.absolute(), dry_run)
-        version = [_size_and_mtime(each) for each in files]
-        log = ImportLog(subject, version, rejected)
-        schema_times = {each.version: parse_time(each.created_at) for each in listed_schemas(node)}
-        saved_id = SavedRequestId(subject, version, tenant=node.tenant, schema_times=schema_times)
         # A stream cannot be resumed: nothing shows that it has the same content as last time.
         is_piped = any(each.path is None for each in files)
-        client = _resume(node, log, saved_id, from_start=from_start or dry_run or is_piped)
-        writer = BatchWriter(client, rules.version_for) if isinstance(rules, VersionRules) else BatchWriter(client)
+        run = ResumableImport(
+            node,
+            subject,
+            version=[_size_and_mtime(each) for each in files],
+            rejected=rejected,
+            definitions=definitions,
+            from_start=from_start or dry_run or is_piped,
+        )
+        log = run.log
         done = "would be written" if dry_run else "written"
-        with progress_shown(lambda: log.progress.written, done=done, share=source.share_read) as on_progress:
-            import_rows(source, rules, NoWriter() if dry_run else writer, log, calls=calls, on_progress=on_progress)
+        progress = log.progress
+        with progress_shown(lambda: progress.written, done=done, share=source.share_read) as on_progress:
+            if dry_run:
+                import_rows(source, rules, NoWriter(), log, calls=calls, on_progress=on_progress)
+            else:
+                run.write(source, rules, calls=calls, on_progress=on_progress)
     except UnusableFile as error:
         if log and log.progress.written and not dry_run:
             warn("the import stopped midway; the earlier rows that it has written stay")
@@ -247,35 +281,12 @@ def _import_one(
     finally:
         for warning in warnings:
             warn(warning)
-    log.finish()
-    saved_id.finish()
+    on_written(run)
     report_rows(log, target.schema, done=done)
     if log.progress.rejected:
         raise click.exceptions.Exit(REJECTED)
     if options.filters and 0 < log.progress.read == log.progress.skipped:
         give_up("every row was skipped; check the columns and values of --where", code=FAILED)
-
-
-def _resume(node: NodeClient, log: ImportLog, saved_id: SavedRequestId, *, from_start: bool) -> NodeClient:
-    """Load the progress of an unfinished run, or begin anew, and return a client with the import's request id."""
-    if not from_start and saved_id.was_tenant_deleted():
-        say("the import begins anew, since the tenant was deleted after its last run", is_error=True)
-        from_start = True
-    if from_start:
-        log.begin_anew()
-    elif log.resume():
-        say(f"going on behind line {log.progress.position}; --from-start begins anew", is_error=True)
-    request_id = saved_id.choose(node.access.request_id, from_start=from_start)
-    if written := log.progress.written:
-        # Only the user knows whether a deletion since then was a revocation, which must hold, or a clean-up.
-        warn(
-            f"this run skips the {written} items that were written before, and does not check that they still exist. "
-            "If you have deleted them to try again, or restored the database, run the import with --from-start: "
-            "a missing ban would allow access"
-        )
-        if not saved_id.is_kept:
-            warn("the earlier run saved no request id, so an undo takes back only the rows of this run")
-    return node.with_request_id(request_id)
 
 
 def _open_checked(
@@ -322,10 +333,12 @@ class _ImportTarget:
 
     Attributes:
         schema: The tenant's latest schema, compiled here; None before ``prepare``, or if its text cannot be recovered.
+        version_ids: The schema versions that ``prepare`` has found or written.
     """
 
     def __init__(self, node: NodeClient) -> None:
         self.schema: CompiledSchema | None = None
+        self.version_ids: list[str] = []
         self._node = node
 
     def kind_of(self, entity_type: str, attribute: str) -> AttributeKind | None:
@@ -348,6 +361,7 @@ class _ImportTarget:
         Args:
             choice: The value of ``--schema``: ``write``, ``force``, ``keep`` or None.
         """
+        self.version_ids = schema_versions(self._node)
         stored = read_schema(self._node)
         try:
             text = print_definition(stored) if stored.entity_definitions else ""
@@ -362,7 +376,8 @@ class _ImportTarget:
                     give_up("the file has another schema than the tenant: choose --schema write or keep", code=FAILED)
                 if replaced := read_latest_version(self._node):
                     report_orphans(self._node, _compiled(replaced.text), latest, may_refuse=choice == "write")
-                self._write_schemas([] if is_dry_run else schemas)
+                if not is_dry_run:
+                    self.version_ids += [write_version(self._node, each).version for each in schemas]
                 self.schema = latest
                 say(f"schema: {'would be written' if is_dry_run else 'written'}", is_error=True)
             else:
@@ -373,11 +388,6 @@ class _ImportTarget:
             give_up(*causes, problem, code=FAILED)
         if text and self.schema is None:
             self.schema = _compiled(text)
-
-    def _write_schemas(self, schemas: Sequence[str]) -> None:
-        for schema in schemas:
-            request = pb.SchemaWriteRequest(tenant_id=self._node.tenant, schema=schema)
-            self._node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse)
 
 
 def _compiled(text: str) -> CompiledSchema:

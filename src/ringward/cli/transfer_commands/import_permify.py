@@ -19,8 +19,10 @@ from ringward.node_access.retries import PAUSES_S, TRANSIENT
 from ringward.text.documents import UnusableFile
 from ringward.transfer.comparing import SetComparison
 from ringward.transfer.import_log import SavedRequestId
+from ringward.transfer.ledger import WritesLost
 from ringward.transfer.permify.database import PermifyDatabase, PermifySnapshot, PermifyUnavailable
-from ringward.transfer.permify.mirror import Mirror, MirrorOptions, TenantReport
+from ringward.transfer.permify.mirror import Mirror
+from ringward.transfer.permify.tenant_mirror import MirrorOptions, TenantReport
 
 __all__ = ("MirrorOptions", "import_permify")
 
@@ -52,7 +54,7 @@ def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, fo
             saved_id = SavedRequestId(subject, version=1, tenant=options.tenant)
             node = node.with_request_id(saved_id.choose(node.access.request_id, from_start=from_start))
             mirror = Mirror(node, database.place, options, progress=progress_shown)
-            retrier = _Retrier(database)
+            retrier = _Retrier(database, mirror)
             if not options.is_dry_run:
                 retrier.run(lambda snapshot: mirror.resume(snapshot, from_start=from_start))
             is_resumed = mirror.is_resumed
@@ -84,17 +86,20 @@ def _conclude(mirror: Mirror, reports: Sequence[TenantReport]) -> None:
 
 
 class _Retrier:
-    """Retries work on the newest snapshot while the database or the node is unavailable.
+    """Retries work on the newest snapshot while the database or the node is unavailable, and after a loss of writes.
 
     Attributes:
+        has_seen_loss: Set when the node has lost writes.
         retries_forever: Retry without limit, instead of for about a minute.
         stopped: Ends the retries when it is set.
     """
 
-    def __init__(self, database: PermifyDatabase) -> None:
+    def __init__(self, database: PermifyDatabase, mirror: Mirror) -> None:
+        self.has_seen_loss = False
         self.retries_forever = False
         self.stopped = Event()
         self._database = database
+        self._mirror = mirror
 
     def run(self, work: Callable[[PermifySnapshot], None]) -> None:
         """Run the work on a new snapshot, and retry after transient errors.
@@ -108,11 +113,14 @@ class _Retrier:
                 with self._database.snapshot() as snapshot:
                     work(snapshot)
             except (PermifyUnavailable, CallFailed) as error:
-                if isinstance(error, CallFailed) and error.code not in TRANSIENT:
+                if isinstance(error, WritesLost):
+                    self.has_seen_loss = True
+                    self._mirror.forget_writes()
+                elif isinstance(error, CallFailed) and error.code not in TRANSIENT:
                     raise
                 if failures >= len(PAUSES_S) and not self.retries_forever:
                     raise
-                if failures == 0:
+                if failures == 0 or isinstance(error, WritesLost):
                     say_line(f"{error}; trying again", style="yellow", is_error=True)
                 if self.stopped.wait(PAUSES_S[min(failures, len(PAUSES_S) - 1)]):
                     raise
@@ -122,7 +130,7 @@ class _Retrier:
 
 
 def _follow(mirror: Mirror, retrier: _Retrier) -> Sequence[TenantReport]:
-    """Import, copy further changes until a signal arrives, then compare."""
+    """Import, copy further changes until a signal arrives, then compare; end early if lost writes leave differences."""
     retrier.run(mirror.update)
     retrier.retries_forever = True
     with _stopped_by_signal(retrier.stopped):
@@ -135,6 +143,15 @@ def _follow(mirror: Mirror, retrier: _Retrier) -> Sequence[TenantReport]:
             retrier.run(mirror.update)
             now_s = time.monotonic()
             pause_s = min(max(_ROUND_S, (now_s - begun_s) / _SHARE_OF_TIME), _MAX_PAUSE_S)
+            if mirror.needs_comparison:
+                reports = _finish(mirror, retrier, compares_all=True)
+                different = [each for each in reports if each.rows and not each.rows.is_equal]
+                if different and retrier.has_seen_loss:
+                    return reports
+                # Without a known loss, the differences may be old and accepted, and revocations must go on arriving.
+                for report in different:
+                    _print_report(report)
+                retrier.has_seen_loss = False
             if mirror.changes != printed and now_s - printed_at_s > _PRINT_EVERY_S:
                 printed = mirror.changes
                 printed_at_s = now_s

@@ -27,6 +27,7 @@ from ringward.sdk.operations import Scope
 from ringward.sdk.rows import StoredRows
 from ringward.text.documents import read_document
 from ringward.text.escapes import one_line, printable
+from ringward.transfer.ledger import WriteLedger
 from ringward.transfer.reconcile.database import ReadFailed, Shards
 from ringward.transfer.reconcile.queries import Query, read_queries
 from ringward.transfer.reconcile.reconciling import (
@@ -105,6 +106,8 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
         reason=node.access.reason or "reconciliation",
     )
     say_undo_on_write(node)
+    ledger = WriteLedger(node)
+    ledger.track(node)
     stored = StoredRows(Scope(node.address, node.tenant, DEPTH, node.access.timeout_s), node.run, writes_wildcards=True)
     # A placeholder for errors that occur before the reconciler has its own report.
     report = ReconcileReport()
@@ -122,6 +125,7 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
             )
             report = reconciler.report
             reconciler.run()
+        ledger.verify()
     except (AuthzError, CallFailed, NotPrintable, ReadFailed, RepairRefused, sqlite3.Error) as error:
         cause = f"the temporary file failed: {error}" if isinstance(error, sqlite3.Error) else str(error)
         problems = [one_line(cause)]

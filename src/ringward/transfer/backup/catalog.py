@@ -45,6 +45,11 @@ def if_implemented() -> _SuppressFailure:
     return _SuppressFailure(lambda error: error.code is grpc.StatusCode.UNIMPLEMENTED)
 
 
+def if_found() -> _SuppressFailure:
+    """Suppress the failure of a call for something that does not exist."""
+    return _SuppressFailure(lambda error: error.code is grpc.StatusCode.NOT_FOUND)
+
+
 def if_schema_exists() -> _SuppressFailure:
     """Suppress the failure of a call for a tenant without a schema."""
     # Permify gives the reason only in the message.

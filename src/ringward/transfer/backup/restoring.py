@@ -21,6 +21,7 @@ from ringward.transfer.backup.export_file import ExportFile
 from ringward.transfer.backup.folder import ExportFolder
 from ringward.transfer.backup.schema_versions import VersionRules, is_same_schema, require_rule_support
 from ringward.transfer.backup.state import Omission, TenantState, client_for, read_state
+from ringward.transfer.ledger import WrittenDefinitions
 from ringward.transfer.orphans import report_orphans
 
 _log = logging.getLogger(__name__)
@@ -30,8 +31,10 @@ _EXAMPLE_ID = "t1"
 _EXAMPLE_NAME = "example tenant"
 
 
-def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | None, is_dry_run: bool) -> VersionRules:
-    """Restore everything but the rows into the node's tenant, and return the rules for the rows.
+def restore_definitions(
+    node: NodeClient, state: TenantState, *, choice: str | None, is_dry_run: bool
+) -> tuple[VersionRules, WrittenDefinitions]:
+    """Restore everything but the rows into the node's tenant; return the rules for the rows, and what was restored.
 
     Args:
         choice: What to do if the tenant has another schema: ``write``, ``force`` or ``keep``. None if none was chosen.
@@ -71,15 +74,10 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
                 "an export only adds: a relationship that the tenant has with another condition, or with none, keeps"
                 " both forms; to avoid that, import into a new tenant"
             )
-    if not is_dry_run:
-        # An import under another id does not take over the exported tenant's name and creation time.
-        if state.registration and state.id == target.id and state.registration != target.registration:
-            restore_tenant(node, state.registration)
-        # One call for each, since together they may exceed the size of a request.
-        for bundle in state.bundles:
-            request = pb.BundleWriteRequest(tenant_id=node.tenant, bundles=[bundle])
-            RetryingCaller(node).call("/base.v1.Bundle/Write", request, pb.BundleWriteResponse)
-    return rules
+    if is_dry_run:
+        return rules, WrittenDefinitions()
+    written = _restore_registration_and_bundles(node, state, target)
+    return rules, written._replace(versions=[record.version for record in versions])
 
 
 def can_resume(node: NodeClient, state: TenantState) -> bool:
@@ -100,6 +98,22 @@ def remove_example_tenant(node: NodeClient, folder: ExportFolder) -> None:
     if is_unused and target.registration and target.registration.name == _EXAMPLE_NAME:
         node.call("/base.v1.Tenancy/Delete", pb.TenantDeleteRequest(id=_EXAMPLE_ID), pb.TenantDeleteResponse)
         _log.warning(f"deleted the empty example tenant {_EXAMPLE_ID!r}, as the source of the export had")
+
+
+def _restore_registration_and_bundles(node: NodeClient, state: TenantState, target: TenantState) -> WrittenDefinitions:
+    name = None
+    # An import under another id does not take over the exported tenant's name and creation time.
+    if state.registration and state.id == target.id:
+        name = state.registration.name
+        if state.registration != target.registration:
+            restore_tenant(node, state.registration)
+    stored = {bundle.name: bundle for bundle in target.bundles}
+    changed = [bundle for bundle in state.bundles if bundle != stored.get(bundle.name)]
+    # One call for each, since together they may exceed the size of a request.
+    for bundle in changed:
+        request = pb.BundleWriteRequest(tenant_id=node.tenant, bundles=[bundle])
+        RetryingCaller(node).call("/base.v1.Bundle/Write", request, pb.BundleWriteResponse)
+    return WrittenDefinitions(former_bundles={each.name: stored.get(each.name) for each in changed}, name=name)
 
 
 def _has_grants(schema: CompiledSchema) -> bool:

@@ -87,7 +87,7 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantStat
         snap_token, versions = _read_by_base_api(node)
         if versions:
             gaps = {Omission.SCHEMA_LAYOUT} if snap_token else {Omission.SCHEMA_LAYOUT, Omission.SNAPSHOT}
-    bundles = None if bundle_names else _list_bundles(node)
+    bundles = None if bundle_names else list_bundles(node)
     if bundles is None:
         bundles = [_read_bundle(node, name) for name in dict.fromkeys(bundle_names)]
         gaps.add(Omission.BUNDLES)
@@ -100,6 +100,14 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantStat
         snap_token=snap_token,
         gaps=gaps,
     )
+
+
+def list_bundles(node: NodeClient) -> list[base_pb2.DataBundle] | None:
+    """Return the tenant's bundles, or None if the node cannot list them."""
+    with if_implemented():
+        listed = pages(node, "/ringward.v1.Bundles/List", BundleListRequest(tenant_id=node.tenant), BundleListResponse)
+        return [bundle for page in listed for bundle in page.bundles if bundle.name != DELETION_BUNDLE]
+    return None
 
 
 def _read_head(node: NodeClient) -> BackupReadTenantResponse | None:
@@ -126,13 +134,6 @@ def _up_to(latest: str, versions: Sequence[SchemaRecord]) -> Sequence[SchemaReco
     if latest not in ids:
         raise InvalidRequest("the tenant was deleted while it was read")
     return versions[: ids.index(latest)]
-
-
-def _list_bundles(node: NodeClient) -> list[base_pb2.DataBundle] | None:
-    with if_implemented():
-        listed = pages(node, "/ringward.v1.Bundles/List", BundleListRequest(tenant_id=node.tenant), BundleListResponse)
-        return [bundle for page in listed for bundle in page.bundles if bundle.name != DELETION_BUNDLE]
-    return None
 
 
 def _read_bundle(node: NodeClient, name: str) -> base_pb2.DataBundle:

@@ -165,6 +165,11 @@ class PermifySnapshot:
         )
         return f"{cluster}/{database}"
 
+    def server_start(self) -> str:
+        """Return when the server was started, which changes with a failover or a restore."""
+        ((started,),) = self._fetch("SELECT extract(epoch FROM pg_postmaster_start_time())::text")
+        return str(started)
+
     def tenants(self) -> Mapping[str, str]:
         """Return the name of each registered tenant, by its id."""
         return {id_: name or id_ for id_, name in self._fetch("SELECT id, name FROM tenants ORDER BY id")}

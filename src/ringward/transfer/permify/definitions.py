@@ -15,11 +15,9 @@ from ringward.api.validation import check_fields
 from ringward.convert import bundle_from_proto
 from ringward.model.errors import AuthzError
 from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.pages import pages
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
-from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
@@ -28,7 +26,6 @@ from ringward.transfer.backup.catalog import if_implemented, read_versions, rest
 from ringward.transfer.backup.schema_versions import is_same_schema
 from ringward.transfer.orphans import report_orphans
 from ringward.transfer.permify.database import PermifySnapshot
-from ringward.transfer.writing import DELETION_BUNDLE
 
 _log = logging.getLogger(__name__)
 
@@ -55,16 +52,18 @@ class SchemaUpdate(NamedTuple):
     problems: Sequence[str] = ()
 
 
-def create_tenant(node: NodeClient, name: str) -> None:
-    """Create the node's tenant, unless it exists."""
+def create_tenant(node: NodeClient, name: str) -> bool:
+    """Create the node's tenant unless it exists, and return whether it was created."""
     try:
         node.call("/base.v1.Tenancy/Create", pb.TenantCreateRequest(id=node.tenant, name=name), pb.TenantCreateResponse)
     except CallFailed as error:
         if error.reason == _EXISTS:
-            return
+            return False
         if error.code is not grpc.StatusCode.INVALID_ARGUMENT:
             raise
         _log.warning(f"tenant {node.tenant!r} is not registered: {error}")
+        return False
+    return True
 
 
 def is_usable_id(tenant: str) -> bool:
@@ -128,14 +127,6 @@ def write_schemas(node: NodeClient, update: SchemaUpdate) -> Sequence[SchemaReco
     return [*written, write_version(node, update.rewrite)] if update.rewrite else written
 
 
-def bundle_names(node: NodeClient) -> set[str] | None:
-    """Return the names of the tenant's bundles, or None if the node's release cannot list them."""
-    with if_implemented():
-        listed = pages(node, "/ringward.v1.Bundles/List", BundleListRequest(tenant_id=node.tenant), BundleListResponse)
-        return {bundle.name for page in listed for bundle in page.bundles} - {DELETION_BUNDLE}
-    return None
-
-
 def read_bundles(snapshot: PermifySnapshot, tenant: str) -> tuple[dict[str, base_pb2.DataBundle], list[str]]:
     """Return Permify's bundles that Ringward can run, by name, and a message for each of the others."""
     bundles = {}
@@ -151,9 +142,9 @@ def read_bundles(snapshot: PermifySnapshot, tenant: str) -> tuple[dict[str, base
     return bundles, problems
 
 
-def write_bundles(node: NodeClient, bundles: Iterable[base_pb2.DataBundle]) -> list[str]:
-    """Write bundles; return a message for each that the node refuses."""
-    problems = []
+def write_bundles(node: NodeClient, bundles: Iterable[base_pb2.DataBundle]) -> dict[str, str]:
+    """Write bundles; return a message for each that the node refuses, by name."""
+    problems = {}
     for bundle in bundles:
         try:
             request = pb.BundleWriteRequest(tenant_id=node.tenant, bundles=[bundle])
@@ -161,7 +152,7 @@ def write_bundles(node: NodeClient, bundles: Iterable[base_pb2.DataBundle]) -> l
         except CallFailed as error:
             if error.code is not grpc.StatusCode.INVALID_ARGUMENT:
                 raise
-            problems.append(f"bundle {bundle.name!r} is left out: {error}")
+            problems[bundle.name] = f"bundle {bundle.name!r} is left out: {error}"
     return problems
 
 

@@ -1,0 +1,142 @@
+"""Resumes the import of a file, and verifies that the database has kept the writes of all its runs."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.pages import listed_schemas
+from ringward.transfer.backup.catalog import parse_time
+from ringward.transfer.backup.schema_versions import VersionRules
+from ringward.transfer.import_log import JOURNAL_SUFFIX, ImportLog, SavedRequestId, state_file
+from ringward.transfer.importing import import_rows
+from ringward.transfer.journal import BatchJournal
+from ringward.transfer.ledger import WriteLedger, WritesLost, WritesUnverified, WrittenDefinitions
+from ringward.transfer.source import ImportSource, RowRules
+from ringward.transfer.writing import BatchWriter
+
+_log = logging.getLogger(__name__)
+
+
+class ResumableImport:
+    """The saved state of one file's import into a tenant whose definitions have been written.
+
+    The constructor loads that of an unfinished earlier run, unless ``from_start``. It raises as ``verify``.
+
+    Args:
+        subject: As for ``ImportLog``, and so are ``version`` and ``rejected``.
+        definitions: Those that this run has written or relies on.
+
+    Attributes:
+        node: A client with the import's request id.
+    """
+
+    def __init__(
+        self,
+        node: NodeClient,
+        subject: Sequence[object],
+        *,
+        version: object,
+        rejected: Path,
+        definitions: WrittenDefinitions,
+        from_start: bool,
+    ) -> None:
+        schema_times = {each.version: parse_time(each.created_at) for each in listed_schemas(node)}
+        self._saved_id = SavedRequestId(subject, version, tenant=node.tenant, schema_times=schema_times)
+        if not from_start and self._saved_id.was_tenant_deleted():
+            _log.info("the import begins anew, since the tenant was deleted after its last run, or has lost its schema")
+            from_start = True
+        self.log = ImportLog(subject, version, rejected)
+        if from_start:
+            self.log.begin_anew()
+        else:
+            self.log.resume()
+        request_id = self._saved_id.choose(node.access.request_id, from_start=from_start)
+        self.node = node.with_request_id(request_id)
+        self._ledger = WriteLedger(self.node)
+        self._journal = BatchJournal(state_file(subject).with_suffix(JOURNAL_SUFFIX), self._ledger, request_id)
+        if self._saved_id.is_kept:
+            self._resume_journal()
+        else:
+            self._journal.begin(self.log.progress.position)
+        self._report_resumption()
+        self._ledger.expect(node.tenant, definitions)
+        # Under a schema that is lost already, the node would refuse valid rows.
+        if not schema_times.keys() >= set(definitions.versions):
+            self.verify()
+
+    def write(self, source: ImportSource, rules: RowRules, *, calls: int, on_progress: Callable[[], None]) -> None:
+        """Write the remaining rows as ``import_rows`` does, and then ``verify``."""
+        node = self.node
+        writer = BatchWriter(node, rules.version_for) if isinstance(rules, VersionRules) else BatchWriter(node)
+        with self._handling_loss():
+            import_rows(source, rules, writer, self.log, calls=calls, on_progress=on_progress, journal=self._journal)
+        self.verify()
+
+    def verify(self) -> None:
+        """Raise CallFailed unless the database still has everything that was written."""
+        with self._handling_loss():
+            self._ledger.verify()
+
+    def finish(self) -> None:
+        """Delete the saved state, so that the next run is a new import."""
+        self.log.finish()
+        self._saved_id.finish()
+        self._journal.delete()
+
+    @contextmanager
+    def _handling_loss(self) -> Iterator[None]:
+        """Save a loss of writes for the next run, and raise it as a CallFailed that says what to do."""
+        try:
+            yield
+        except WritesUnverified as error:
+            advice = "all other rows are written; to write these too, run the import with --from-start"
+            raise CallFailed(f"{error}; {advice}", error.code) from error
+        except WritesLost as error:
+            self._forget(error)
+            advice = "the import is incomplete, so checks may allow too much: run it again"
+            raise CallFailed(f"{error}; {advice}", error.code) from error
+
+    def _resume_journal(self) -> None:
+        self._journal.resume(self.log.progress.position)
+        try:
+            self._ledger.look_for_loss()
+        except WritesLost as error:
+            _log.warning(f"{error}; their rows are sent again")
+            self._forget(error)
+            self._journal.resume(0)
+
+    def _forget(self, loss: WritesLost) -> None:
+        """Have the reading begin at the first row again, and skip only the batches that have survived."""
+        if not loss.receipts:
+            return
+        self.log.begin_anew()
+        if self._journal.is_complete:
+            self._journal.record_loss(loss.receipts)
+        else:
+            _log.warning("the import begins anew, since its first rows have no snap tokens and may be lost too")
+            self._journal.begin(0)
+
+    def _report_resumption(self) -> None:
+        progress = self.log.progress
+        if progress.position:
+            _log.info(f"going on behind line {progress.position}; --from-start begins anew")
+        if written := max(progress.written, self._journal.written):
+            # Only the user knows whether a deletion since then was a revocation, which must hold, or a clean-up.
+            _log.warning(
+                f"this run skips the {written} items that were written before, and does not check that they still"
+                " exist. If you have deleted them to try again, run the import with --from-start: a missing ban would"
+                " allow access"
+            )
+            if not self._saved_id.is_kept:
+                _log.warning("the earlier run saved no request id, so an undo takes back only the rows of this run")
+        if not self._journal.is_complete:
+            _log.warning(
+                "an earlier run saved only its position. If the database has failed over or was restored since, use"
+                " --from-start. Rows after that position are written again, even if they were revoked meanwhile"
+            )
+        elif self._saved_id.is_kept:
+            _log.warning("rows whose write was lost or got no answer are sent again, even if they were revoked since")
