@@ -210,7 +210,7 @@ async def test_a_deletion_may_wait_without_a_limit(connect, new_relay):
 
 
 async def test_a_watch_leaves_a_stream_without_heartbeats(connect, ringward_address, ringward_client, monkeypatch):
-    monkeypatch.setattr("ringward_client.watching._IDLE_S", 0.05)
+    monkeypatch.setattr("ringward_client.feed._IDLE_S", 0.05)
     start, end = ringward_client.write(), ringward_client.write("document:plan#owner@user:ann")
     with grpc_proxy(SimpleNamespace(grpc=ringward_address), Faults(["hang"])) as address:
         commits = connect(address).client.watch(start)

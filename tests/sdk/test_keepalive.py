@@ -3,7 +3,6 @@
 import asyncio
 import os
 import signal
-from contextlib import closing
 
 import pytest
 
@@ -12,6 +11,7 @@ from ringward.node_access.feed import follow
 from ringward.transport import grpcio
 from ringward_client import CallFailed, Unavailable, connection
 from tests.sdk.awaited import next_of
+from tests.sdk.silent_relay import SilentRelay
 from tests.support import http2
 from tests.support.eventually import eventually
 from tests.support.loopback import serving
@@ -20,29 +20,6 @@ from tests.support.programs import node
 
 QUESTION = ("user:ann", "view", "document:plan")
 OWNER = "document:plan#owner@user:ann"
-
-
-class SilentRelay:
-    """Passes bytes on to a node. After ``silence`` it drops those of all earlier connections, and closes none."""
-
-    def __init__(self, node_address):
-        self._host, self._port = node_address.split(":")
-        self._generation = 0
-
-    def silence(self):
-        self._generation += 1
-
-    async def pass_on(self, reader, writer):
-        generation = self._generation
-
-        async def copy(source, sink):
-            while chunk := await source.read(65_536):
-                if generation == self._generation:
-                    sink.write(chunk)
-
-        node_reader, node_writer = await asyncio.open_connection(self._host, self._port)
-        with closing(node_writer):
-            await asyncio.gather(copy(reader, node_writer), copy(node_reader, writer))
 
 
 def ping_quickly(monkeypatch):
@@ -106,6 +83,15 @@ async def test_commands_that_follow_changes_leave_a_silent_connection(
         token = ringward_client.write(OWNER)
         assert (await next_of(commits)).changes.snap_token == token
         commits.close()
+
+
+async def test_commands_open_a_new_connection_after_a_timeout(relay):
+    with connected(NodeAccess(relay.address, timeout_s=PATIENCE_S)) as client:
+        assert await asyncio.to_thread(client.is_ringward)
+        relay.silence()
+        with pytest.raises(Exception, match="gave no answer"):
+            await asyncio.to_thread(client.is_ringward, timeout_s=0.05)
+        assert await asyncio.to_thread(client.is_ringward)
 
 
 async def test_watch_resumes_when_a_proxy_cancels_its_stream(connect):

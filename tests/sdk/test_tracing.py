@@ -175,7 +175,7 @@ async def test_a_watch_resumes_after_a_silent_and_a_broken_stream(relay, applica
     authz = connect(relay.address)
     start = await authz.write()
     tokens = [await authz.write(f"document:{name}#owner@user:ann") for name in "ab"]
-    monkeypatch.setattr("ringward_client.watching._IDLE_S", 0.05)
+    monkeypatch.setattr("ringward_client.feed._IDLE_S", 0.05)
     relay.calls.clear()
     released = Event()
     relay.on_stream = lambda: len(relay.calls) > 1 or released.wait()

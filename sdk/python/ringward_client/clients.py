@@ -33,10 +33,6 @@ T = TypeVar("T")
 Pem = bytes | str | PathLike[str] | None
 
 _KEEP_TENANT: Any = object()  # the default of ``using(tenant=…)``, which must differ from None
-_CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
-    ("grpc.lb_policy_name", "round_robin"),
-    ("grpc.use_local_subchannel_pool", 1),  # a forked process must not find its parent's sockets
-]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,7 +82,7 @@ class _ClientBase:
             for pem in (files.ca, files.certificate, files.key)
         )
         access = NodeAccess(address, fixed_token, tenant, bool(tls), ca, certificate, key, files.server_name, timeout)
-        channels = Channels(access, [*_CHANNEL_OPTIONS, *keepalive_options()])
+        channels = Channels(access, [("grpc.lb_policy_name", "round_robin"), *keepalive_options()])
         self._scope = Scope(
             address,
             tenant,

@@ -15,7 +15,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 from importlib import import_module
-from threading import Timer
 from typing import Any, TypeVar, cast
 from urllib.parse import quote
 from weakref import WeakSet
@@ -23,6 +22,7 @@ from weakref import WeakSet
 import grpc
 
 from .errors import CallFailed, Unavailable, failure_of
+from .idle_timer import IdleTimer
 from .instrumented import InstrumentedStream
 from .steps import Call, Items, Pause, Receive, Steps
 from .tokens import TokenFunction, await_token, fetch_token
@@ -78,7 +78,15 @@ class NodeAccess:
 
 def channel_options(access: NodeAccess) -> Options:
     """Return the options of a gRPC channel to the node."""
-    options: list[tuple[str, int | str]] = [("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)]
+    options: list[tuple[str, int | str]] = [
+        ("grpc.enable_http_proxy", 0),
+        ("grpc.max_receive_message_length", -1),
+        # A name is resolved again when a connection fails. By default gRPC does that at most every 30 s, and its pauses
+        # between connection attempts grow to two minutes. All nodes may be replaced in less time.
+        ("grpc.dns_min_time_between_resolutions_ms", 1_000),
+        ("grpc.initial_reconnect_backoff_ms", 100),
+        ("grpc.max_reconnect_backoff_ms", 2_000),
+    ]
     if access.server_name:  # gRPC also sends this name as the authority
         options.append(("grpc.ssl_target_name_override", access.server_name))
     elif listed := re.match(r"ipv[46]:/*([^,]+),", access.address):
@@ -88,7 +96,7 @@ def channel_options(access: NodeAccess) -> Options:
 
 
 def keepalive_options() -> Options:
-    """Return the channel options that close a silent connection and reconnect quickly.
+    """Return the channel options that close a silent connection.
 
     Permify refuses such frequent pings.
     """
@@ -100,8 +108,6 @@ def keepalive_options() -> Options:
         # Ping idle connections too. Otherwise the first call after a pause would be sent on a dead one.
         ("grpc.keepalive_permit_without_calls", 1),
         ("grpc.http2.max_pings_without_data", 0),  # a watch sends nothing after its request
-        ("grpc.initial_reconnect_backoff_ms", 100),
-        ("grpc.max_reconnect_backoff_ms", 2_000),
         # Despite its name, this is the timeout for connecting. A frozen node accepts connections, and never answers.
         ("grpc.min_reconnect_backoff_ms", 5_000),
     ]
@@ -158,7 +164,8 @@ class Channels:
     def remove(self, loop: asyncio.AbstractEventLoop | None) -> Any:
         """Remove and return the channel of this process and loop, or None if there is none.
 
-        The caller closes it. A channel inherited from the parent process is never returned.
+        The caller closes it, or else it closes when it is collected. A channel inherited from the parent process is
+        never returned.
         """
         return self._open.pop((os.getpid(), loop), (None, None))[0]
 
@@ -185,7 +192,8 @@ class Channels:
         elif _is_patched_by_gevent():
             _cooperate_with_gevent()
         access = self._access
-        options = [*channel_options(access), *self._extra_options]
+        # A new channel must not share the sockets of an earlier one: they may be silent, or the parent process's.
+        options = [*channel_options(access), ("grpc.use_local_subchannel_pool", 1), *self._extra_options]
         library: Any = grpc.aio if loop else grpc
         if not access.is_encrypted:
             return library.insecure_channel(access.address, options)
@@ -320,17 +328,16 @@ class Connection(_ConnectionBase):
     def _receive(self, step: Receive) -> Any:
         if step.idle_s is None:
             return next(step.stream, None)
-        began_at = time.monotonic()
-        # A blocking read has no timeout of its own, so a timer cancels the stream.
-        watchdog = Timer(step.idle_s, step.cancel)
-        watchdog.daemon = True
-        watchdog.start()
+        if step.timer is None:
+            step.timer = IdleTimer(step.cancel, poll_s=min(step.idle_s, 1.0))
+        deadline = time.monotonic() + step.idle_s
+        step.timer.deadline = deadline
         try:
             return next(step.stream, None)
         finally:
-            watchdog.cancel()
+            step.timer.deadline = math.inf
             # Raise even if a message has arrived: the timer may have cancelled the stream just after it.
-            if time.monotonic() - began_at >= step.idle_s:
+            if time.monotonic() >= deadline:
                 raise self._idle_timeout_error(step)
 
     def _token(self) -> tuple[str, float]:

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, TypeVar
 import grpc
 
 from .errors import CallFailed
+from .idle_timer import IdleTimer
 
 T = TypeVar("T")
 
@@ -56,14 +57,18 @@ class Receive:
     Attributes:
         stream: Set by the connection, which opens the stream when it first performs the step.
         idle_s: After this long without a message, the stream is cancelled and the step raises Unavailable.
+        timer: Set by a blocking connection, to enforce ``idle_s``.
     """
 
     call: Call
     stream: Any = None
     idle_s: float | None = None
+    timer: IdleTimer | None = None
 
     def cancel(self) -> None:
         """End the stream, if it was opened."""
+        if self.timer:
+            self.timer.stop()
         if self.stream is not None:
             self.stream.cancel()
 

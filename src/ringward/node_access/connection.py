@@ -97,6 +97,10 @@ class _WaitingConnection(Connection):
             try:
                 return super().perform(step, sleep)
             except CallFailed as error:
+                if isinstance(step, Call) and error.code is grpc.StatusCode.DEADLINE_EXCEEDED and not error.reason:
+                    # Without pings, a timeout is the only sign of a silent connection. Later calls get a new one, and
+                    # those of other threads finish on this one.
+                    self.channels.remove(None)
                 if error.retry_after_s is None:
                     raise
                 pause_s = error.retry_after_s + _BACKOFF.pause_s(retries)
@@ -151,6 +155,8 @@ class NodeClient(_WaitingConnection):
 
     def perform(self, step: Call | Pause | Receive, sleep: Callable[[float], object] = time.sleep) -> Any:
         """Perform a step, and tell ``on_write`` if it may have changed data."""
+        if isinstance(step, Receive) and step.call.method.startswith("/ringward."):
+            return self._with_keepalive.perform(step, sleep)
         if not (self.on_write and isinstance(step, Call) and step.method.startswith(_DATA_WRITES)):
             return super().perform(step, sleep)
         try:
@@ -175,10 +181,9 @@ class NodeClient(_WaitingConnection):
         Raises:
             CallFailed: The stream failed, possibly after some responses.
         """
-        connection = self._with_keepalive if method.startswith("/ringward.") else self
         step = Receive(Call(method, request, response))
         try:
-            while (answer := connection.perform(step)) is not None:
+            while (answer := self.perform(step)) is not None:
                 yield answer
         finally:
             step.cancel()

@@ -1,9 +1,8 @@
-"""Follows the changes of a tenant, with the times of relationships, across broken connections."""
+"""Follows the changes of a tenant for the commands, with the follower of the Python client."""
 
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Generator, Iterator
 from contextlib import closing, suppress
 from queue import Empty, Queue
@@ -13,13 +12,15 @@ import grpc
 
 from ringward.convert import attribute_from_proto, relationship_from_proto
 from ringward.model.snapshot import decode_snap_token
-from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem
 from ringward.node_access.pages import current_snap_token, readable_snap_token
 from ringward.node_access.retries import TRANSIENT
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit, FeedRequest, FeedResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
-from ringward.sdk.errors import too_old
+from ringward.sdk.feed import FeedEvent, FeedFollower
+from ringward.sdk.operations import Scope
+from ringward.sdk.steps import Items, Pause
 
 _log = logging.getLogger(__name__)
 
@@ -27,11 +28,10 @@ _RECONNECT_S = 1.0
 _MAX_ATTEMPTS = 60
 _MAX_READ_AHEAD = 200  # transactions
 _CHANGES_PER_BATCH = 500  # with the transaction that exceeds this, a batch usually still fits into one write
-_RETRIED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED)
 
 
 def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None) -> Generator[FeedResponse]:
-    """Yield each complete transaction after a snap token, and reconnect when the stream breaks.
+    """Yield each complete transaction after a snap token, and reconnect when the stream breaks or goes silent.
 
     Args:
         snap_token: Where to start. If it is empty, start now; the first response then has only the starting token.
@@ -40,41 +40,9 @@ def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None
     Raises:
         CallFailed: The error is not retried, or persists after 60 retries in a row.
     """
-    failures = 0
-    version = ""
-    warned = set[str]()
-    while True:
-        # Drop any partial transaction. The token of an incomplete message names the snapshot before it, so the new
-        # stream sends it again from its start.
-        commit = FeedCommit()
-        request = FeedRequest(tenant_id=node.tenant, snap_token=snap_token, send_start=True)
-        request.MergeFrom(options or FeedRequest())
-        try:
-            for response in _checked_stream(node, request):
-                for warning in sorted({*response.start.warnings} - warned):
-                    warned.add(warning)
-                    _log.warning(warning)
-                commit.MergeFrom(response.changes)
-                if not response.changes.incomplete:
-                    new_version = "" if response.schema_version == version else response.schema_version
-                    # Each reconnection sends a start message. It is of use only to a caller that has no token yet, or
-                    # if the schema version has changed.
-                    if new_version or not (snap_token and response.HasField("start")):
-                        yield FeedResponse(changes=commit, schema_version=new_version)
-                    commit = FeedCommit()
-                    version = new_version or version
-                    # A start message shows no progress: a stream may break right after it, every time.
-                    if not response.HasField("start"):
-                        failures = 0
-                snap_token = response.changes.snap_token
-        except CallFailed as error:
-            failures += 1
-            # Without a token there is no position to resume from.
-            if not snap_token or error.code not in _RETRIED or failures > _MAX_ATTEMPTS:
-                raise
-            if failures == 1:
-                _log.warning(f"{error}; trying again")
-            time.sleep(_RECONNECT_S)
+    request = FeedRequest(tenant_id=node.tenant, snap_token=snap_token)
+    request.MergeFrom(options or FeedRequest())
+    return node.iterate(_ResponseFollower(node, request).run())
 
 
 def present_token(node: NodeClient) -> str:
@@ -107,6 +75,11 @@ def follow_to_present(node: NodeClient, snap_token: str, options: FeedRequest) -
             yield response
             if decode_snap_token(response.changes.snap_token).covers(present):
                 return
+            # A failover may have lost the mark, which a quiet feed then never reaches. A token that repeats shows that
+            # the feed is quiet, so mark the end again.
+            if response.changes.snap_token == snap_token and not response.schema_version:
+                present = decode_snap_token(present_token(node) or token)
+            snap_token = response.changes.snap_token
 
 
 def in_batches(responses: Iterator[FeedResponse]) -> Generator[list[FeedResponse]]:
@@ -172,25 +145,43 @@ def stores_times(node: NodeClient) -> bool:
     return True
 
 
-def _checked_stream(node: NodeClient, request: FeedRequest) -> Iterator[FeedResponse]:
-    """Yield the responses of one stream, and raise CallFailed if the node ignores the request's options."""
-    is_confirmed = not (request.entity_types or request.relations or request.with_schemas)
-    for response in _stream(node, request):
-        # A node that does not know the options ignores them, and sends no start message.
-        is_confirmed = is_confirmed or response.HasField("start")
-        if not is_confirmed:
-            raise too_old(node.address, "filter a watch or report schema versions")
-        yield response
+class _ResponseFollower(FeedFollower[FeedResponse]):
+    """Yields one response for each transaction, and gives up after ``_MAX_ATTEMPTS`` failures in a row."""
 
+    def __init__(self, node: NodeClient, request: FeedRequest) -> None:
+        super().__init__(Scope(node.address, node.tenant, DEPTH, node.access.timeout_s), request, FeedResponse)
+        self._node = node
+        self._caller_has_token = bool(request.snap_token)
 
-def _stream(node: NodeClient, request: FeedRequest) -> Iterator[FeedResponse]:
-    """Yield the responses of the Feed service, or fall back to Watch, whose messages it extends."""
-    try:
-        yield from node.stream("/ringward.v1.Feed/Watch", request, FeedResponse)
-    except CallFailed as error:
-        # UNIMPLEMENTED with a reason means that watching is switched off, not that the service is missing.
-        if error.code is not grpc.StatusCode.UNIMPLEMENTED or error.reason:
-            raise
+    def _results_of(self, event: FeedEvent) -> Items[FeedResponse]:
+        # Each reconnection sends a start message. It is of use only to a caller that has no token yet, or if the
+        # schema version has changed.
+        if event.is_start and self._caller_has_token and not event.schema_version:
+            return
+        self._caller_has_token = True
+        commit = FeedCommit(snap_token=event.snap_token, data_changes=event.changes)
+        yield [FeedResponse(changes=commit, schema_version=event.schema_version)]
+
+    def _can_resume(self, error: CallFailed) -> bool:
+        # A server or proxy that is over a limit may send no retry hint.
+        is_retried = error.code is grpc.StatusCode.RESOURCE_EXHAUSTED or super()._can_resume(error)
+        return is_retried and self._failures < _MAX_ATTEMPTS
+
+    def _on_failure(self, error: CallFailed) -> Pause:
+        if not self._failures:
+            _log.warning(f"{error}; trying again")
+        return Pause(_RECONNECT_S)
+
+    def _on_warning(self, warning: str) -> None:
+        _log.warning(warning)
+
+    def _on_missing_feed(self) -> bool:
+        node = self._node
         if stores_times(node):
             _log.warning(f"{node.address} reports no times, so relationships that end look permanent; upgrade it")
-        yield from node.stream("/base.v1.Watch/Watch", request, FeedResponse)
+        try:
+            return node.is_ringward()  # Permify sends no heartbeats
+        except CallFailed as error:
+            if error.code in TRANSIENT:
+                raise
+            return False  # a gateway may block health checks
