@@ -248,10 +248,7 @@ func ask[Response any](ctx context.Context, c *Client, q *query, method string, 
 		return new(Response), q.err
 	}
 	if q.maxStaleness != "" {
-		headers, _ := metadata.FromOutgoingContext(ctx)
-		headers = headers.Copy() // it may be nil
-		headers.Set("ringward-max-staleness", q.maxStaleness)
-		ctx = metadata.NewOutgoingContext(ctx, headers)
+		ctx = withStaleness(ctx, q.maxStaleness)
 	}
 	if q.metadata.SnapToken == "" {
 		return read[Response](ctx, c, method, request)
@@ -271,4 +268,11 @@ func (q *query) question(subject Subject, target Target) *wire.PermissionBulkChe
 	item := &wire.PermissionBulkCheckRequestItem{Subject: q.subject(subject)}
 	item.Entity, item.Permission = q.target(target)
 	return item
+}
+
+func withStaleness(ctx context.Context, bound string) context.Context {
+	headers, _ := metadata.FromOutgoingContext(ctx)
+	headers = headers.Copy() // it may be nil
+	headers.Set("ringward-max-staleness", bound)
+	return metadata.NewOutgoingContext(ctx, headers)
 }

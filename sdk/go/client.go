@@ -123,7 +123,9 @@ func New(address string, options ...Option) (*Client, error) {
 	if err := validateToken(c.token); err != nil {
 		return nil, err
 	}
-	conn, err := grpc.NewClient(target, c.dialOptions...)
+	// The first resolver of a scheme wins, so one from the caller's options overrides this one.
+	dns := grpc.WithResolvers(promptDNS{resolver.Get("dns")})
+	conn, err := grpc.NewClient(target, append(c.dialOptions, dns)...)
 	if err != nil {
 		return nil, fmt.Errorf("cannot make a client for %q: %w", address, err)
 	}

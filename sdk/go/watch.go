@@ -104,14 +104,11 @@ type watcher struct {
 
 func (w *watcher) run(ctx context.Context) error {
 	if w.snapToken == "" {
-		// An empty write returns the present state. A key that may not write gets it from the first message.
-		request := &wire.DataWriteRequest{TenantId: w.client.tenant, Metadata: &wire.DataWriteRequestMetadata{}}
-		var response wire.DataWriteResponse
-		write := call{method: "/base.v1.Data/Write", request: request, response: &response, budget: new(retryBudget)}
-		if err := w.client.invoke(ctx, write); errors.Is(err, ErrUnavailable) {
+		var err error
+		// After a refusal, the first message gives the token.
+		if w.snapToken, err = w.presentToken(ctx); errors.Is(err, ErrUnavailable) {
 			return err
 		}
-		w.snapToken = response.SnapToken
 	}
 	for ; ; w.failures++ {
 		err := w.follow(ctx)
@@ -129,6 +126,17 @@ func (w *watcher) run(ctx context.Context) error {
 			slog.WarnContext(ctx, "ringward: resuming a watch", "error", err)
 		}
 	}
+}
+
+// presentToken returns the token of an empty write, or of an exact read if the key may not write.
+func (w *watcher) presentToken(ctx context.Context) (string, error) {
+	request := &wire.DataWriteRequest{TenantId: w.client.tenant, Metadata: &wire.DataWriteRequestMetadata{}}
+	var response wire.DataWriteResponse
+	write := call{method: "/base.v1.Data/Write", request: request, response: &response, budget: new(retryBudget)}
+	if err := w.client.invoke(ctx, write); err == nil || errors.Is(err, ErrUnavailable) {
+		return response.SnapToken, err
+	}
+	return w.client.CurrentToken(withStaleness(ctx, "0"))
 }
 
 // follow yields the commits of one stream.

@@ -161,3 +161,22 @@ func TestFilteredWatchYieldsNothingFromAnOldNode(t *testing.T) {
 		}
 	})
 }
+
+func TestWatchWithAReadOnlyKeyLeavesAStreamThatNeverStarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, func(number int, stream grpc.ServerStream) error {
+			switch method, _ := grpc.MethodFromServerStream(stream); {
+			case strings.HasSuffix(method, "/Write"):
+				return refusal(codes.PermissionDenied, "PermissionDenied")
+			case strings.HasSuffix(method, "/Read"):
+				return stream.SendMsg(&wire.ReadRelationshipsResponse{SnapToken: "s0"})
+			}
+			time.Sleep(idleTimeout + time.Second)
+			return stream.SendMsg(feed(fmt.Sprint("s", number), wire.FeedChange_OPERATION_DELETE, false))
+		})
+		for commit := range f.Watch(t.Context(), "") {
+			want(t, commit.SnapToken, "s4")
+			break
+		}
+	})
+}
