@@ -33,6 +33,8 @@ _is_malformed_reference = re.compile(
 # A read is *narrowed* if it selects by a prefix of the id or by several relations. Older nodes can do neither.
 _NARROWED_READ = "read by a prefix or by several relations"
 _resume_point = re.compile(r"; go on from the snap token (\S+)$").search
+# The second text is for a token of this database that is ahead of it.
+_says_lost = re.compile(r"includes writes that were lost|another database: the newest").search
 # Nodes up to 0.3.0 send no detail code.
 _says_outside_schema = re.compile(
     r"is not in the schema|has no permission|is a rule, not|is an entity type, not"
@@ -153,6 +155,11 @@ def is_outside_schema(error: CallFailed) -> bool:
     if error.detail_code:
         return error.detail_code == "OUTSIDE_SCHEMA"
     return error.reason.endswith("_NOT_FOUND") and bool(_says_outside_schema(str(error)))
+
+
+def is_lost_token(error: CallFailed) -> bool:
+    """Return whether a node refused a snap token because its database lacks writes that the token includes."""
+    return bool(_says_lost(str(error)))
 
 
 def resume_token(error: CallFailed) -> str:

@@ -196,6 +196,14 @@ class StoredRows:
         call = self._call("/base.v1.Schema/Read", "base.v1.SchemaRead", metadata={})
         self._run(retried(call._replace(timeout_s=timeout_s), lambda *_: None))
 
+    def current_token(self) -> str:
+        """Return the snap token of the current state; empty from a node up to 0.4.0."""
+        return str(self._read_nothing("").snap_token)
+
+    def ensure_readable(self, snap_token: str) -> None:
+        """Raise CallFailed unless the node can read at a snap token."""
+        self._read_nothing(snap_token)
+
     def schema(self) -> Any:
         """Return the newest ``base.v1.SchemaDefinition``."""
         call = self._call("/base.v1.Schema/Read", "base.v1.SchemaRead", metadata={})
@@ -220,7 +228,12 @@ class StoredRows:
                 yield each.entity.type, each.entity.id, each.attribute, "", "", "", json.dumps(encoding.value_of(each))
 
     def repair(
-        self, found: Sequence[Difference], *, reason: str, not_after: Callable[[], float]
+        self,
+        found: Sequence[Difference],
+        *,
+        reason: str,
+        not_after: Callable[[], float],
+        on_write: Callable[[str], object] = lambda _: None,
     ) -> Iterator[tuple[Difference, str]]:
         """Write the wanted rows, and yield those that the node refuses, each with the reason.
 
@@ -228,12 +241,13 @@ class StoredRows:
 
         Args:
             not_after: Called before each request. Returns the Unix time after which the node must not apply it.
+            on_write: Called with the snap token of each applied request.
         """
         pending = [*_parts(found, _CHANGES_PER_CALL)][::-1]
         while pending:
             part = pending.pop()
             try:
-                self._send(part, reason, not_after)
+                on_write(self._send(part, reason, not_after))
             except (CallFailed, TypeError, ValueError) as error:
                 if not _is_refusal(error):
                     raise
@@ -243,7 +257,7 @@ class StoredRows:
                 else:
                     pending += [*_parts(part, len(part) // 2)][::-1]
 
-    def _send(self, part: Sequence[Difference], reason: str, not_after: Callable[[], float]) -> None:
+    def _send(self, part: Sequence[Difference], reason: str, not_after: Callable[[], float]) -> str:
         deletes = _filters([each for each in part if each.wanted is None])
         relationships, attributes = encoding.fact_fields(
             _fact(each, each.wanted, self._writes_wildcards) for each in part if each.wanted is not None
@@ -257,14 +271,20 @@ class StoredRows:
         )._replace(reason=reason)
         call.request.not_after.seconds, call.request.not_after.nanos = divmod(int(not_after() * 1e9), 10**9)
         try:
-            self._run(retried(call, write_policy))
+            response = self._run(retried(call, write_policy))
         except CallFailed as error:
             if len(part) > 1 or not deletes or error.code is not grpc.StatusCode.NOT_FOUND:
                 raise
             # Apply refuses a name that the newest schema lacks. Delete also accepts those of older schemas.
             request = message("ringward.v1.DeleteRequest")(tenant_id=self._scope.tenant, filters=deletes)
             older = call._replace(method="/ringward.v1.Changes/Delete", request=request)
-            self._run(retried(older, write_policy))
+            response = self._run(retried(older, write_policy))
+        return str(response.snap_token)
+
+    def _read_nothing(self, snap_token: str) -> Any:
+        fields = {"filter": {"entity": {"type": "_", "ids": ["_"]}}, "page_size": 1, "snap_token": snap_token}
+        call = self._call("/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", **fields)
+        return self._run(retried(call._replace(max_staleness="0"), read_policy))
 
     def _call(self, method: str, stem: str, **fields: object) -> Any:
         return new_call(self._scope, method, stem, tenant_id=self._scope.tenant, **fields)

@@ -334,7 +334,8 @@ async def test_a_cancelled_request_still_delivers(application_uri, new_relay, ri
                     await session.commit()
             await asyncio.gather(*outbox._tasks)
             async with engine.connect() as connection:
-                assert await connection.scalar(sa.text("SELECT count(*) FROM ringward_leases")) == 0
+                held = sa.text("SELECT count(*) FROM ringward_leases WHERE substr(entity, 1, 1) <> '/'")
+                assert await connection.scalar(held) == 0
     assert (request.cancelled_caught, stored(ringward_client)) == (True, {ANN})
     await engine.dispose()
 

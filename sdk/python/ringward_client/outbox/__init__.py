@@ -7,7 +7,8 @@ lease, so an older state never follows a newer one.
 The *wanted* rows are the relationships and attributes that the application's tables produce. The *stored* rows are
 those that Ringward has. A *watch* is a group of columns that a trigger observes; it is unrelated to ``Client.watch``.
 
-    storage      tables.py (marks, and the interface that an ORM implements), leases.py
+    storage      tables.py (marks, and the interface that an ORM implements), leases.py,
+                 journal.py (recent deliveries, which a failover may lose)
     marking      watches.py (which columns), triggers/, wrappers.py (until there are triggers)
     delivering   delivery.py, selections.py (the rows for a mark), resolution.py (marks that name no entity yet)
     when         committed.py with receipts.py (right after a commit), worker.py (the rest), commands.py

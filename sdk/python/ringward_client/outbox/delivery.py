@@ -10,11 +10,13 @@ import logging
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from ..declarations import InvalidDeclaration, ensure_admitted
 from ..rows import Difference, Row, StoredRows, differences
 from . import tables
+from .journal import JournalEntry
 from .leases import leased
 from .selections import BAD_VALUE, Selection, existing, selections_of
 from .tables import Database, Mark, OutboxStatus, Transaction, batches, by_type
@@ -108,13 +110,16 @@ class Delivery:
             if is_dry:
                 return result
             reason = "reconciliation" if compares_all else "outbox"
-            refusals = [*self.stored.repair(result.differences, reason=reason, not_after=lease.begin_request)]
+            tokens = list[str]()
+            repair = partial(self.stored.repair, reason=reason, not_after=lease.begin_request, on_write=tokens.append)
+            refusals = [*repair(result.differences)]
             # Every request has been answered, so none can be applied late, and the lease may end at once.
             lease.in_flight_until = 0.0
             # A deletion stays pending only if the entity could not be read. Otherwise it has just been sent.
             kept = [mark if mark.entity in refused else mark._replace(is_deleted=False) for mark in marks.values()]
             refused |= {_owner(each, lease.entities): f"{each}: {error}" for each, error in refusals}
-            lease.finish(marks, [*self._marks_of_dependents(dependents), *marks_of_refused(refused, kept)])
+            entry = JournalEntry(tokens, {each: each in gone for each in lease.entities}) if tokens else None
+            lease.finish(marks, [*self._marks_of_dependents(dependents), *marks_of_refused(refused, kept)], entry)
             return result._replace(dependents=dependents, refused=refused)
 
     def _read(

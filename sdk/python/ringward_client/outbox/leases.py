@@ -19,6 +19,7 @@ from uuid import uuid4
 import grpc
 
 from ..errors import Unavailable
+from .journal import JournalEntry, add_entry
 from .tables import Database, Mark, Transaction, add_marks, places, remove_marks
 
 LEASE_S = 60.0
@@ -80,8 +81,8 @@ class Lease:
         self.in_flight_until = now + self._timeout_s + _CLOCK_SKEW_S
         return self.in_flight_until
 
-    def finish(self, delivered: Iterable[int], marks: Iterable[Mark]) -> None:
-        """Replace the delivered marks by new ones and end the lease, in one transaction.
+    def finish(self, delivered: Iterable[int], marks: Iterable[Mark], entry: JournalEntry | None = None) -> None:
+        """Replace the delivered marks by new ones, record the writes and end the lease, in one transaction.
 
         A second call does nothing.
         """
@@ -95,6 +96,8 @@ class Lease:
                 marks = [Mark(entity, None, due_at=time.time() + LEASE_S) for entity in self.entities]
             remove_marks(transaction, delivered)
             add_marks(transaction, marks)
+            if entry:
+                add_entry(transaction, entry)
         self.entities = set()
 
 

@@ -1,4 +1,4 @@
-"""Delivers the marks that are due."""
+"""Delivers the marks that are due, and repeats the deliveries that Ringward has lost."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator
 from ..errors import CallFailed
 from . import tables
 from .delivery import Delivery, marks_of_refused
+from .journal import verify_next_entries
 from .reconciliation import TooManyDeletions, reconcile
 from .resolution import resolve
 from .tables import Mark
@@ -31,8 +32,6 @@ def deliver_due(delivery: Delivery) -> int:
     while True:
         with delivery.database.transaction(is_snapshot=True) as transaction:
             due = tables.due_entities(transaction, except_types=failures)
-        if not due:
-            break
         by_type = defaultdict(list)
         for entity in due:
             by_type[parts_of(entity)[0]].append(entity)
@@ -43,9 +42,21 @@ def deliver_due(delivery: Delivery) -> int:
                 raise
             except Exception as error:
                 failures[kind] = error
+        has_more = _verify_deliveries(delivery)
+        if not (due or has_more):
+            break
     if failures:
         raise next(iter(failures.values()))
     return count
+
+
+def _verify_deliveries(delivery: Delivery) -> bool:
+    try:
+        return verify_next_entries(delivery.database, delivery.stored)
+    except CallFailed as error:
+        # The entries stay for the next round. With nothing to deliver, an outage is no failure of the caller.
+        log.warning("recent deliveries are not verified yet: %s", error)
+        return False
 
 
 def _deliver(delivery: Delivery, kind: str, entities: Collection[str]) -> int:
