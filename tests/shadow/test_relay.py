@@ -1,9 +1,10 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from functools import partial
 
 import grpc.aio
@@ -13,6 +14,8 @@ import trustme
 from ringward.cli.terminal import print_library_logs
 from ringward.shadow.relay import Relay, RelayRoute
 from tests.shadow.harness import CHECK, Recorder
+from tests.support.loopback import serving
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 
 
@@ -139,3 +142,25 @@ async def test_with_a_certificate_of_its_own_it_reads_encrypted_calls() -> None:
             assert await channel.unary_unary(CHECK)(b"message") == b"message"
     assert [call.path for call in recorder.calls] == [CHECK]
     await server.stop(None)
+
+
+async def test_a_silent_address_of_the_target_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def greet(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(b"hello\n")
+
+    async def resolve(*_: object, **__: object) -> list[tuple[object, ...]]:
+        addresses = (silent.getsockname(), ("127.0.0.1", port))
+        return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", each) for each in addresses]
+
+    monkeypatch.setattr("ringward.shadow.relay._CONNECT_TIMEOUT_S", 0.01)
+    # With its backlog full, a socket drops further handshakes, as a lost machine does.
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as silent, socket.create_connection(silent.getsockname()):
+        async with (
+            serving(greet) as port,
+            Relay(RelayRoute("127.0.0.1", 0, "localhost", port), Recorder()).serving() as own,
+        ):
+            monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", resolve)
+            reader, writer = await asyncio.open_connection("127.0.0.1", own)
+            with closing(writer):
+                async with asyncio.timeout(PATIENCE_S / 3):  # TCP itself gives up after two minutes
+                    assert await reader.readline() == b"hello\n"

@@ -9,9 +9,9 @@ import socket
 import ssl
 from collections import deque
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from typing import Protocol, cast
+from typing import Any, Protocol, cast
 
 from ringward.shadow.http1_observer import Http1Observer
 from ringward.shadow.http2_observer import PREFACE, Http2Observer
@@ -24,6 +24,7 @@ _TLS_HANDSHAKE = 0x16
 _SNIFF_BYTES = 4  # the client's first bytes, which identify the protocol; every request is at least this long
 
 _GRACE_S = 10.0  # for calls in progress at shutdown
+_CONNECT_TIMEOUT_S = 2.0  # for each address of the target but the last
 _POLL_S = 0.05
 _PORTS_KEPT = 250
 _MAX_LOOPED = 5  # clients with one of the relay's own ports, before it concludes that it is its own target
@@ -54,6 +55,24 @@ class RelayRoute:
     def target(self) -> str:
         """The address that connections are relayed to."""
         return f"{self.target_host}:{self.target_port}"
+
+    @property
+    def server_hostname(self) -> str | None:
+        """The name that the target's certificate must have; None without TLS."""
+        return (self.target_name or self.target_host) if self.target_tls else None
+
+    async def connect(self) -> socket.socket:
+        """Return a socket to the first address of the target that answers, or raise OSError.
+
+        The event loop would wait for a silent address until TCP gives up, which takes minutes.
+        """
+        loop = asyncio.get_running_loop()
+        *others, last = await loop.getaddrinfo(self.target_host, self.target_port, type=socket.SOCK_STREAM)
+        for family, *_, address in others:
+            with suppress(OSError):
+                async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+                    return await _connected_socket(family, address)
+        return await _connected_socket(last[0], last[-1])
 
 
 class _ConnectionObserver(Protocol):
@@ -136,10 +155,9 @@ class Relay:
         try:
             transport, _ = await asyncio.get_running_loop().create_connection(
                 lambda: connection.server,
-                route.target_host,
-                route.target_port,
+                sock=await route.connect(),
                 ssl=route.target_tls,
-                server_hostname=route.target_name,
+                server_hostname=route.server_hostname,
             )
         except OSError as error:  # includes TLS errors
             connection.client.close()
@@ -417,3 +435,14 @@ class _RelaySide(asyncio.Protocol):
         self._is_closed = True
         self.other.close()
         self._lost()
+
+
+async def _connected_socket(family: int, address: tuple[Any, ...]) -> socket.socket:
+    opened = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    try:
+        opened.setblocking(False)
+        await asyncio.get_running_loop().sock_connect(opened, address)
+    except BaseException:
+        opened.close()
+        raise
+    return opened

@@ -73,7 +73,7 @@ async def http_filter(route: RelayRoute) -> AsyncIterator[int]:
     async def serve(requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
         with closing(client), suppress(OSError):
             responses, target = await asyncio.open_connection(
-                route.target_host, route.target_port, ssl=route.target_tls, server_hostname=route.target_name
+                sock=await route.connect(), ssl=route.target_tls, server_hostname=route.server_hostname
             )
             async with asyncio.TaskGroup() as group:
                 forwarding = group.create_task(_forward_requests(requests, target))
