@@ -64,8 +64,9 @@ The examples build on those of [schemas/write](#post-schemaswrite), [data/write]
 - **Misspelt filters.** A call of `ringward.v1` refuses every unknown key inside `filter`, unless the key is a comment,
   such as `_comment`, or its value is null or empty. It also refuses an unknown enum value in a filter. Elsewhere in the
   body, and in the query string, it refuses the names that it recognizes as a filter or a safeguard. Examples are
-  `id_prefix` for `entity_id_prefix`, `dryRun` for `dry_run`, and `?ends_at=…`. A recognized name is accepted if the
-  right field is set too.
+  `id_prefix` for `entity_id_prefix`, `dryRun` for `dry_run`, and `?ends_at=…`. At any depth, it also refuses its own
+  fields in camel case, such as `metadata.snapToken`, except `tenantId`, and numbers and booleans that are not
+  safeguards. A recognized name is accepted if the right field is set too.
   **Names that it does not recognize are ignored and logged**, so a read with such a name returns unfiltered rows.
 - **Warnings.** If a node ignores a JSON field, a query parameter or a `Ringward-` header, it logs
   `a part of a request is ignored` with the name. It logs each name once an hour, and at most 100 names an hour. Over

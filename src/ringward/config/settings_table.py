@@ -59,7 +59,7 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.DURATION,
         "0s",
     ),
-    Setting("server.host", "Address to listen on; empty means every interface."),
+    Setting("server.host", "Address to listen on; empty or :: means every interface, with IPv4 and IPv6."),
     Setting(
         "server.name_override", "Server name expected in the TLS certificates of other nodes.", env="NAME_OVERRIDE"
     ),
