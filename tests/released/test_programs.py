@@ -4,10 +4,15 @@ A program is a Bash or Python file that exits with 0 if all is well. It starts i
 ``$GRPC``, ``$REST`` and ``$METRICS``, which is also the current context of ``ringward``. In Bash, any failing command
 ends it, and ``exits CODE COMMAND…`` and ``prints PATTERN COMMAND…`` assert. A program named ``upgraded_…`` runs on its
 own release first, and then again on the data that it has left.
+
+A program that names one of these variables gets it: ``$DATABASE`` is the address of an empty PostgreSQL database,
+``$GO_CLIENT`` the folder of the Go module, and ``$TYPESCRIPT_CLIENT`` the packed npm package.
 """
 
+import json
 import os
 import shlex
+import shutil
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -15,6 +20,9 @@ from pathlib import Path
 
 import pytest
 
+from ringward.local.postgres_server import programs_folder
+from tests.sdk.languages import toolchains
+from tests.sdk.languages.typescript_projects import TOOLS, pack
 from tests.support import releases
 from tests.support.forking import ROOT
 from tests.support.processes import free_ports
@@ -29,6 +37,7 @@ COMMITS = {
     "0.3.0": releases.RELEASE_0_3,
     "0.4.0": releases.RELEASE_0_4,
     "0.5.0": releases.RELEASE_0_5,
+    "0.6.0": releases.RELEASE_0_6,
 }
 PROGRAMS = sorted(str(path.relative_to(HERE)) for path in HERE.glob("[0-9]*/*") if path.is_file())
 CURRENT = ""
@@ -61,16 +70,42 @@ def node_of(commit, home):
         }
 
 
+def needs(program, *variables):
+    return any(f"${name}" in (HERE / program).read_text() for name in variables)
+
+
+def client_variables(program, sdk, home):
+    """Return the variables for a program in Go or TypeScript."""
+    if needs(program, "GO_CLIENT"):
+        settings = toolchains.run("go", "env", "-json", "GOCACHE", "GOMODCACHE", "GOPATH", "GOPROXY", "GOSUMDB")
+        return json.loads(settings.stdout) | {"GO_CLIENT": str(sdk / "go")}
+    if needs(program, "TYPESCRIPT_CLIENT"):
+        toolchains.built(toolchains.TYPESCRIPT_DRIVER)  # installs the compiler
+        package = shutil.copytree(
+            sdk / "typescript", home / ".client", ignore=shutil.ignore_patterns("node_modules", "*.tgz")
+        )
+        (package / "node_modules").symlink_to(TOOLS.parent)
+        return {"TYPESCRIPT_CLIENT": str(pack(package))}
+    return {}
+
+
 def run(program, *, commit, home, addresses):
     """Run a program with the command and the client of a commit."""
-    script = f'{ASSERTIONS}\nringward() {{ python -c {shlex.quote(code_of(commit))} "$@"; }}\n'
+    ringward = home / ".bin" / "ringward"
+    ringward.parent.mkdir(exist_ok=True)
+    ringward.write_text(f'#!/bin/sh\nexec python -c {shlex.quote(code_of(commit))} "$@"\n')
+    ringward.chmod(0o755)
+    sdk = (releases.source_of(commit) if commit else ROOT) / "sdk"
+    path = (ringward.parent, Path(sys.executable).parent, os.environ["PATH"], programs_folder())
+    script = ASSERTIONS
     if program.endswith(".sh") and commit != releases.FIRST_RELEASE:  # which has no client commands
         script += 'ringward context set test --address "$GRPC"; ringward context use test\n'
     script += 'set -x; source "$0"' if program.endswith(".sh") else 'exec python "$0"'
     variables = {
         "HOME": str(home),
-        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-        "PYTHONPATH": str((releases.source_of(commit) if commit else ROOT) / "sdk" / "python"),
+        "PATH": os.pathsep.join(map(str, path)),
+        "PYTHONPATH": str(sdk / "python"),
+        **client_variables(program, sdk, home),
     }
     command = ["bash", "-euo", "pipefail", "-c", script, HERE / program]
     done = subprocess.run(
@@ -84,15 +119,19 @@ def run(program, *, commit, home, addresses):
 
 def case(program, on):
     is_extended = on == "own-release" or (on == "new-server" and program.endswith(".sh"))
+    is_extended |= needs(program, "DATABASE", "GO_CLIENT", "TYPESCRIPT_CLIENT")
     return pytest.param(program, on, marks=pytest.mark.extended if is_extended else pytest.mark.slow)
 
 
 @pytest.mark.parametrize(
     ("program", "on"), [case(program, on) for program in PROGRAMS for on in ("own-release", "new-server", "current")]
 )
-def test_a_released_program_works(program, on, tmp_path):
+def test_a_released_program_works(program, on, tmp_path, request):
     release = COMMITS[Path(program).parent.name]
     with node_of(release if on == "own-release" else CURRENT, tmp_path) as addresses:
+        if needs(program, "DATABASE"):
+            uri = addresses["DATABASE"] = request.getfixturevalue("database")
+            request.getfixturevalue("databases").server.execute("DROP SCHEMA ringward CASCADE", uri.rpartition("/")[2])
         if Path(program).name.startswith("upgraded_"):
             run(program, commit=release, home=tmp_path, addresses=addresses)
         run(program, commit=CURRENT if on == "current" else release, home=tmp_path, addresses=addresses)

@@ -7,6 +7,7 @@ saved context, and every node reads the release's key file. The outbox's tables 
 import json
 import sqlite3
 from contextlib import closing, contextmanager
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from shlex import split
@@ -18,7 +19,7 @@ from ringward.cli.main import main
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.programs import RINGWARD, read_until, started
-from tests.support.releases import RELEASE_0_3, RELEASE_0_4, program_of, since_0_2
+from tests.support.releases import RELEASE_0_3, RELEASE_0_4, RELEASE_0_6, program_of, since_0_2
 
 SCHEMA = """
 entity user {}
@@ -211,3 +212,56 @@ def test_a_translated_grant_holds_and_a_new_import_replaces_it(old, release):
         ringward(check % 1)
         ringward(check % 9, code=1)
         assert len(records("data read")) == len(rows)
+
+
+def last_request_id():
+    return records("history --limit 1")[0]["author"]["request_id"]
+
+
+def begin_tenant():
+    Path("schema.perm").write_text(SCHEMA)
+    ringward("tenant create acme")
+    ringward("schema write schema.perm")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", [RELEASE_0_6], ids=["0.6.0"])
+def test_each_release_undoes_the_undo_of_the_other_and_answers_for_its_past(old, release):
+    with serving(release):
+        begin_tenant()
+        write("room:lab#guest@user:temp", "--until 2099-01-01T00:00Z")
+        write("room:lab#banned@user:banned", "room:lab$floors|integer[]:1,2")
+        rows = sorted(ringward("data read").splitlines())
+        old("data delete room:lab --yes")
+        old(f"undo --request-id {last_request_id()} --yes")
+        restored_at = datetime.now(UTC).isoformat()
+    with serving():
+        ringward(f"undo --request-id {last_request_id()} --yes")
+        assert records("data read") == []
+        assert sorted(ringward(f"data read --as-of {restored_at}").splitlines()) == rows
+        emptied_at = datetime.now(UTC).isoformat()
+    with serving(release):
+        old(f"undo --request-id {last_request_id()} --yes")
+        assert sorted(ringward("data read").splitlines()) == rows
+        assert records(f"data read --as-of {emptied_at}") == []
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("old", ["postgres"], indirect=True)
+@pytest.mark.parametrize("release", [RELEASE_0_6], ids=["0.6.0"])
+def test_a_reset_still_ends_the_past_after_an_upgrade_and_a_rollback(old, release, databases, database):
+    reset = "DELETE FROM ringward.tuples; INSERT INTO ringward.transactions (tenant) VALUES ('')"
+    with serving(release):
+        begin_tenant()
+    for resetting, asked in ((release, None), (None, release)):
+        with serving(resetting):
+            token = write("room:lab#guest@user:ann")
+            ringward("data delete room:lab#guest@user:ann")
+            revocation = last_request_id()
+            databases.server.execute(reset, database.rpartition("/")[2])
+            write("room:lab#guest@user:ben")
+            after = datetime.now(UTC).isoformat()
+        with serving(asked):
+            ringward(f"data read --as-of {token}", code=2)
+            ringward(f"undo --request-id {revocation} --yes", code=2)
+            assert old(f"data read --as-of {after}") == "room:lab#guest@user:ben"

@@ -28,8 +28,8 @@ RELEASE_0_6 = "44095668e61a412415f1db6b9b8caa18634572a8"
 
 since_0_2 = pytest.mark.parametrize(
     "release",
-    [*if_slow(RELEASE_0_2), RELEASE_0_3, *if_slow(RELEASE_0_4), *if_extended(RELEASE_0_5)],
-    ids=["0.2.0", "0.3.0", "0.4.0", "0.5.0"],
+    [*if_slow(RELEASE_0_2), RELEASE_0_3, *if_slow(RELEASE_0_4), *if_extended(RELEASE_0_5, RELEASE_0_6)],
+    ids=["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"],
 )
 """Runs a test with the commit of each of these releases."""
 

@@ -15,7 +15,15 @@ from tests.support.client import context
 from tests.support.cluster_load import BALANCED, SCHEMA, client_of, load_on
 from tests.support.fleet import ClusterNode, Fleet, addresses, fleet_of
 from tests.support.postgres import Databases
-from tests.support.releases import LAST_RELEASE, PREVIOUS_RELEASE, RELEASE_0_2, RELEASE_0_4, RELEASE_0_5, program_of
+from tests.support.releases import (
+    LAST_RELEASE,
+    PREVIOUS_RELEASE,
+    RELEASE_0_2,
+    RELEASE_0_4,
+    RELEASE_0_5,
+    RELEASE_0_6,
+    program_of,
+)
 
 USERS = [f"user:m{number}" for number in range(60)]  # enough for each node to own some
 PAGES = "// é }\r\nentity page { relation viewer @user /* { */ relation editor @user; action view = (%s) }"
@@ -118,7 +126,7 @@ async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    "release", [LAST_RELEASE, RELEASE_0_2, RELEASE_0_4, RELEASE_0_5], ids=lambda commit: commit[:7]
+    "release", [LAST_RELEASE, RELEASE_0_2, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6], ids=lambda commit: commit[:7]
 )
 async def test_a_rolling_upgrade_fails_no_call(databases: Databases, tmp_path: Path, release: str) -> None:
     database = databases.new()

@@ -1,4 +1,4 @@
-"""Three nodes go from 0.5.0 to the current release and back, one at a time and under load, and lose nothing."""
+"""Three nodes go from a release to the current code and back, one at a time and under load, and lose nothing."""
 
 import asyncio
 import json
@@ -13,14 +13,14 @@ import pytest
 from ringward.convert import tuple_from_proto
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.storage.postgres.admin.readiness import APPLIED_STEPS
+from ringward.storage.postgres.admin.readiness import APPLIED_STEPS, step_files
 from tests.support.client import TENANT
 from tests.support.cluster_load import BALANCED, SCHEMA, client_of, load_on
 from tests.support.eventually import eventually, wait_until
 from tests.support.fleet import ClusterNode, addresses, fleet_of
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import RINGWARD, started
-from tests.support.releases import RELEASE_0_5, program_of
+from tests.support.releases import RELEASE_0_5, RELEASE_0_6, program_of
 
 BEFORE = "opq"
 UPGRADED = "abc"
@@ -37,11 +37,12 @@ class Rollout:
         changes: For each row that a command has changed, its writes (+) and deletions (-) in order.
     """
 
-    def __init__(self, fleet, home):
+    def __init__(self, fleet, home, release):
         self.running = set(BEFORE)
         self.changes = defaultdict(str)
         self._fleet = fleet
         self._home = home
+        self._release = release
 
     async def replace(self, leaving, joining, load):
         assert await asyncio.to_thread(self._fleet[leaving].end) == 0
@@ -59,7 +60,7 @@ class Rollout:
 
     async def run(self, name, *words):
         """Return the standard output and error of a command that calls a node."""
-        code = RINGWARD if name in UPGRADED else program_of(RELEASE_0_5)
+        code = RINGWARD if name in UPGRADED else program_of(self._release)
         with started(*words, "--address", self._fleet[name].client_address, home=self._home, code=code) as process:
             output, errors = await asyncio.to_thread(process.communicate, timeout=PATIENCE_S)
         assert process.returncode == 0, errors
@@ -139,17 +140,18 @@ async def migration_of(uri):
 
 
 @pytest.mark.extended  # starts nine nodes
-async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_path):
-    database = "upgrade_and_rollback"
+@pytest.mark.parametrize(("release", "migration"), [(RELEASE_0_5, 8), (RELEASE_0_6, 9)], ids=["0.5.0", "0.6.0"])
+async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_path, release, migration):
+    database = f"upgrade_from_{migration}"
     databases.server.execute(f"CREATE DATABASE {database}")  # those of new() have all migrations already
     uri = databases.server.uri(database)
     options = (f"--database-uri={uri}", "--server-drain-delay=2s", "--service-watch-enabled")
-    nodes = [ClusterNode(name, tmp_path, *options, program=program_of(RELEASE_0_5)) for name in BEFORE + ROLLED_BACK]
+    nodes = [ClusterNode(name, tmp_path, *options, program=program_of(release)) for name in BEFORE + ROLLED_BACK]
     nodes += [ClusterNode(name, tmp_path, *options) for name in UPGRADED]
     with fleet_of(nodes) as fleet:
         await fleet.begins_anew(BEFORE)
-        assert await migration_of(uri) == 8
-        rollout = Rollout(fleet, tmp_path)
+        assert await migration_of(uri) == migration
+        rollout = Rollout(fleet, tmp_path, release)
         target = "ipv4:" + ",".join(addresses(fleet, BEFORE + UPGRADED + ROLLED_BACK).values())
         async with client_of(fleet["o"].client_address) as client:
             await client.write_schema(SCHEMA)
@@ -163,9 +165,9 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
                 await rollout.run("o", "data", "delete", "doc:old0", "--yes")
                 await rollout.expect("-", old_rows)
 
-                # Beside two old nodes, the first new one migrates, and looks into and undoes what 0.5.0 did.
+                # Beside two old nodes, the first new one migrates, and looks into and undoes what they did.
                 await rollout.replace("o", "a", load)
-                assert await migration_of(uri) == 9
+                assert await migration_of(uri) == max(step_files())
                 past, _ = await rollout.run("a", "data", "read", "doc:old0", "--as-of", before_mistake.strip())
                 assert sorted(past.split()) == sorted(old_rows)
                 mistake = await rollout.history("a", "doc:old0", "--deleted")
