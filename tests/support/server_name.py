@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager, suppress
 
 
 class ServerName:
@@ -61,3 +62,24 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
         while chunk := await reader.read(65_536):
             writer.write(chunk)
             await writer.drain()
+
+
+@contextmanager
+def silent_port(address="127.0.0.1", port=0):
+    """A port whose connections are never answered."""
+    with socket.create_server((address, port)) as listener:
+        yield listener.getsockname()[1]
+
+
+def resolve_name(monkeypatch, name, addresses):
+    """Give a name these IPv4 addresses in this process; without any it is unknown."""
+    resolve = socket.getaddrinfo
+
+    def with_name(host, *arguments, **options):
+        if host != name:
+            return resolve(host, *arguments, **options)
+        if not addresses:
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return [found for address in addresses for found in resolve(address, *arguments, **options)]
+
+    monkeypatch.setattr(socket, "getaddrinfo", with_name)

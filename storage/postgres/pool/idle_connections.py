@@ -62,7 +62,7 @@ class IdleConnections:
         self.in_use: set[PooledConnection] = set()
         self._loop = asyncio.get_running_loop()
         self._uri = uri
-        self._opener = Opener(uri, settings, kind)
+        self._opener = Opener(uri, settings, kind, seeks_writer=not may_be_standby)
         self._may_be_standby = may_be_standby
         self._next_trial_at = 0.0  # when a read-only connection may next be replaced
         self._oldest_at = 0.0  # connections that were opened before this time are closed on release
@@ -100,7 +100,7 @@ class IdleConnections:
     def for_monitoring(self) -> IdleConnections:
         """Return a separate set of ``MONITORING`` sessions at the same address, which are kept only briefly."""
         settings = replace(self._settings, min_connections=0, max_connections=4, idle_s=5.0)
-        return IdleConnections(self._uri, settings, may_be_standby=True, kind=MONITORING)
+        return IdleConnections(self._uri, settings, may_be_standby=self._may_be_standby, kind=MONITORING)
 
     async def take(self) -> PooledConnection:
         """Return the idle connection that was used last, or else the next that is opened or released.
@@ -207,7 +207,10 @@ class IdleConnections:
             raise
         outcome = waiter.result()
         if isinstance(outcome, BaseException):
-            raise outcome
+            try:
+                raise outcome
+            finally:
+                del outcome, waiter  # the traceback refers to this frame
         return outcome
 
     def _offer(self, connection: PooledConnection, now_s: float) -> None:

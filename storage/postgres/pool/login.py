@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from functools import lru_cache
-from itertools import cycle
 
 import asyncpg
 
@@ -22,8 +21,8 @@ from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 _log = logging.getLogger(__name__)  # commands use this module too, and structlog would print among their results
 
-Connect = Callable[[Callable[[], str]], Awaitable[PooledConnection]]
-"""Connects with the driver, which calls the given function once for each host that it tries, in their order."""
+Connect = Callable[[str], Awaitable[PooledConnection]]
+"""Connects to one host with a password."""
 
 # PAM, as RDS uses for IAM tokens, and LDAP have the SQLSTATE of any refused login. pgbouncer has one for all errors.
 _WRONG_PASSWORD = re.compile(r"authentication failed|empty password|no such user")
@@ -37,8 +36,8 @@ class _WrongPassword(LoginFailed):
     """The server refused the password, or needs one."""
 
 
-async def log_in(uri: str, settings: PostgresSettings, connect: Connect) -> PooledConnection:
-    """Connect with the password that is current now.
+async def log_in(uri: str, settings: PostgresSettings, connect: Connect, *, host_number: int) -> PooledConnection:
+    """Connect to one of the hosts of a URI with the password that is current now.
 
     Raises LoginFailed, what ``password_sources`` raises, and the driver's errors for anything but a refused login.
     """
@@ -48,38 +47,31 @@ async def log_in(uri: str, settings: PostgresSettings, connect: Connect) -> Pool
         if not (isinstance(source, FixedPassword) and isinstance(each, FixedPassword)):
             _warn_once(f"the database {place_of(uri)} takes its password from {source.name}, so {each.name} is ignored")
     by_host, literal = await read_passwords(source, timeout_s=settings.connect_timeout_s)
+    password = by_host[host_number] if len(by_host) > 1 else by_host[0]
     if literal is None:
-        return await _connect_with(by_host, connect)
+        return await _connect_with(password, connect)
 
     # A passfile that was written for an earlier release, such as one with an unescaped colon, has to keep working.
     if source in _read_literally:
         try:
-            return await _connect_with([literal], connect)
+            return await _connect_with(literal, connect)
         except _WrongPassword:
             _read_literally.discard(source)
-            return await _connect_with(by_host, connect)
+            return await _connect_with(password, connect)
     try:
-        return await _connect_with(by_host, connect)
+        return await _connect_with(password, connect)
     except _WrongPassword as refusal:
         try:
-            connection = await _connect_with([literal], connect)
+            connection = await _connect_with(literal, connect)
         except _WrongPassword:
             raise refusal from refusal.__cause__
     _read_literally.add(source)
     return connection
 
 
-async def _connect_with(by_host: Sequence[Password], connect: Connect) -> PooledConnection:
-    remaining = cycle(by_host)
-    sent = by_host[0]
-
-    def next_password() -> str:
-        nonlocal sent
-        sent = next(remaining)
-        return sent.text
-
+async def _connect_with(sent: Password, connect: Connect) -> PooledConnection:
     try:
-        connection = await connect(next_password)
+        connection = await connect(sent.text)
     except asyncpg.PostgresError as error:
         if refusal := _refusal_of(error, sent):
             raise refusal from error

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import NamedTuple
 
 import asyncpg
@@ -22,6 +22,7 @@ import structlog
 
 from ringward.model.errors import Misconfigured
 from ringward.storage.postgres.pool.connection import PooledConnection, keepalive_settings
+from ringward.storage.postgres.pool.hosts import DatabaseHost, HostSearch
 from ringward.storage.postgres.pool.login import log_in
 from ringward.storage.postgres.settings import PostgresSettings, place_of
 
@@ -95,11 +96,15 @@ def time_limits(settings: PostgresSettings) -> Mapping[str, str]:
 class Opener:
     """Opens sessions at one address, and remembers whether a pooler is there.
 
+    Args:
+        seeks_writer: See ``HostSearch``.
+
     Attributes:
         opened: How many sessions were opened.
     """
 
-    def __init__(self, uri: str, settings: PostgresSettings, kind: SessionKind) -> None:
+    def __init__(self, uri: str, settings: PostgresSettings, kind: SessionKind, *, seeks_writer: bool = True) -> None:
+        self._seeks_writer = seeks_writer
         self._uri = uri
         self._settings = settings
         self._kind = kind
@@ -114,15 +119,33 @@ class Opener:
 
         Raises DRIVER_ERRORS, and Misconfigured for an address that cannot be read.
         """
+        try:
+            timeout_s = self._settings.connect_timeout_s
+            search = HostSearch(self._uri, self._open_at, seeks_writer=self._seeks_writer, timeout_s=timeout_s)
+            connection = await search.connect()
+        except OSError:
+            # An untrusted certificate is both an OSError and a ValueError, and must not count as a bad address.
+            raise
+        except ValueError as error:
+            # The address could not be parsed. The message may quote a part of the password.
+            reason = f": {error}" if isinstance(error, asyncpg.exceptions.ClientConfigurationError) else ""
+            raise Misconfigured(f"the address of the database cannot be read{reason}") from error
+        self.opened += 1
+        lifetime_s = self._settings.lifetime_s + random.uniform(0, self._settings.lifetime_jitter_s)  # noqa: S311 - no secret
+        connection.opened_at = asyncio.get_running_loop().time()
+        connection.replace_at = connection.opened_at + lifetime_s
+        return connection
+
+    async def _open_at(self, host: DatabaseHost) -> PooledConnection:
         # Read once, since a concurrent attempt may detect a pooler while this one connects.
         sends_options = self._sends_options
         try:
-            connection = await self._connect(sends_options=sends_options)
+            connection = await self._connect(host, sends_options=sends_options)
         except asyncpg.PostgresError as error:
             if not (sends_options and _refuses_options(error)):
                 raise
             # Only a pooler refuses the start-up options.
-            return await self._open_behind_pooler()
+            return await self._open_behind_pooler(host)
         try:
             # A pooler may also accept the options and ignore them. It then reports a process id of its own.
             if sends_options and not self._is_direct:
@@ -131,7 +154,7 @@ class Opener:
                 if not self._is_direct and self._detects_pooler:
                     # This connection caches prepared statements, which a pooler would mix up, so it can't be used.
                     connection.terminate()
-                    return await self._open_behind_pooler()
+                    return await self._open_behind_pooler(host)
             connection.is_direct = sends_options and self._is_direct
             # If the defaults lack a required setting, each single statement gets a transaction that sets it.
             if not connection.is_direct and not await self._holds(connection, *self._requirements()):
@@ -146,13 +169,9 @@ class Opener:
         except BaseException:
             connection.terminate()
             raise
-        self.opened += 1
-        lifetime_s = self._settings.lifetime_s + random.uniform(0, self._settings.lifetime_jitter_s)  # noqa: S311 - no secret
-        connection.opened_at = asyncio.get_running_loop().time()
-        connection.replace_at = connection.opened_at + lifetime_s
         return connection
 
-    async def _connect(self, *, sends_options: bool) -> PooledConnection:
+    async def _connect(self, host: DatabaseHost, *, sends_options: bool) -> PooledConnection:
         kind = self._kind
         settings = self._settings
         options = {**kind.preferred, **kind.required, **(keepalive_settings(self._silent_s) if kind.required else {})}
@@ -160,10 +179,11 @@ class Opener:
             options["application_name"] = settings.application_name
         keeps_statements = kind is POOLED and (sends_options or settings.is_behind_pooler is False)
 
-        async def connect(password: Callable[[], str]) -> PooledConnection:
+        async def connect(password: str) -> PooledConnection:
             return await asyncpg.connect(
                 self._uri,
-                password=password,
+                **host.driver_arguments(),
+                password=lambda: password,  # a function, so that the connection's parameters never show it
                 timeout=settings.connect_timeout_s,
                 command_timeout=settings.statement_timeout_s if kind is POOLED else None,
                 statement_cache_size=_STATEMENTS_KEPT if keeps_statements else 0,
@@ -172,15 +192,7 @@ class Opener:
                 server_settings=options if sends_options else None,
             )
 
-        try:
-            return await log_in(self._uri, settings, connect)
-        except OSError:
-            # An untrusted certificate is both an OSError and a ValueError, and must not count as a bad address.
-            raise
-        except ValueError as error:
-            # The driver could not parse the address. Its message may quote a part of the password.
-            reason = f": {error}" if isinstance(error, asyncpg.exceptions.ClientConfigurationError) else ""
-            raise Misconfigured(f"the address of the database cannot be read{reason}") from error
+        return await log_in(self._uri, settings, connect, host_number=host.number)
 
     async def _set_for_transactions(self, connection: PooledConnection) -> None:
         """Give a session the settings of its transactions, so that these need no SET LOCAL.
@@ -191,7 +203,7 @@ class Opener:
         calls = ", ".join(f"set_config('{name}', '{value}', false)" for name, value in wanted.items())
         connection.has_all_settings = await connection.execute(f"SELECT {calls} WHERE {_HAS_NO_LIMITS}") == "SELECT 1"
 
-    async def _open_behind_pooler(self) -> PooledConnection:
+    async def _open_behind_pooler(self, host: DatabaseHost) -> PooledConnection:
         if self._detects_pooler and self._sends_options:
             log.warning(
                 "statements are not kept prepared, since a pooler is in front of the database:"
@@ -199,7 +211,7 @@ class Opener:
                 place=place_of(self._uri),
             )
         self._sends_options = False
-        return await self.open()
+        return await self._open_at(host)
 
     def _requirements(self) -> list[str]:
         return [f"current_setting('{name}') = '{value}'" for name, value in self._kind.required.items()]
@@ -222,8 +234,9 @@ async def connect_to_foreign(uri: str, command: str, unreadable: type[Exception]
     settings = PostgresSettings(
         uri, connect_timeout_s=_FOREIGN_CONNECT_TIMEOUT_S, health_check_period_s=_FOREIGN_PROBE_AFTER_S
     )
+    kind = SessionKind({}, {"application_name": f"ringward {command}"})
     try:
-        return await Opener(uri, settings, SessionKind({}, {"application_name": f"ringward {command}"})).open()
+        return await Opener(uri, settings, kind, seeks_writer=False).open()
     except Misconfigured as error:
         raise unreadable(str(error)) from error
 

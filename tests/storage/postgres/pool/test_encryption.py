@@ -14,6 +14,7 @@ from ringward.model.errors import StorageFailed
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.postgres import PostgresServer, migrate, plain_user, postgres_server
+from tests.support.server_name import resolve_name
 
 
 @pytest.fixture(scope="module")
@@ -25,7 +26,7 @@ def authority() -> trustme.CA:
 def server(authority: trustme.CA) -> Iterator[PostgresServer]:
     with postgres_server() as made:
         migrate(made.uri())
-        issued = authority.issue_cert("127.0.0.1")
+        issued = authority.issue_cert("127.0.0.1", "database.test")
         key = made.folder / "data" / "server.key"
         issued.private_key_pem.write_to_path(str(key))
         (made.folder / "data" / "server.crt").write_bytes(b"".join(blob.bytes() for blob in issued.cert_chain_pems))
@@ -49,6 +50,17 @@ async def test_the_connection_is_encrypted_as_the_uri_asks(
     assert rows[0]["ssl"] is True
     await store.ping()
     await store.close()
+
+
+async def test_each_address_of_a_name_needs_the_certificate_of_that_name(server, authority, tmp_path, monkeypatch):
+    authority.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
+    uri = f"{server.uri()}?sslmode=verify-full&sslrootcert={tmp_path / 'ca.pem'}"
+    for name in ("database.test", "other.test"):
+        resolve_name(monkeypatch, name, ["127.0.0.2", "127.0.0.1"])
+    store = await PostgresStorage.open(PostgresSettings(uri.replace("127.0.0.1", "database.test")))
+    await store.close()
+    with pytest.raises(StorageFailed, match="certificate"):
+        await PostgresStorage.open(PostgresSettings(uri.replace("127.0.0.1", "other.test")))
 
 
 async def test_an_untrusted_certificate_raises_storage_failed(server: PostgresServer, tmp_path: Path) -> None:
