@@ -43,6 +43,7 @@ SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizo
     ARRAY(({CONCURRENT}) EXCEPT SELECT id FROM ringward.transactions WHERE id = ANY (ARRAY({CONCURRENT}))) AS unrecorded
 FROM (VALUES (1)) AS one LEFT JOIN (SELECT * FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS recorded ON true
 """  # noqa: S608 - a constant
+_READ_HORIZON = f"SELECT snapshot FROM {HORIZON}"  # noqa: S608 - a constant
 _NOTE = "INSERT INTO ringward.moments (snapshot) VALUES ($1)"
 NEWEST_OLD_MOMENT = """
 SELECT number, snapshot FROM ringward.moments
@@ -101,7 +102,7 @@ class Collector:
         horizon = await self._writer.run(partial(_move_horizon, window_s=window_s))
         tuples = attributes = 0
         while True:
-            removed = await self._writer.run(partial(_remove, horizon=horizon, limit=self._rows_per_step))
+            removed = await self._writer.run(partial(_remove, limit=self._rows_per_step))
             tuples += removed.tuples
             attributes += removed.attributes
             if max(removed) < self._rows_per_step:
@@ -146,14 +147,13 @@ async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> S
     return horizon
 
 
-async def _remove(connection: asyncpg.Connection, *, horizon: Snapshot, limit: int) -> _CollectedRows:
-    """Remove some of the rows that no snapshot from the horizon on can see.
-
-    The horizon must be committed.
-    """
+async def _remove(connection: asyncpg.Connection, *, limit: int) -> _CollectedRows:
+    """Remove some of the rows that no snapshot from the horizon on can see."""
     if not await connection.fetchval(_TRY_LOCK):
         return _NOTHING
-    wire = wire_of(horizon)
+    # Each step reads the horizon again, since a failover may have lost its move.
+    wire = await connection.fetchval(_READ_HORIZON)
+    horizon = snapshot_of(wire)
     await connection.execute(_FORGET_DELETIONS, wire)
     return _CollectedRows(
         tuples=_count(await connection.execute(_REMOVE_TUPLES, wire, limit)),

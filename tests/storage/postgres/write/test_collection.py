@@ -17,7 +17,7 @@ from ringward.storage.postgres.write import collection
 from ringward.storage.postgres.write.collection import Collector
 from ringward.storage.reads import TupleFilter
 from tests.support.patience import PATIENCE_S
-from tests.support.store_examples import head_of, tuples
+from tests.support.store_examples import head_of, tuples, tuples_at
 from tests.support.store_reads import changes_since, commits_of
 from tests.support.writes import delete_from, write_to
 
@@ -243,3 +243,17 @@ async def test_a_collection_cancelled_anywhere_is_finished_by_the_next(
         while await count(raw, "tuples"):  # the lock of a cancelled one is let go of behind him
             await store.collect_garbage(0)
     assert await is_answered(store, await head_of(store))
+
+
+async def test_no_row_is_removed_if_a_failover_has_lost_the_move_of_the_horizon(store, raw, monkeypatch):
+    remove = collection._remove
+
+    async def remove_after_failover(connection, **options):
+        await raw.execute("UPDATE ringward.horizon SET snapshot = '1:1:'")
+        return await remove(connection, **options)
+
+    monkeypatch.setattr(collection, "_remove", remove_after_failover)
+    banned = await write_to(store, "t1", [Changeset(tuples("doc:1#banned@user:1"))])
+    await delete_from(store, "t1", TupleFilter())
+    await store.collect_garbage(0)
+    assert await tuples_at(store, banned) == ["doc:1#banned@user:1"]
