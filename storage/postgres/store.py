@@ -182,12 +182,17 @@ class PostgresStorage:
 
     async def erase(self, erasure: Erasure, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """See Storage."""
-        await self._heads.ensure_usable()
+        await self._heads.read("")
+        timeline = self._heads.timeline
         eraser = SubjectEraser(self._runner, erasure, deletion.xmax - 1 - self._heads.id_offset)
         await eraser.erase_decisions()
         # After a failover that lost the deletion, this server may not have reached its id yet. The erasure's own id is
         # stored then.
         await eraser.erase(author, set_number="id = least(id, $2)")
+        # The erasure took many transactions, of which a new primary may lack some.
+        await self._heads.read("")
+        if self._heads.timeline != timeline:
+            erasure.report.remaining.append("the database failed over or restarted during the erasure; erase again")
 
     async def application_names(self) -> set[str]:
         """Return the application names of the database's sessions, and ``pooler`` if a pooler may hide some.

@@ -3,8 +3,11 @@
 import asyncpg
 import pytest
 
+from ringward.model.erasure import Erasure, SubjectMentions
 from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import decode_snap_token, encode_snap_token
+from ringward.model.tuples import EntityRef
+from ringward.storage.history.erasure import SubjectEraser
 from ringward.storage.postgres.admin.migrating import Migrations
 from ringward.storage.postgres.admin.repair import Repair
 from ringward.storage.postgres.settings import PostgresSettings
@@ -89,3 +92,10 @@ async def test_the_migration_adds_nothing_that_a_clean_restore_of_an_older_dump_
     await migrations.down(6)
     assert await other.fetchval(objects) == before
     await migrations.up()
+
+
+async def test_an_erasure_that_spans_two_timelines_is_reported_as_incomplete(store, other, monkeypatch):
+    monkeypatch.setattr(SubjectEraser, "erase_decisions", lambda _: other.execute(NEW_TIMELINE))
+    erasure = Erasure("t1", SubjectMentions(EntityRef("user", "zoe")))
+    await store.erase(erasure, await write_to(store, "t1", []))
+    assert "erase again" in "".join(erasure.report.remaining)
