@@ -52,3 +52,19 @@ async def test_a_follower_gets_the_records_within_its_limit_and_then_only_new_on
         await log.write([record("late", age_s=60), record("d", age_s=0)])
         assert await ids_until_heartbeat(decisions) == ["late", "d"]
         assert await ids_until_heartbeat(decisions) == []
+
+
+async def test_a_follower_that_was_held_up_gets_the_records_from_that_time(monkeypatch):
+    class LaterClock(datetime):
+        @classmethod
+        def now(cls, zone):
+            return datetime.now(zone) + timedelta(seconds=2 * NEVER_S)
+
+    monkeypatch.setattr(table, "_POLL_S", 0)
+    log = table.DecisionTable(MemoryRows(), keep_s=NEVER_S)
+    async with aclosing(log.search(DecisionQuery("t1", follows=True))) as decisions:
+        assert await ids_until_heartbeat(decisions) == []
+        await log.write([record("meanwhile", age_s=0)])
+        monkeypatch.setattr(table, "datetime", LaterClock)
+        assert await ids_until_heartbeat(decisions) == ["meanwhile"]
+        assert await ids_until_heartbeat(decisions) == []

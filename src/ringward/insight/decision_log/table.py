@@ -79,10 +79,11 @@ class DecisionTable:
         """Yield the matching records, as ``DecisionSearch`` describes."""
         place: RecordPlace | None = None  # the time and id of the last record read
         recent: dict[str, datetime] = {}  # the time of each record that a poll must not send, by id
+        read_at = datetime.now(UTC)  # when the last read began
         if query.limit:
             # The first poll must not send what the limit excludes. Note those records before reading the newest, so
             # that one that is written in between is not lost.
-            recent = await self._recent_times(query) if query.follows else {}
+            recent = await self._recent_times(query, read_at) if query.follows else {}
             rows = await self._rows.read_newest(query)
             for place, text in rows:
                 time, record_id = place
@@ -99,8 +100,9 @@ class DecisionTable:
             yield None
             await asyncio.sleep(_POLL_S)
             # Nodes write their records late and out of order. So each poll reads the last seconds again, and skips the
-            # records that were already sent.
-            begin = datetime.now(UTC) - timedelta(seconds=_LATE_S)
+            # records that were already sent. They count from the last read, which a failover may have held up.
+            begin = read_at - timedelta(seconds=_LATE_S)
+            read_at = datetime.now(UTC)
             recent = {record_id: time for record_id, time in recent.items() if time >= begin}
             place = (begin, "")
             while rows := await self._rows.read(query, place, _PER_PAGE):
@@ -122,10 +124,10 @@ class DecisionTable:
                     log.info("removed old decisions", records=removed)
             await asyncio.sleep(_BETWEEN_REMOVALS_S)
 
-    async def _recent_times(self, query: DecisionQuery) -> dict[str, datetime]:
-        """Return the time of each record that a poll would read now, by id."""
+    async def _recent_times(self, query: DecisionQuery, read_at: datetime) -> dict[str, datetime]:
+        """Return the time of each record that the first poll would read, by id."""
         times: dict[str, datetime] = {}
-        place = (datetime.now(UTC) - timedelta(seconds=_LATE_S), "")
+        place = (read_at - timedelta(seconds=_LATE_S), "")
         while rows := await self._rows.read(query, place, _PER_PAGE):
             times.update((record_id, time) for (time, record_id), _ in rows)
             place, _ = rows[-1]
