@@ -122,6 +122,19 @@ _LOOP = PanelRow(
             ),
         ),
         Panel(
+            "Full collections in the last hour",
+            "A few while a node grows to its working size, then none.",
+            "Again and again: each pauses the node. See whether they free memory.",
+            (PanelQuery("increase(ringward_memory_collections_total{<nodes>}[1h])", "{{instance}}"),),
+        ),
+        Panel(
+            "Memory that they freed in the last hour",
+            "Close to none: calls free their memory when they end.",
+            "Tens of megabytes each time: some call leaves a reference cycle. Report it.",
+            (PanelQuery("increase(ringward_memory_freed_bytes_total{<nodes>}[1h])", "{{instance}}"),),
+            Unit.BYTES,
+        ),
+        Panel(
             "How it stands with nodes",
             "All serving.",
             "The name says what is the matter; the log says why.",

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from ringward.node.memory import ShortCollections
+from ringward.node.memory import ShortCollections, resident_bytes
 from tests.support.eventually import eventually, wait_until
 
 
@@ -110,3 +110,64 @@ async def test_a_collection_leaves_a_tuple_under_construction_alone() -> None:
                 sys.setprofile(None)
                 may_finish.set()
     assert building.result() == tuple(range(100))
+
+
+MIB = 2**20
+
+
+@pytest.mark.slow
+async def test_a_few_large_objects_in_a_cycle_are_freed_and_counted(monkeypatch) -> None:
+    monkeypatch.setattr("ringward.node.memory._POLL_INTERVAL_S", 0.01)
+    size = 100 * MIB + resident_bytes() // 2
+    async with ShortCollections() as collections:
+        for number in (1, 2):
+            heavy = Ring()
+            heavy.load = b"x" * size
+            gc.collect()
+            del heavy
+            await wait_until(lambda number=number: collections.full_collections == number)
+            assert collections.freed_bytes > 0.9 * number * size
+
+
+class GrowingProcess:
+    """Made-up memory, of which a collection frees only the garbage."""
+
+    def __init__(self, monkeypatch):
+        self.index = self.requests = self.garbage = 0
+        self.estimated_share = 1.0
+        self._polls = 0
+        self.collections = ShortCollections(lambda: round(self.index * self.estimated_share))
+        monkeypatch.setattr("ringward.node.memory._POLL_INTERVAL_S", 0)
+        monkeypatch.setattr("ringward.node.memory._trim", lambda: None)
+        monkeypatch.setattr("ringward.node.memory.resident_bytes", self._resident_bytes)
+        monkeypatch.setattr(self.collections, "_collect_all", lambda: setattr(self, "garbage", 0))
+
+    def _resident_bytes(self):
+        self._polls += 1
+        return 100 * MIB + self.index + self.requests + self.garbage
+
+    async def is_noticed(self):
+        self._polls = 0
+        await wait_until(lambda: self._polls > 2)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("estimated_share", "max_collections"), [(1.0, 0), (0.8, 5)])
+async def test_an_index_that_grows_to_4_gib_causes_few_pauses(monkeypatch, estimated_share, max_collections) -> None:
+    process = GrowingProcess(monkeypatch)
+    process.estimated_share = estimated_share
+    async with process.collections as collections:
+        for process.index in range(0, 4096 * MIB, 64 * MIB):
+            await process.is_noticed()
+        assert collections.full_collections <= max_collections
+        process.garbage = 600 * MIB
+        await process.is_noticed()
+        assert collections.freed_bytes == 600 * MIB
+
+
+async def test_only_the_first_burst_of_large_requests_causes_a_pause(monkeypatch) -> None:
+    process = GrowingProcess(monkeypatch)
+    async with process.collections as collections:
+        for process.requests in [300 * MIB, 0] * 3:
+            await process.is_noticed()
+        assert (collections.full_collections, collections.freed_bytes) == (1, 0)

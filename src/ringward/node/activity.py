@@ -7,16 +7,15 @@ has to compare counts across a restart.
 from __future__ import annotations
 
 import asyncio
-import mmap
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
-from pathlib import Path
 from typing import NamedTuple
 
 from ringward.cluster.invoker.cache import CacheCounts
+from ringward.node.memory import resident_bytes
 from ringward.proto.ringward.v1.inspect_pb2 import CallOutcomes, LoadInterval
 from ringward.telemetry.call_metrics import CallMetrics
 from ringward.telemetry.call_outcomes import CallKind, CallOutcome, kind_of
@@ -36,7 +35,6 @@ MEMORY_STEPS = 120
 """The latest failure is reported for this many."""
 
 _REFUSALS = frozenset({"RESOURCE_EXHAUSTED", "UNAUTHENTICATED", "PERMISSION_DENIED"})
-_STATM = Path("/proc/self/statm")
 
 
 class PeerTraffic(NamedTuple):
@@ -104,7 +102,7 @@ def read_counters(calls: CallMetrics | None, cache: CacheCounts, traffic: PeerTr
         cache_lookups=cache.asked,
         cache_hits=cache.given,
         cpu_s=time.process_time(),
-        memory_bytes=_resident_bytes(),
+        memory_bytes=resident_bytes(),
     )
 
 
@@ -163,11 +161,3 @@ def _between(before: CounterReading, after: CounterReading) -> LoadInterval:
         cpu_s=after.cpu_s - before.cpu_s,
         memory_bytes=after.memory_bytes,
     )
-
-
-def _resident_bytes() -> int:
-    """Return the resident memory of this process, or 0 if it cannot be read."""
-    try:
-        return int(_STATM.read_bytes().split()[1]) * mmap.PAGESIZE
-    except OSError:
-        return 0

@@ -76,6 +76,10 @@ class CheckStack:
         evaluator = Evaluator(TracedReads(storage) if is_traced else storage, indexes, cache)
         return cls(heads, catalog, resolver, indexes, cache, Flights(), evaluator)
 
+    def size_bytes(self) -> int:
+        """Return the estimated memory of the index and the caches."""
+        return self.indexes.size_bytes + self.cache.counts.size_bytes + self.catalog.size_bytes
+
     def invoker(self, router: Router | None = None) -> Invoker:
         """Return an invoker over these parts.
 

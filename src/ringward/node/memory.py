@@ -5,11 +5,21 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import gc
+import mmap
 import sys
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from functools import cache
+from pathlib import Path
 from typing import Self
 
+import structlog
+
+from ringward.text.value_forms import usable_memory_bytes
+
+log = structlog.get_logger(__name__)
+
+_STATM = Path("/proc/self/statm")
 _TRIM_EVERY_S = 5.0
 _THREAD_TURN_S = 0.0002
 
@@ -21,9 +31,19 @@ _POLL_INTERVAL_S = 0.1
 A full cache frees an object for each new one, so Python's count of new objects stands still while they pile up.
 """
 
-_POLLS_PER_COUNT = 50  # polls between two tests of whether a full collection is due
+_POLLS_PER_COUNT = 50  # polls between two counts of all objects
 
-_MIN_GROWTH = 500_000  # objects; garbage among fewer, at most some 50 MB, is not worth a pause
+_MIN_GROWTH = 500_000  # objects; fewer are not worth a pause, unless they are large
+_MIN_GROWTH_BYTES = 64 * 2**20
+_GROWTH_SHARE = 1 / 8  # of the process's memory
+
+
+def resident_bytes() -> int:
+    """Return the resident memory of this process, or 0 if it cannot be read, as outside Linux."""
+    try:
+        return int(_STATM.read_bytes().split()[1]) * mmap.PAGESIZE
+    except OSError:
+        return 0
 
 
 @asynccontextmanager
@@ -33,16 +53,11 @@ async def memory_trimmed() -> AsyncIterator[None]:
     By itself, glibc keeps free memory between blocks: after four bursts of 3 MB requests a node kept 310 MB, with this
     80 MB.
     """
-    try:
-        trim = ctypes.CDLL(None).malloc_trim
-    except (AttributeError, OSError):
-        yield
-        return
 
     async def keep_trimming() -> None:
         while True:
             await asyncio.sleep(_TRIM_EVERY_S)
-            await asyncio.to_thread(trim, 0)
+            await asyncio.to_thread(_trim)
 
     async with asyncio.TaskGroup() as group:
         trimming = group.create_task(keep_trimming())
@@ -70,10 +85,25 @@ class ShortCollections:
 
     Calls leave no reference cycles, so they free their memory without it, and the long-lived objects are cached
     answers. By default Python scans all of those again and again: for 300 000 objects, that paused the process for 130
-    ms. Here a full collection runs only when the number of objects has doubled, in case they are garbage after all.
+    ms. In case a cycle is left after all, a full collection runs when the number of objects has doubled, or when the
+    memory that the index and the caches don't explain passes a ceiling.
+
+    If that collection frees little, the memory is in use, and the ceiling rises. It never falls, so neither repeated
+    bursts of large requests nor an index that is larger than its estimate cause one pause after another.
+
+    Args:
+        explained_bytes: Returns the estimated memory of the index and the caches.
+
+    Attributes:
+        full_collections: How many ran, not counting the one at the start.
+        freed_bytes: By how much they have lowered the resident memory.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, explained_bytes: Callable[[], int] = lambda: 0) -> None:
+        self.full_collections = 0
+        self.freed_bytes = 0
+        self._explained_bytes = explained_bytes
+        self._ceiling_bytes = 0
         self._kept = 0  # objects after the last full collection
         self._survivors = 0  # objects frozen since then, estimated
 
@@ -81,6 +111,7 @@ class ShortCollections:
         """Run one full collection, and freeze what survives from then on."""
         self._thresholds = gc.get_threshold()
         self._collect_all()
+        self._raise_ceiling()
         gc.set_threshold(_YOUNG_OBJECTS)
         gc.callbacks.append(self._keep_survivors)
         self._watching = asyncio.create_task(self._watch())
@@ -115,12 +146,39 @@ class ShortCollections:
             for _ in range(_POLLS_PER_COUNT):
                 await asyncio.sleep(_POLL_INTERVAL_S)
                 gc.collect(0)
+                if self._is_above_ceiling():
+                    await self._reclaim(self._is_above_ceiling)
             # The estimate includes objects that have since been freed or untracked. So replace it by a real count,
             # which takes a tenth of the time of collecting, and collect only if that count is too high as well.
             if self.is_due:
                 self._survivors = gc.get_freeze_count() - self._kept
             if self.is_due:
-                self._collect_all()
+                await self._reclaim(lambda: self.is_due)
+
+    def _is_above_ceiling(self) -> bool:
+        return resident_bytes() - self._explained_bytes() > self._ceiling_bytes
+
+    def _raise_ceiling(self) -> None:
+        """Leave room for growth above the present use."""
+        resident = resident_bytes()
+        min_room = min(_MIN_GROWTH_BYTES, usable_memory_bytes() * _GROWTH_SHARE)
+        room = round(max(min_room, resident * _GROWTH_SHARE))
+        self._ceiling_bytes = max(self._ceiling_bytes, resident - self._explained_bytes() + room)
+
+    async def _reclaim(self, is_needed: Callable[[], bool]) -> None:
+        """Run a full collection if it is still needed, and count what it frees."""
+        # Memory that is free already must neither cause a pause nor count as freed by it.
+        await asyncio.to_thread(_trim)
+        if not is_needed():
+            return
+        before = resident_bytes()
+        self._collect_all()
+        _trim()
+        freed = max(0, before - resident_bytes())
+        self.full_collections += 1
+        self.freed_bytes += freed
+        self._raise_ceiling()
+        log.info("ran a full collection of Python's garbage", resident_bytes=before, freed_bytes=freed)
 
     def _collect_all(self) -> None:
         gc.unfreeze()
@@ -128,3 +186,17 @@ class ShortCollections:
         gc.freeze()
         self._kept = gc.get_freeze_count()
         self._survivors = 0
+
+
+def _trim() -> None:
+    """Return free memory to the system, if glibc allocates it."""
+    if trim := _malloc_trim():
+        trim(0)
+
+
+@cache
+def _malloc_trim() -> Callable[[int], object] | None:
+    try:
+        return ctypes.CDLL(None).malloc_trim
+    except (AttributeError, OSError):
+        return None

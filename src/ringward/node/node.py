@@ -56,6 +56,7 @@ from ringward.node.erasure import NodeLogEraser, announcing_log, new_node_name
 from ringward.node.exporting import ExportQueues, logs_sent, opened_tracer
 from ringward.node.housekeeping import CollectionCounts, garbage_collected, remove_old_history
 from ringward.node.load import LoadReporter
+from ringward.node.memory import ShortCollections
 from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.operating import measurements_of, measuring, operations_served, profiles_served
 from ringward.node.overview.description import describe_single_node
@@ -85,6 +86,7 @@ class Node:
         operations_url: Where metrics and health are served.
         reopen_decision_log: See ``DecisionFile.reopen``; None unless the log is a file.
         host: What the listeners are bound to; empty for every interface.
+        collector: Takes over Python's garbage collector if it is entered, which only the owner of the process may do.
     """
 
     grpc_address: str
@@ -99,6 +101,7 @@ class Node:
     reopen_decision_log: Callable[[], None] | None = None
     console_url: str = ""
     host: str = ""
+    collector: ShortCollections = field(default_factory=ShortCollections)
 
     async def serve_until(self, stop: asyncio.Event) -> None:
         """Wait until the event is set or the node is drained, then report NOT_SERVING so that no new calls come."""
@@ -211,8 +214,9 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         if retention_s := settings.database.history_retention_s:
             background.append(partial(remove_old_history, storage, retention_s))
         collections = CollectionCounts()
+        collector = ShortCollections(check_stack.size_bytes)
         parts = MeasuredParts(
-            storage, check_stack, admission, tails, collections, health, host, tls, cluster, export_queues
+            storage, check_stack, admission, tails, collections, health, host, tls, cluster, export_queues, collector
         )
         # The order matters. The node joins and warms up before it listens for clients. At the end, in reverse, it
         # announces its leave and drains, ends the streams, stops the listeners, and only then closes the peer port.
@@ -244,6 +248,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
                 reopen_decision_log=decisions.file.reopen if decisions.file else None,
                 console_url=f"{rest_host.url}/console" if rest_host and settings.http and settings.http.console else "",
                 host=settings.host,
+                collector=collector,
             )
 
 

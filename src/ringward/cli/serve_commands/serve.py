@@ -26,7 +26,7 @@ from ringward.cli.serve_commands.stdin import on_end_of_stdin
 from ringward.cli.terminal import give_up, require_unix, say, takes_colour
 from ringward.config.loading import Configuration, InvalidConfiguration, node_settings
 from ringward.config.security_checks import open_to_all
-from ringward.node.memory import ShortCollections, memory_trimmed, short_thread_turns
+from ringward.node.memory import memory_trimmed, short_thread_turns
 from ringward.node.node import Node, open_node
 from ringward.node.settings import NodeSettings
 from ringward.schema.rules.cel_library import HAS_CEL, NO_CEL
@@ -170,7 +170,7 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
             metrics=node.operations_url or "not served",
             listens=node.host or "every interface",
         )
-        async with memory_trimmed(), ShortCollections():
+        async with memory_trimmed(), node.collector:
             with short_thread_turns():
                 await node.serve_until(stop)
     log.info("node stopped")

@@ -12,6 +12,7 @@ from ringward.api.health import Health, NodeStatus
 from ringward.api.tls import ListenerTls
 from ringward.cluster.watch.tails import Tails
 from ringward.node.exporting import ExportQueues
+from ringward.node.memory import ShortCollections
 from ringward.node.metrics.calls import declare_admission, declare_calls, declare_checks
 from ringward.node.metrics.cluster import declare_cluster
 from ringward.node.metrics.measurements import Measurements, ReadLag
@@ -46,6 +47,7 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
     declare_watching(metrics, parts.tails)
     declare_health(metrics, parts.health)
     declare_loop(metrics, measured.lags_s)
+    declare_memory(metrics, parts.collector)
     declare_listeners(metrics, parts.host, parts.tls)
     declare_telemetry(metrics, parts.export_queues, _lines_lost)
     declare_build(
@@ -103,6 +105,20 @@ def declare_loop(metrics: Metrics, lags_s: Histogram) -> None:
     """Declare the metrics of the event loop."""
     metrics.histogram("ringward_event_loop_lag_seconds", "Delay of the event loop.", lambda: lags_s)
     metrics.gauge("ringward_event_loop_tasks", "Tasks of the event loop.", lambda: len(asyncio.all_tasks()))
+
+
+def declare_memory(metrics: Metrics, collector: ShortCollections) -> None:
+    """Declare the metrics of Python's garbage collector."""
+    metrics.counter(
+        "ringward_memory_collections_total",
+        "Full collections of Python's garbage, each of which pauses the node.",
+        lambda: collector.full_collections,
+    )
+    metrics.counter(
+        "ringward_memory_freed_bytes_total",
+        "Resident memory that full collections freed.",
+        lambda: collector.freed_bytes,
+    )
 
 
 def declare_build(metrics: Metrics, *, version: str, transport: str, zone: str) -> None:

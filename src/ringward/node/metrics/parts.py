@@ -18,6 +18,7 @@ from ringward.node.check_stack import CheckStack
 from ringward.node.cluster import Cluster
 from ringward.node.exporting import ExportQueues
 from ringward.node.housekeeping import CollectionCounts
+from ringward.node.memory import ShortCollections
 from ringward.storage.base import Storage
 
 
@@ -39,3 +40,4 @@ class MeasuredParts:
     tls: Mapping[str, ListenerTls]
     cluster: Cluster | None
     export_queues: ExportQueues
+    collector: ShortCollections
