@@ -130,10 +130,10 @@ class RuleRuns:
             try:
                 result = self._run(rule, values)
             except AuthzError as error:
-                result = error
+                result = error.copy()
             self._results[call] = result
         if isinstance(result, AuthzError):
-            raise result
+            raise result.copy()
         return result
 
     def _run(self, rule: Rule, values: Mapping[str, PlainValue]) -> bool:

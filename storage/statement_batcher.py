@@ -31,14 +31,14 @@ class _BatchWaiter(Generic[Q, A]):
     """The questions of one queued caller.
 
     Attributes:
-        outcome: Resolves to the answers, or to ``_LEAD`` if this caller is to run the next statement.
+        outcome: Resolves to the answers, to an error, or to ``_LEAD`` if this caller is to run the next statement.
     """
 
     __slots__ = ("outcome", "questions")
 
     def __init__(self, questions: Sequence[Q]) -> None:
         self.questions = questions
-        self.outcome: asyncio.Future[Sequence[A] | _BatchLeader | None] = asyncio.get_running_loop().create_future()
+        self.outcome: asyncio.Future[Sequence[A] | AuthzError | _BatchLeader | None] = asyncio.Future()
 
 
 class _BatchLeader:
@@ -95,6 +95,8 @@ class StatementBatcher(Generic[Q, A]):
         except asyncio.CancelledError:
             self._leave(waiter)
             raise
+        if isinstance(outcome, AuthzError):
+            raise outcome.copy()
         return await self._lead(questions) if isinstance(outcome, _BatchLeader) else outcome
 
     async def _lead(self, questions: Sequence[Q]) -> Sequence[A] | None:
@@ -104,7 +106,7 @@ class StatementBatcher(Generic[Q, A]):
             answers = await self._ask([*questions, *(one for waiter in batch for one in waiter.questions)])
         except AuthzError as error:
             for waiter in _still_waiting(batch):
-                waiter.outcome.set_exception(error)
+                waiter.outcome.set_result(error.copy())
             raise
         except BaseException:
             # The leader was cancelled, or failed for a reason that is not the store's. Its batch goes back to the front
@@ -168,7 +170,7 @@ class StatementBatcher(Generic[Q, A]):
         if waiter in self._queue:
             self._queue.remove(waiter)
         outcome = waiter.outcome
-        if outcome.done() and not outcome.cancelled() and outcome.exception() is None and outcome.result() is _LEAD:
+        if outcome.done() and not outcome.cancelled() and outcome.result() is _LEAD:
             # The caller got the lead just before it was cancelled. Unless that is passed on, the queue would stall.
             self._is_leader_waiting = False
             self._take_lead_back()

@@ -16,7 +16,7 @@ class SingleFlight(Generic[K, V]):
     """Tracks the evaluations in progress by key, so that callers with equal keys share one.
 
     No task is started: the first caller evaluates, and the others wait for it. If the first caller is cancelled, one of
-    the waiters evaluates instead. All waiters get the same AuthzError, and nothing is kept after the flight. Use it
+    the waiters evaluates instead. Waiters get copies of an AuthzError, and nothing is kept after the flight. Use it
     from one event loop.
 
     Attributes:
@@ -26,7 +26,7 @@ class SingleFlight(Generic[K, V]):
 
     def __init__(self) -> None:
         self.evaluations = self.joined = 0
-        self._flights: dict[K, asyncio.Future[V | None]] = {}
+        self._flights: dict[K, asyncio.Future[V | AuthzError | None]] = {}
 
     async def join(self, key: K, evaluate: Callable[[], Awaitable[V]]) -> V:
         """Return the result of the evaluation in progress for a key, or else run ``evaluate``.
@@ -38,6 +38,8 @@ class SingleFlight(Generic[K, V]):
         while (flight := self._flights.get(key)) is not None:
             # Without the shield, cancelling one waiter would cancel the future that all of them share.
             found = await asyncio.shield(flight)
+            if isinstance(found, AuthzError):
+                raise found.copy()
             if found is not None:
                 return found
         return await self._run_flight(key, evaluate)
@@ -48,8 +50,7 @@ class SingleFlight(Generic[K, V]):
         try:
             found = await evaluate()
         except AuthzError as error:
-            flight.set_exception(error)
-            flight.exception()  # marks it as retrieved: there may be no waiter
+            flight.set_result(error.copy())
             raise
         except BaseException:
             # A cancellation or a bug concerns only this caller. None makes the waiters try again.

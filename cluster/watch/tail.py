@@ -142,11 +142,9 @@ class Tail(Generic[T]):
             self.position = ahead
             self.catch_ups += 1
             self.behind_since_s = None
-            try:
-                async with asyncio.timeout(self._refresh_s):
-                    await self._storage.feed.wait_for_commit(self.tenant, self.position)
+            if await self._wait_for_commit():
                 self.behind_since_s = asyncio.get_running_loop().time()
-            except TimeoutError:
+            else:
                 ahead = (await self._storage.head(self.tenant)).snapshot
 
     def limit(self, max_bytes: int) -> None:
@@ -157,6 +155,15 @@ class Tail(Generic[T]):
             self._size_bytes -= gone.size_bytes
             self.base = gone.snapshot
             self.first += 1
+
+    async def _wait_for_commit(self) -> bool:
+        """Wait for a commit until the next refresh is due, and return whether there may be one."""
+        try:
+            async with asyncio.timeout(self._refresh_s):
+                await self._storage.feed.wait_for_commit(self.tenant, self.position)
+        except TimeoutError:
+            return False
+        return True
 
     def _keep(self, entry: TailEntry[T]) -> None:
         self._entries.append(entry)

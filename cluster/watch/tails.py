@@ -10,7 +10,7 @@ from typing import Generic, TypeVar
 
 from ringward.cluster.task_group import task_group
 from ringward.cluster.watch.tail import ChangeCursor, Tail
-from ringward.model.errors import SnapshotExpired, Unavailable
+from ringward.model.errors import AuthzError, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Commit, Storage
 
@@ -120,7 +120,7 @@ class Tails(Generic[T]):
                 await self._storage.feed.commits_since(tenant, tail.position, 1)
             except SnapshotExpired as error:
                 self._stop(tail)
-                tail.fail(error)
+                tail.fail(error.copy())
 
     def _tail_of(self, tenant: str, head: Snapshot) -> Tail[T]:
         if self._group is None:
@@ -154,7 +154,7 @@ class Tails(Generic[T]):
             await tail.run()
         except Exception as failure:  # each follower raises it in its own call
             self._forget(tail)
-            tail.fail(failure)
+            tail.fail(failure.copy() if isinstance(failure, AuthzError) else failure)
 
     def _stop(self, tail: Tail[T]) -> None:
         task = self._forget(tail)

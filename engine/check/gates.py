@@ -108,7 +108,7 @@ class Gate:
     def fail(self, error: AuthzError) -> None:
         """Decide the gate as FAILED with an error of its own."""
         if self.outcome is None:
-            self.error = error
+            self.error = error.copy()  # its traceback refers to this gate
             self.settle(FAILED)
 
     def settle(self, outcome: Outcome, decider: Gate | None = None) -> None:

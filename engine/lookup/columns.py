@@ -228,7 +228,7 @@ class ColumnCandidates:
                         timed.pairs = None
                         break
         except AuthzError as error:
-            return error
+            return error.copy()
         finally:
             timed.scan = None
         timed.newest = self._snapshot
@@ -250,7 +250,7 @@ class ColumnCandidates:
                 tracker.record(page.versions(), since=gap.since)
                 await give_way()
         except AuthzError as error:
-            return error
+            return error.copy()
         finally:
             tracker.reading = None
         if pages is None:
@@ -266,7 +266,7 @@ class ColumnCandidates:
         except AuthzError as error:
             # Don't cache the failure: the next filter scans again.
             self._tracker.several.pop(relation, None)
-            return error
+            return error.copy()
 
     async def _scan_several(self, relation: TypedRelation, snapshot: Snapshot) -> Set[str]:
         found: set[str] = set()

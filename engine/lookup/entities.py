@@ -8,12 +8,13 @@ long the list is.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import chain
 
 from ringward.engine.check.check import check
 from ringward.engine.decisions import CheckMemory
 from ringward.engine.lookup.candidates import CandidateSources, KnownIds
-from ringward.engine.lookup.closure import MAX_IDS, Closure
+from ringward.engine.lookup.closure import MAX_IDS, Closure, ListIds
 from ringward.engine.lookup.paging import IDS_PER_PART, Window, WindowCache, candidate_parts
 from ringward.engine.lookup.reverse_expand import (
     IntermediateSet,
@@ -114,6 +115,8 @@ class EntitySearch:
         self._memory = memory
         self._about = about
         self.overlay = overlay_of(request.context, plan.schema)
+        # Not a method: the windows keep it, and a reference back to the search would be a cycle.
+        self.list_ids: ListIds = partial(_list_ids, reader, request.tenant, snapshot)
         self._windows: Windows | GivenWindows | None = None
 
     async def window(self, beyond: str, about: int) -> Window:
@@ -206,13 +209,14 @@ class EntitySearch:
             decided.unsure.update(found for found, answer in answers.items() if isinstance(answer.outcome, AuthzError))
         return decided
 
-    async def list_ids(self, listings: Sequence[Listing], beyond: str, about: int) -> Sequence[IdRange]:
-        """See ``closure.ListIds``."""
-        tenant = self.request.tenant
-        await give_way()
-        ranges = await self.reader.list_ids(tenant, self.snapshot, listings, beyond=beyond, about=about)
-        await give_way()
-        return ranges
+
+async def _list_ids(
+    reader: GraphReader, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], beyond: str, about: int
+) -> Sequence[IdRange]:
+    await give_way()
+    ranges = await reader.list_ids(tenant, snapshot, listings, beyond=beyond, about=about)
+    await give_way()
+    return ranges
 
 
 def _parts(ids: Sequence[str]) -> Iterator[Sequence[str]]:

@@ -155,7 +155,7 @@ class _FilterTranslation:
                     try:
                         found = await self._leaf(expression)
                     except (InvalidRequest, LimitExceeded, NotFound) as error:
-                        found = error
+                        found = error.copy()
             self._done[expression] = found
         return self._done[expression]
 

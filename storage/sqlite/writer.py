@@ -61,8 +61,11 @@ class SqliteWriter:
             raise queue_full(self._max_waiting)
         job = self._thread.submit(self._transact, work, publish)
         job.add_done_callback(lambda _: self._slots.release())
-        with waiting_for("store"):
-            return await asyncio.wrap_future(job)
+        try:
+            with waiting_for("store"):
+                return await asyncio.wrap_future(job)
+        finally:
+            del job  # it holds the error, whose traceback holds this frame
 
     async def rewrite_file(self) -> None:
         """Rebuild the file and empty its log, so that no bytes of deleted rows are left.

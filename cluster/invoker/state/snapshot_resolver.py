@@ -254,7 +254,7 @@ class SnapshotResolver:
                         # Don't raise yet: with a token and a schema version, the request can do without a head.
                         # Otherwise the rules raise this error.
                         read = ()
-                        outcomes["head_error"] = error
+                        outcomes["head_error"] = error.copy()
                     # Without a new head, look the tenant up again: another read may have replaced or dropped it.
                     tenant = read[0] if read else heads.known(name)
                     is_fresh = bool(read)

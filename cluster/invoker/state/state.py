@@ -462,7 +462,7 @@ def _missing_head(wanted: StateRequest, known: Known) -> Missing:
     Only a call without a fallback waits for a lost writer.
     """
     if known.head_error is not None:
-        raise known.head_error
+        raise known.head_error.copy()
     # An owner refuses at once, so that the called node can answer instead.
     if wanted.terms is not None and known.is_writer_lost:
         raise Unavailable("it cannot reach the writer")

@@ -134,5 +134,5 @@ class CheckAnswer:
     def verdict(self) -> Verdict:
         """Return the verdict, or raise the error that prevented one."""
         if isinstance(self.outcome, AuthzError):
-            raise self.outcome
+            raise self.outcome.copy()
         return self.outcome

@@ -28,7 +28,9 @@ is sent to clients. ``api/errors.py`` maps each error to a gRPC and an HTTP stat
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import IntEnum
+from typing import Self
 
 
 class ErrorCode(IntEnum):
@@ -91,6 +93,15 @@ class AuthzError(Exception):
         super().__init__(message)
         self.code = code
 
+    def copy(self) -> Self:
+        """Return a copy without traceback or cause.
+
+        Code that stores an error raises copies of it, since the traceback would lead back to where it is stored.
+        """
+        copy = type(self).__new__(type(self), *self.args)
+        vars(copy).update(vars(self))
+        return copy
+
 
 class InvalidRequest(AuthzError):
     """The request cannot be served as it is, whatever the state of the data."""
@@ -108,7 +119,6 @@ class InvalidSchema(InvalidRequest):
         message: The wording for clients of the API, which rely on it and on ``hint``.
         summary: The wording for people. Defaults to ``message``.
         advice: The hint for people. Defaults to ``hint``.
-        faults: All errors that were found, including this one.
         file: The user's file that contains the text, if known.
         place: The position in that file, as ``file:line``. The text may be only a part of the file.
     """
@@ -135,7 +145,18 @@ class InvalidSchema(InvalidRequest):
         self.hint = hint
         self.summary = summary or message
         self.advice = hint if advice is None else advice
-        self.faults = [self]
+        self._faults: Sequence[InvalidSchema] = ()
+
+    @property
+    def faults(self) -> Sequence[InvalidSchema]:
+        """All errors that were found, including the one that this reports."""
+        return self._faults or [self]
+
+    def with_faults(self, faults: Sequence[InvalidSchema]) -> InvalidSchema:
+        """Return a copy that has these ``faults``; an error that listed itself would be a reference cycle."""
+        copy = self.copy()
+        copy._faults = faults  # noqa: SLF001 - of this class
+        return copy
 
     def explain(self, *, plainly: bool = False) -> str:
         """Return several lines: the message, the source line with a caret, and the hint.
@@ -252,3 +273,18 @@ class RulesUnavailable(Misconfigured):
 
     It is not NotServed, because clients take UNIMPLEMENTED for an earlier release and skip or replace the call.
     """
+
+
+def drop_tracebacks(error: BaseException) -> None:
+    """Remove the tracebacks of an error that has been handled, and those of its causes.
+
+    A traceback keeps the variables of all its frames. If one of them leads to the error, as a future or a list of
+    results does, that is a reference cycle, and only a full garbage collection would free the call's memory.
+    """
+    chain = [error]
+    for each in chain:
+        each.__traceback__ = None
+        members = each.exceptions if isinstance(each, BaseExceptionGroup) else ()
+        for cause in (each.__cause__, each.__context__, *members):
+            if cause is not None and cause not in chain:
+                chain.append(cause)

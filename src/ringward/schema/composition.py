@@ -75,7 +75,7 @@ class SchemaFile:
 
     def claim(self, error: InvalidSchema) -> InvalidSchema:
         """Set this file as the location of an error and all its faults, and return the error."""
-        for each in error.faults:
+        for each in (error, *error.faults):
             each.file = self.name
             each.place = self.place(each.line)
         return error

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from itertools import groupby
 from typing import Self
 
-from ringward.model.errors import AuthzError, ErrorCode, InvalidSchema
+from ringward.model.errors import AuthzError, ErrorCode, InvalidSchema, drop_tracebacks
 from ringward.text.escapes import one_line
 
 MAX_FAULTS = 50
@@ -39,7 +39,9 @@ class Faults:
 
         Raises InvalidSchema once the limit is reached, and at every call after that.
         """
-        self.found += errors[: self._limit - len(self.found)]
+        for error in errors[: self._limit - len(self.found)]:
+            drop_tracebacks(error)
+            self.found.append(error)
         if len(self.found) == self._limit:
             raise combined(self.found) from None
 
@@ -64,8 +66,7 @@ def combined(errors: Sequence[InvalidSchema]) -> InvalidSchema:
         note.file = last.file
         note.place = last.place
         faults.append(note)
-    errors[0].faults = faults
-    return errors[0]
+    return errors[0].with_faults(faults)
 
 
 def schema_problems(error: InvalidSchema, source: str = "") -> list[str]:

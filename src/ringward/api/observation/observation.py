@@ -5,6 +5,7 @@ Metrics and traces hook in here, so they also see refused calls, streams, and ca
 
 from __future__ import annotations
 
+from asyncio import CancelledError
 from collections.abc import Callable, Sequence
 from contextvars import Context
 from enum import Enum
@@ -16,6 +17,7 @@ from typing import Protocol, Self, cast
 from grpc import StatusCode
 
 from ringward.model.current_call import CurrentCall, RequestIds, set_call
+from ringward.model.errors import drop_tracebacks
 
 Ended = Callable[[str, Exception | None, float], None]
 """Called once at the end of a call, with the name of its gRPC status (``OK`` too), its error, and its seconds.
@@ -238,6 +240,9 @@ class CallRecord:
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         self.end("OK" if kind is None else "CANCELLED")
+        # A cancelled task keeps this error, and a timeout or a task group in its frames keeps the task.
+        if isinstance(error, CancelledError):
+            drop_tracebacks(error)
 
     def end(self, code: str) -> None:
         """Report the end of the call with this status, unless ``failed`` has set another.
@@ -246,15 +251,14 @@ class CallRecord:
         """
         left = self._observers_left
         error = self._error
-        # Break a reference cycle: the frames of the error's traceback refer to this record.
         self._error = None
-        if left is None:
-            return
         code = self._code or code
         taken_s = perf_counter() - self.began_s
         while left is not None:
             ended, left = left
             ended(code, error, taken_s)
+        if error is not None:
+            drop_tracebacks(error)
 
     def failed(self, code: StatusCode, error: Exception | None = None) -> None:
         """Record the status that the client gets instead of OK."""

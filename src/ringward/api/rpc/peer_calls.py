@@ -38,7 +38,7 @@ from ringward.model.current_call import (
     set_call,
     set_wants_reasons,
 )
-from ringward.model.errors import AuthzError, LimitExceeded
+from ringward.model.errors import AuthzError, LimitExceeded, drop_tracebacks
 from ringward.model.lookup import PageOf
 from ringward.proto.base.v1 import service_pb2 as public
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
@@ -231,6 +231,7 @@ class _IncomingCall(BatchedCall):
         details = pb.AnswerDetails(refusal=refusal)
         if not isinstance(error, LimitExceeded):
             details.cause = details.CAUSE_REQUEST if isinstance(error, REQUEST_ERRORS) else details.CAUSE_FAILURE
+        drop_tracebacks(error)
         self._end(b"", details)
 
     def _end(self, response: bytes, details: pb.AnswerDetails | None) -> None:

@@ -140,7 +140,7 @@ class Replayer:
         try:
             (answer,) = await check(memory, at.plan, at.snapshot, request, memory=memory)
         except LimitExceeded as error:
-            return ReplayedCheck(error, is_at_present=False)
+            return ReplayedCheck(error.copy(), is_at_present=False)
         if has_masked_rules and isinstance(answer.outcome, AuthzError):
             # Only the first failure is reported, so any failure of a defined member may hide that of a masked rule.
             member = (one.question.entity.type, one.question.permission)
@@ -160,7 +160,7 @@ class Replayer:
                 resolved = await self._invoker.resolver.resolve(StateRequest(tenant, schema_version=version))
                 plans[version] = resolved.state.schema_version, resolved.plan
             except NotFound as error:
-                plans[version] = error
+                plans[version] = error.copy()
         return plans
 
     def _readable(self, snap_token: str) -> str:
