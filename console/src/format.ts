@@ -21,19 +21,16 @@ export function factText({ tuple, attribute }: Fact): string {
   return `${entityText(attribute.entity)}$${attribute.attribute} = ${JSON.stringify(attribute.value.data)}`;
 }
 
-const TIME = new Intl.DateTimeFormat(undefined, {
-  year: "numeric",
-  month: "short",
-  day: "numeric",
-  hour: "2-digit",
-  minute: "2-digit",
-  second: "2-digit",
-  hourCycle: "h23",
-  timeZoneName: "short",
-});
-
-/** In the viewer's time zone, which it names. */
-export const timeText = (time: string) => TIME.format(new Date(time));
+/** In the viewer's time zone, with all decimals, so that "As of" and the commands take it for the same instant. */
+export function timeText(time: string): string {
+  const date = new Date(time);
+  const offsetMs = -date.getTimezoneOffset() * 60_000;
+  const [local = ""] = new Date(date.getTime() + offsetMs).toISOString().split(".");
+  const fraction = /\.\d+/.exec(time)?.[0] ?? "";
+  const offset = new Date(Math.abs(offsetMs)).toISOString().slice(11, 16);
+  const zone = offsetMs === 0 ? " UTC" : `${offsetMs < 0 ? "-" : "+"}${offset}`;
+  return local.replace("T", " ") + fraction + zone;
+}
 
 export const numberText = (value: number | string, digits = 0) =>
   Number(value).toLocaleString(undefined, { maximumFractionDigits: digits });

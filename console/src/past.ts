@@ -11,6 +11,8 @@ const ROUTES = {
 };
 
 const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(?:(:\d\d)(\.\d{1,9})?)?(Z| UTC|[+-]\d\d:\d\d)$/;
+const MONTHS = "JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC".split(" ");
+const TIME_OF_EXPLANATION = /^(\d\d?) ([A-Z]{3}) (\d{4})(?: (\d\d:\d\d)(:\d\d)? UTC)?$/;
 const BASE64 = /^(?:[A-Za-z\d+/]{4})*[A-Za-z\d+/]{2}(?:[A-Za-z\d+/]{2}|[A-Za-z\d+/]=|==)$/;
 
 /** Where a question is asked. asOf: a time or a snap token; without one, the present. */
@@ -55,7 +57,7 @@ export async function versionAt(scope: Scope, signal: AbortSignal): Promise<stri
 /** Reads the field "As of". Throws an ApiError unless it has the form of a time with its zone, or of a snap token. */
 export function parseAsOf(text: string): { time: string } | { snap_token: string } {
   if (BASE64.test(text)) return { snap_token: text };
-  const [, day, minute, second = ":00", fraction = "", zone = ""] = TIME.exec(text.toUpperCase()) ?? [];
+  const [, day, minute, second = ":00", fraction = "", zone = ""] = TIME.exec(endOfRounded(text.toUpperCase())) ?? [];
   const local = `${day}T${minute}${second}`;
   // The text is passed on, since a Date would drop the microseconds.
   const time = local + fraction + zone.replace(" UTC", "Z");
@@ -66,6 +68,14 @@ export function parseAsOf(text: string): { time: string } | { snap_token: string
     Status.invalid,
     `Write "As of" as a time with its zone, such as 2026-05-31T17:00Z or 2026-05-31T19:00+02:00, or as a snap token, not as "${text}".`,
   );
+}
+
+/** The commands `explain` and `schema list` round their times down. Returns the end of such a time, else the text. */
+function endOfRounded(text: string): string {
+  const [, day, month = "", year, minute = "23:59", second = ":59"] = TIME_OF_EXPLANATION.exec(text) ?? [];
+  if (!day) return text.replace(/ \+0000 UTC$/, ".999999Z");
+  const date = [year, MONTHS.indexOf(month) + 1, day].map((part) => String(part).padStart(2, "0")).join("-");
+  return `${date}T${minute}${second}.999999Z`;
 }
 
 /** NOT_FOUND is also the status for a permission that the schema lacks. */

@@ -138,7 +138,7 @@ async def test_days_and_times_are_in_the_zone_of_the_viewer(show, page):
     assert (body["since"], body["until"]) == ("2026-03-08T05:00:00.000Z", "2026-03-09T03:59:59.999999Z")
     await expect(page.get_by_role("group", name="Days (America/New York)")).to_be_visible()
     await show("history")
-    await expect(page.locator("time").first).to_have_text(re.compile(r" E[SD]T$"))
+    await expect(page.locator("time").first).to_have_text(re.compile(r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+-0[45]:00$"))
 
 
 async def test_bad_filters_in_the_address_are_refused(show, page):

@@ -152,6 +152,8 @@ async def test_a_time_may_have_any_zone_and_keeps_its_microseconds(show, page, e
     for typed, time in {
         "2020-05-31 19:00+02:00": "2020-05-31T19:00:00+02:00",
         "2020-05-31t17:00:01.000002 utc": "2020-05-31T17:00:01.000002Z",
+        "2020-05-31 17:00:01 +0000 UTC": "2020-05-31T17:00:01.999999Z",
+        "3 May 2020 17:00 UTC": "2020-05-03T17:00:59.999999Z",
     }.items():
         async with page.expect_request(lambda request: '"explain"' in (request.post_data or "")) as sent:
             await show(earlier.at(WHY, typed), "admin")
