@@ -7,7 +7,7 @@ UPDATE.
 Every id is lowered by the same number, and ``ringward.horizon.id_offset`` grows by it. Nodes add the offset to the ids
 that callers see, so snap tokens keep their meaning. Ids that would become too low belong to the oldest row versions.
 They become the lowest id, which every snapshot sees, and the horizon moves past them. The stored moments are
-replaced by one for the new horizon, from which ``read/times.py`` finds the later states.
+removed. The repair then adds one for the new horizon, from which ``read/times.py`` finds the later states.
 """
 
 from __future__ import annotations
@@ -44,6 +44,12 @@ SELECT id_offset >= 0 AND (
 _READ_HORIZON = f"SELECT snapshot, id_offset, mark FROM {HORIZON}"  # noqa: S608 - a constant
 _REPLACE_HORIZON = "INSERT INTO ringward.horizon VALUES (DEFAULT, $1, DEFAULT, $2, $3)"  # by position, as HORIZON
 
+LACKS_FIRST_MOMENT = """id_offset > 0 AND NOT EXISTS (
+    SELECT FROM ringward.moments
+    WHERE snapshot::text = horizon.snapshot::text OR pg_snapshot_xmax(snapshot) < pg_snapshot_xmax(horizon.snapshot)
+)"""
+"""SQL: whether ids were lowered, and no moment reaches back to the row ``horizon``."""
+
 # The moment needs a time by which all that the horizon sees had committed, but the times of removed transactions are
 # unknown. ``witness`` is the first transaction, from the horizon's newest on, that ran beside none of those. Moments
 # are ordered by number, so this one gets the lowest.
@@ -57,12 +63,9 @@ FROM {HORIZON} LEFT JOIN LATERAL (
     WHERE id >= (pg_snapshot_xmax(horizon.snapshot)::text::bigint - 1)::text::xid8 AND '{LOWEST}' < ALL ({CONCURRENT})
     ORDER BY id LIMIT 1
 ) AS witness ON true
-WHERE id_offset > 0 AND NOT EXISTS (
-    SELECT FROM ringward.moments
-    WHERE snapshot::text = horizon.snapshot::text OR pg_snapshot_xmax(snapshot) < pg_snapshot_xmax(horizon.snapshot)
-)
+WHERE {LACKS_FIRST_MOMENT}
 """  # noqa: S608 - constants
-"""SQL: stores the horizon as a moment, if ids were lowered and no moment reaches back to it."""
+"""SQL: stores the horizon as a moment, if that is missing."""
 
 
 async def ensure_owner(connection: asyncpg.Connection) -> None:

@@ -22,7 +22,14 @@ from typing import NamedTuple
 import asyncpg
 
 from ringward.model.errors import DeadlineExceeded, ErrorCode, StorageFailed, Unavailable
-from ringward.storage.postgres.admin.lowering import ADD_FIRST_MOMENT, LOWEST, ensure_owner, lock_tables, lower_ids
+from ringward.storage.postgres.admin.lowering import (
+    ADD_FIRST_MOMENT,
+    LACKS_FIRST_MOMENT,
+    LOWEST,
+    ensure_owner,
+    lock_tables,
+    lower_ids,
+)
 from ringward.storage.postgres.admin.readiness import (
     COUNTER,
     current_step,
@@ -239,6 +246,21 @@ class Repair:
             await connection.execute(";".join([*MAINTENANCE.local_settings(lock_timeout="10s"), ADD_TRIGGERS]))
         return await self.lacking_triggers()
 
+    async def restore_past(self) -> bool:
+        """Let nodes answer for past times after this or an earlier repair has lowered ids; return whether it did.
+
+        Raises as ``examine``.
+        """
+        async with self._connection() as connection:
+            # The migration or the subscription will bring the moment.
+            if await current_step(connection.fetch) < _MIN_STEP_FOR_MOMENT or await connection.fetchval(_FILLING):
+                return False
+            # Ask first, so that a user who may only read can examine a sound database.
+            if not await connection.fetchval(f"SELECT {LACKS_FIRST_MOMENT} FROM {HORIZON}"):  # noqa: S608 - constants
+                return False
+            await connection.execute(ADD_FIRST_MOMENT)
+        return True
+
     async def begin_timeline(self) -> bool:
         """Begin a new timeline for restored rows; return False if that fails.
 
@@ -298,8 +320,6 @@ class Repair:
             if not counter.is_lowering:  # another repair was faster
                 return counter
             await lower_ids(connection, counter.newest_id + MARGIN + 1 - counter.running_from)
-            if await current_step(connection.fetch) >= _MIN_STEP_FOR_MOMENT:  # otherwise the migration will add it
-                await connection.execute(ADD_FIRST_MOMENT)
         await _run_outside_transaction(
             connection, "VACUUM (ANALYZE) ringward.tuples, ringward.attributes, ringward.transactions"
         )

@@ -278,6 +278,15 @@ def test_repair_asks_for_the_migration_before_it_begins_to_lower_ids(server: Pos
     assert (result.exit_code, "at migration 4 of" in result.stderr) == (1, True)
 
 
+@pytest.mark.slow
+def test_repair_restores_the_past_after_an_earlier_one_has_lowered_ids(server: PostgresServer, uri: str) -> None:
+    at = f"--database-uri={uri}"
+    run("migrate", "up", at)
+    server.execute("UPDATE ringward.horizon SET snapshot = '4:4:', id_offset = 9000", uri.rpartition("/")[2])
+    assert run("repair", "datastore", at).output.endswith("repaired the earliest moment for --as-of\n")
+    assert run("repair", "datastore", at).output.endswith("nothing to repair\n")
+
+
 def test_repair_fails_without_tables(uri: str) -> None:
     result = run("repair", "datastore", f"--database-uri={uri}")
     assert result.exit_code == 1

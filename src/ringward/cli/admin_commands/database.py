@@ -250,6 +250,9 @@ async def _repair(work: Repair, *, is_dry: bool, is_verbose: bool) -> None:
         await _repair_counter(work, counter, is_dry=is_dry, is_verbose=is_verbose)
     if tables := await work.fix_sequences(is_dry=is_dry):
         say(f"{'sequences are behind' if is_dry else 'repaired the sequences'}: {', '.join(tables)}")
+    has_restored_past = not is_dry and await work.restore_past()
+    if has_restored_past:
+        say("repaired the earliest moment for --as-of")
     # Rows that were restored into the existing tables need a new timeline, so that nodes recognize snap tokens from
     # after the dump as lost.
     if not is_dry:
@@ -257,10 +260,14 @@ async def _repair(work: Repair, *, is_dry: bool, is_verbose: bool) -> None:
         if not has_timeline:
             advice = "run the repair as their owner, or restart PostgreSQL, so that newer snap tokens count as lost"
             say(f"if the rows were restored into the existing tables, {advice}", style="yellow")
-    if not (counter.is_behind or tables or lacking):
+    if not (counter.is_behind or tables or lacking or has_restored_past):
         say("nothing to repair")
     elif is_dry:
         say("dry run: nothing was changed")
+    await _print_next_steps(work)
+
+
+async def _print_next_steps(work: Repair) -> None:
     if missing := await work.missing_migration():
         say(missing, style="yellow")
     if subscription := await work.filling_subscription():

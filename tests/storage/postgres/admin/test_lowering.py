@@ -156,13 +156,13 @@ async def test_past_moments_are_answered_from_the_oldest_kept_write_on(
             restore(source, target)
     await repair_of(target).run(ignored)
     if is_by_0_6:  # which left no moment; garbage collection may have added some since
-        await run(target, "DELETE FROM ringward.moments")
         async with opened(target.uri("app")) as store:
             await write_to(store, "t2", [Changeset(tuples(ANN))])
             await store.collect_garbage(3600)
         migrations = Migrations(partial(open_connection, PostgresSettings(target.uri("app"))))
         await migrations.down(9)
         await migrations.up()
+    assert await repair_of(target).restore_past() != is_by_0_6
 
     async with opened(target.uri("app")) as store:
         await write_to(store, "t1", [Changeset(tuples_deleted=tuples(BEN))])
