@@ -22,7 +22,7 @@ from ringward.storage.base import HistoryStore, Storage, newest_entry
 from ringward.storage.reads import PageRequest, TupleFilter
 
 MAX_CHANGES = 250_000
-"""The most changes of one undo. The node needs about 1.5 kB of memory for each."""
+"""The most changes of one undo. The node needs 1 to 2 kB of memory for each."""
 
 _DATA_KINDS = frozenset({ItemKind.RELATIONSHIP, ItemKind.ATTRIBUTE})
 _PAGE_SIZE = 400  # a few milliseconds of the event loop
