@@ -243,6 +243,22 @@ def test_a_resumed_copy_repeats_what_was_lost_between_the_runs(site, source):
 
 
 @pytest.mark.extended
+def test_a_copy_does_not_take_an_earlier_deletion_for_its_own(site, source):
+    for node in (source, site.node):
+        command(node, "data", "write", *ROWS)
+    since = command(source, "data", "token").stdout.strip()
+    for row in ROWS[:2]:
+        command(source, "data", "delete", row)
+    with (
+        after_calls("/base.v1.Data/RunBundle", {1: site.lag}),
+        after_calls("/base.v1.Bundle/Write", {2: site.fail_over}),
+    ):
+        resumed = copied(source, site, since, code=2)
+    copied(source, site, resumed)
+    assert rows_of(site.node) == ROWS[2:]
+
+
+@pytest.mark.extended
 def test_a_copy_notices_a_lost_schema(site, source):
     source = client_for(source, "other")
     write_version(source, OLD)

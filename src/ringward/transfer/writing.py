@@ -18,6 +18,7 @@ from ringward.node_access.retries import RetryingCaller
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
+from ringward.transfer.ledger import epoch_of
 from ringward.transfer.source import Writable
 
 _REFUSALS = frozenset({
@@ -130,7 +131,7 @@ class BatchWriter:
             "/base.v1.Bundle/Write", pb.BundleWriteRequest(tenant_id=tenant, bundles=[bundle]), pb.BundleWriteResponse
         )
         try:
-            self._caller.call(
+            response = self._caller.call(
                 "/base.v1.Data/RunBundle",
                 pb.BundleRunRequest(tenant_id=tenant, name=DELETION_BUNDLE),
                 pb.BundleRunResponse,
@@ -142,6 +143,8 @@ class BatchWriter:
             self.delete(items[:middle])
             self.delete(items[middle:])
             return
+        if epoch_of(response.snap_token):  # Permify might answer the read from a replica that lags
+            self._require_stored(bundle)
         try:
             self._caller.call(
                 "/base.v1.Bundle/Delete",
@@ -156,6 +159,13 @@ class BatchWriter:
     def stop(self) -> None:
         """Stop retrying failed calls."""
         self._caller.stop()
+
+    def _require_stored(self, bundle: base_pb2.DataBundle) -> None:
+        """Raise CallFailed if a failover has brought back the previous deletion's bundle, which then ran instead."""
+        request = pb.BundleReadRequest(tenant_id=self._tenant, name=bundle.name)
+        if self._caller.call("/base.v1.Bundle/Read", request, pb.BundleReadResponse).bundle != bundle:
+            message = f"a deletion is lost, since a failover or another copy has replaced the bundle {bundle.name!r}"
+            raise CallFailed(f"{message}; resume the command", grpc.StatusCode.DATA_LOSS)
 
 
 class NoWriter:
