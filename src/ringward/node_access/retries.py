@@ -30,11 +30,15 @@ class RetryingCaller:
 
     Args:
         retried_codes: The status codes that are retried.
+        timeout_s: The time limit of each attempt; None for the client's.
     """
 
-    def __init__(self, node: NodeClient, *, retried_codes: frozenset[grpc.StatusCode] = TRANSIENT) -> None:
+    def __init__(
+        self, node: NodeClient, *, retried_codes: frozenset[grpc.StatusCode] = TRANSIENT, timeout_s: float | None = None
+    ) -> None:
         self._node = node
         self._retried_codes = retried_codes
+        self._timeout_s = timeout_s
         self._stopped = Event()
 
     def call(self, method: str, request: Message, response: type[_M]) -> _M:
@@ -52,7 +56,8 @@ class RetryingCaller:
                 raise CallFailed(str(error), grpc.StatusCode.OUT_OF_RANGE, error.reason) from error
             return PAUSES_S[retries] if error.code in self._retried_codes and retries < len(PAUSES_S) else None
 
-        return cast("_M", self._node.run(retried(Call(method, request, response), policy), self._stopped.wait))
+        call = Call(method, request, response, self._timeout_s)
+        return cast("_M", self._node.run(retried(call, policy), self._stopped.wait))
 
     def pages(self, call: Call) -> Iterator[Any]:
         """Yield the pages of a list, and retry each."""

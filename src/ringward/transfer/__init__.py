@@ -12,7 +12,8 @@ is the reason why an item cannot be stored, and a *place* is a file name or addr
     failovers    ledger.py verifies that the database has kept what was written
     files        opening.py detects the format, files/ reads CSV and JSON, foreign/ translates SpiceDB and OpenFGA;
                  file_source.py checks their rows, and unused_options.py warns of options without effect
-    databases    permify/ imports from Permify, reconcile/ compares with an application's own tables
+    databases    permify/ imports from Permify, reconcile/ compares with an application's own tables;
+                 slow_queries.py warns if they don't answer
     backup/      export files, and restoring them
     validation   store_validation.py and validation_folder.py prepare files for ``ringward validate``
     others       comparing.py compares large sets, orphans.py finds the rows that a new schema drops,

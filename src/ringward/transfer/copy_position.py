@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.text.limits import parse_json
 from ringward.transfer.import_log import save_state, state_file
-from ringward.transfer.ledger import Receipt, WriteLedger, WritesLost, WritesUnverified
+from ringward.transfer.ledger import WriteLedger, WriteReceipt, WritesLost, WritesUnverified
 
 _log = logging.getLogger(__name__)
 
@@ -71,7 +71,7 @@ class CopyPosition:
         with suppress(OSError, ValueError, KeyError, TypeError):
             saved = parse_json(self._file.read_text("utf-8"))
             if self.token in saved["tokens"]:
-                self._ledger.receipts = [Receipt(*each) for each in saved["receipts"]]
+                self._ledger.receipts = [WriteReceipt(*each) for each in saved["receipts"]]
         self.advance(self.token)
         try:
             self._ledger.verify()

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 
 from ringward.model.attributes import Attribute
 from ringward.text.limits import parse_json
-from ringward.transfer.ledger import Receipt, WriteLedger, epoch_of
+from ringward.transfer.ledger import WriteLedger, WriteReceipt, epoch_of
 from ringward.transfer.source import Row
 
 
@@ -115,7 +115,7 @@ class BatchJournal:
         with self._lock:
             self._append({"position": position})
 
-    def record_loss(self, receipts: Iterable[Receipt]) -> None:
+    def record_loss(self, receipts: Iterable[WriteReceipt]) -> None:
         """Have ``resume`` leave out the batches with these writes."""
         self._append({"lost": [each.token for each in receipts]})
 
@@ -130,12 +130,12 @@ class BatchJournal:
         receipts = []
         for entry in entries:
             if "checkpoint" in entry:
-                receipts.append(Receipt(entry["checkpoint"], is_checkpoint=True))
+                receipts.append(WriteReceipt(entry["checkpoint"], is_checkpoint=True))
             elif "batch" in entry:
                 batch = _WrittenBatch(*entry["batch"])
                 if lost.isdisjoint(batch.tokens):
                     batches.append(batch)
-                    receipts += map(Receipt, filter(epoch_of, batch.tokens))
+                    receipts += map(WriteReceipt, filter(epoch_of, batch.tokens))
         self.is_complete = not entries[0]["position"]
         self.written = sum(batch.written for batch in batches)
         self._ahead = sorted((each for each in batches if each.last > position), key=attrgetter("first"), reverse=True)

@@ -34,6 +34,7 @@ from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, Backu
 from ringward.sdk.steps import Call
 from ringward.transfer.backup.catalog import if_found, if_implemented
 
+_SINGLE_ATTEMPT_S = 3.0  # a command that was told to stop may be killed soon after
 _MIN_POLL_PAUSE_S = 5.0
 _POLL_SHARE_OF_TIME = 0.05
 _MAX_POLLED_RECEIPTS = 20_000
@@ -41,7 +42,7 @@ _MAX_POLLED_RECEIPTS = 20_000
 _NO_ROWS = base_pb2.AttributeFilter(entity=base_pb2.EntityFilter(type="_", ids=["_"]))
 
 
-class Receipt(NamedTuple):
+class WriteReceipt(NamedTuple):
     """The snap token of a write or of a checkpoint.
 
     Attributes:
@@ -75,7 +76,7 @@ class WritesLost(CallFailed):
         receipts: Those of the lost writes of rows, oldest first.
     """
 
-    def __init__(self, text: str, receipts: Sequence[Receipt]) -> None:
+    def __init__(self, text: str, receipts: Sequence[WriteReceipt]) -> None:
         super().__init__(text, grpc.StatusCode.DATA_LOSS)
         self.receipts = receipts
 
@@ -96,7 +97,7 @@ class WriteLedger:
     """
 
     def __init__(self, node: NodeClient) -> None:
-        self.receipts: list[Receipt] = []
+        self.receipts: list[WriteReceipt] = []
         self.checkpoint = ""
         self.position = ""
         self._node = node.acting_for(node.access.token, node.tenant)
@@ -123,7 +124,7 @@ class WriteLedger:
     def add(self, tokens: Iterable[str]) -> None:
         """Record writes of rows, and look for a loss if the epoch has changed."""
         with self._lock:
-            added = [Receipt(token, position=self.position) for token in tokens if epoch_of(token)]
+            added = [WriteReceipt(token, position=self.position) for token in tokens if epoch_of(token)]
             epochs = {epoch_of(each.token) for each in (*self.receipts[-1:], *added)}
             self.receipts += added
             if len(epochs) > 1 or self._may_have_loss:
@@ -140,9 +141,12 @@ class WriteLedger:
             self.receipts = []
             self._definitions.clear()
 
-    def look_for_loss(self, *, retries: bool = True) -> Sequence[Receipt]:
+    def look_for_loss(self, *, retries: bool = True) -> Sequence[WriteReceipt]:
         """Raise WritesLost if anything is lost, and return the receipts of the writes whose fate is unknown."""
-        caller = RetryingCaller(self._node, retried_codes=TRANSIENT if retries else frozenset())
+        if retries:
+            caller = RetryingCaller(self._node)
+        else:
+            caller = RetryingCaller(self._node, retried_codes=frozenset(), timeout_s=_SINGLE_ATTEMPT_S)
         with self._lock:
             # Assume a loss until this ends well, so that no later write passes in the same new epoch.
             self._may_have_loss = True
@@ -157,7 +161,7 @@ class WriteLedger:
             self._may_have_loss = False
             if head and not unknown and epoch_of(head.snap_token) and head.snap_token != self.checkpoint:
                 self.checkpoint = head.snap_token
-                self.receipts.append(Receipt(head.snap_token, is_checkpoint=True, position=self.position))
+                self.receipts.append(WriteReceipt(head.snap_token, is_checkpoint=True, position=self.position))
             return unknown
 
     def verify(self, *, retries: bool = True) -> None:
@@ -189,7 +193,7 @@ class WriteLedger:
         """Replace the oldest receipts with one write that has the last one's token and the first one's position."""
         with self._lock:
             if oldest := self.receipts[:-_MAX_POLLED_RECEIPTS]:
-                self.receipts[: len(oldest)] = [Receipt(oldest[-1].token, position=oldest[0].position)]
+                self.receipts[: len(oldest)] = [WriteReceipt(oldest[-1].token, position=oldest[0].position)]
 
 
 def epoch_of(token: str) -> int:
@@ -215,12 +219,12 @@ _FATE_BY_REFUSAL = {
 
 
 def _lost_and_unknown(
-    caller: RetryingCaller, tenant: str, receipts: Sequence[Receipt]
-) -> tuple[list[Receipt], list[Receipt]]:
+    caller: RetryingCaller, tenant: str, receipts: Sequence[WriteReceipt]
+) -> tuple[list[WriteReceipt], list[WriteReceipt]]:
     """Return the receipts of the lost writes and of those whose fate is unknown, each oldest first."""
     current_epoch = cache(partial(_current_epoch, caller, tenant))
     survivors: list[Snapshot] = []
-    others: dict[_Fate, list[Receipt]] = {_Fate.LOST: [], _Fate.UNKNOWN: []}
+    others: dict[_Fate, list[WriteReceipt]] = {_Fate.LOST: [], _Fate.UNKNOWN: []}
     for receipt in reversed(receipts):
         snapshot = decode_snap_token(receipt.token)
         ids = (snapshot.xmax - 1, *snapshot.late)

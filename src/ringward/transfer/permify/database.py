@@ -10,7 +10,7 @@ transaction, since the server may reuse higher ids after a crash.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, TypeVar
@@ -25,8 +25,10 @@ from ringward.storage.postgres.pool.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
 from ringward.storage.postgres.snapshots import parse_snapshot, text_of, trimmed
 from ringward.text.documents import UnusableFile
+from ringward.transfer.slow_queries import warn_if_slow
 
 _ROWS_AT_ONCE = 5000
+_BEGIN_TIMEOUT_S = 30.0
 
 _LIVE = "expired_tx_id IN ('9223372036854775807', '0')"  # 0 in databases from before September 2025
 _T = TypeVar("_T")
@@ -97,9 +99,10 @@ class PermifyDatabase:
         assert self._connection
         transaction = self._connection.transaction(isolation="repeatable_read", readonly=True)
         try:
-            self.run(_awaited(transaction.start()))
+            # A connection mostly goes silent between two rounds, and unlike a query, BEGIN is never slow.
+            self.run(asyncio.wait_for(transaction.start(), _BEGIN_TIMEOUT_S))
             yield PermifySnapshot(self, self._connection)
-            self.run(_awaited(transaction.rollback()))
+            self.run(transaction.rollback())
         except BaseException:
             # A statement may still be running, so drop the connection instead of rolling back.
             self._connection.terminate()
@@ -112,10 +115,10 @@ class PermifyDatabase:
             self._connection.terminate()
         self._runner.close()
 
-    def run(self, work: Coroutine[Any, Any, _T]) -> _T:
+    def run(self, work: Awaitable[_T]) -> _T:
         """Run a coroutine of the driver and return its result, raising as ``snapshot`` does."""
         try:
-            return self._runner.run(work)
+            return self._runner.run(warn_if_slow(work, self.place))
         except (asyncpg.UndefinedTableError, asyncpg.UndefinedColumnError) as error:
             raise UnusableFile(f"{self.place} is no database of Permify 1.0 or newer: {cause_of(error)}") from error
         except asyncpg.InsufficientPrivilegeError as error:
@@ -307,8 +310,3 @@ def _is_later(column: str, since: str = "$2") -> str:
     moment = f"{since}::text::pg_snapshot"
     # The first test is implied by the second, but lets PostgreSQL use an index.
     return f"{column} >= pg_snapshot_xmin({moment}) AND NOT pg_visible_in_snapshot({column}, {moment})"
-
-
-async def _awaited(work: Any) -> Any:
-    """Wrap an awaitable in a coroutine, which ``asyncio.Runner.run`` requires."""
-    return await work

@@ -23,6 +23,7 @@ from ringward.storage.postgres.pool.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
 from ringward.transfer.files.columns import Cells
 from ringward.transfer.reconcile.queries import without_terminator
+from ringward.transfer.slow_queries import warn_if_slow
 
 Conditions = Mapping[str, Collection[str]]
 """The allowed values, as texts, of each column to filter on."""
@@ -170,7 +171,7 @@ class _Postgres:
         results: list[_T] = []
 
         async def wait() -> None:
-            results.append(await work)
+            results.append(await warn_if_slow(work, self._place))
 
         try:
             self._runner.run(wait())
