@@ -18,7 +18,7 @@ is the reason why an item cannot be stored, and a *place* is a file name or addr
     validation   store_validation.py and validation_folder.py prepare files for ``ringward validate``
     others       comparing.py compares large sets, orphans.py finds the rows that a new schema drops,
                  change_copier.py copies a node's changes to a second system, schema_copier.py its schemas,
-                 and copy_position.py keeps the token to resume from
+                 copy_position.py keeps the token to resume from, and refusals.py suppresses expected errors
 
 Start at source.py, then read importing.py.
 """

@@ -32,7 +32,7 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
 from ringward.sdk.steps import Call
-from ringward.transfer.backup.catalog import if_found, if_implemented
+from ringward.transfer.refusals import if_found, if_implemented
 
 _SINGLE_ATTEMPT_S = 3.0  # a command that was told to stop may be killed soon after
 _MIN_POLL_PAUSE_S = 5.0

@@ -21,8 +21,9 @@ from ringward.proto.ringward.v1 import backup_pb2 as backup
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.sdk.steps import Call
 from ringward.storage.base import SchemaRecord
-from ringward.transfer.backup.catalog import if_schema_exists, restore_versions
+from ringward.transfer.backup.catalog import restore_versions
 from ringward.transfer.backup.schema_versions import is_same_schema
+from ringward.transfer.refusals import if_schema_exists
 from ringward.transfer.writing import DELETION_BUNDLE, write_items
 
 _log = logging.getLogger(__name__)

@@ -19,8 +19,9 @@ from ringward.node_access.pages import read_items
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupListSchemasRequest, BackupListSchemasResponse
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
-from ringward.transfer.backup.catalog import if_schema_exists, write_version
+from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.state import client_for
+from ringward.transfer.refusals import if_schema_exists
 from ringward.transfer.writing import write_items
 from tests.transfer.backup.nodes import clear, command, create, write_bundle
 

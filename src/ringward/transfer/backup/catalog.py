@@ -7,15 +7,11 @@ All raise CallFailed.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
-import grpc
-
 from ringward.convert import time_from_proto, time_to_proto
-from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.connection import NodeClient
 from ringward.node_access.pages import PAGE_SIZE, pages, read_schema, read_version
 from ringward.node_access.retries import RetryingCaller
 from ringward.node_access.schema_text import print_definition
@@ -23,37 +19,11 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2 as backup
 from ringward.storage.base import SchemaRecord, Tenant
+from ringward.transfer.refusals import if_implemented, if_schema_exists
 
 _log = logging.getLogger(__name__)
 
 _MAX_WRITE_BYTES = 512 * 1024  # schema text per call; the node compiles all versions of a call
-
-
-@dataclass(frozen=True, slots=True)
-class _SuppressFailure(AbstractContextManager[object, bool]):
-    matches: Callable[[CallFailed], bool]
-
-    def __exit__(self, _type: object, error: object, _traceback: object) -> bool:
-        return isinstance(error, CallFailed) and self.matches(error)
-
-
-def if_implemented() -> _SuppressFailure:
-    """Suppress the failure of a call that the node does not implement.
-
-    A block that ends in ``return`` thus falls through to the code after it, which is the fallback.
-    """
-    return _SuppressFailure(lambda error: error.code is grpc.StatusCode.UNIMPLEMENTED)
-
-
-def if_found() -> _SuppressFailure:
-    """Suppress the failure of a call for something that does not exist."""
-    return _SuppressFailure(lambda error: error.code is grpc.StatusCode.NOT_FOUND)
-
-
-def if_schema_exists() -> _SuppressFailure:
-    """Suppress the failure of a call for a tenant without a schema."""
-    # Permify gives the reason only in the message.
-    return _SuppressFailure(lambda error: "ERROR_CODE_SCHEMA_NOT_FOUND" in (error.reason or str(error)))
 
 
 def list_tenant_ids(node: NodeClient) -> tuple[list[str], bool]:

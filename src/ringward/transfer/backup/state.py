@@ -20,7 +20,8 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.storage.base import SchemaRecord, Tenant
-from ringward.transfer.backup.catalog import if_implemented, if_schema_exists, read_versions, registered_tenants
+from ringward.transfer.backup.catalog import read_versions, registered_tenants
+from ringward.transfer.refusals import if_implemented, if_schema_exists
 from ringward.transfer.writing import DELETION_BUNDLE
 
 _PAGE_SIZE = 2000  # a node sends and frees a page without a pause, about 1.5 ms for each 1 000 rows

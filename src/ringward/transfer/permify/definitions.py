@@ -22,10 +22,11 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
 from ringward.text.documents import UnusableFile
-from ringward.transfer.backup.catalog import if_implemented, read_versions, restore_versions, write_version
+from ringward.transfer.backup.catalog import read_versions, restore_versions, write_version
 from ringward.transfer.backup.schema_versions import is_same_schema
 from ringward.transfer.orphans import report_orphans
 from ringward.transfer.permify.database import PermifySnapshot
+from ringward.transfer.refusals import if_implemented
 
 _log = logging.getLogger(__name__)
 
