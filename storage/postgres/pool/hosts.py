@@ -21,7 +21,7 @@ import asyncpg
 
 from ringward.storage.postgres.errors import DRIVER_ERRORS, is_server_full
 from ringward.storage.postgres.pool.connection import PooledConnection
-from ringward.storage.postgres.pool.uri_options import UriOptions
+from ringward.storage.postgres.pool.uri_options import LayeredOptions
 
 _HEAD_START_S = 0.5  # of an attempt before the next one
 _SILENT_LAST_S = 60.0  # how long a server that timed out is tried last
@@ -67,11 +67,11 @@ class HostSearch:
         timeout_s: The time limit for resolving one name.
 
     Raises:
-        Misconfigured, ValueError: As ``UriOptions.of``.
+        Misconfigured, ValueError: As ``LayeredOptions.of``.
     """
 
     def __init__(self, uri: str, open_at: _OpenAt, *, seeks_writer: bool, timeout_s: float) -> None:
-        options = UriOptions.of(uri)
+        options = LayeredOptions.of(uri)
         self._hosts = [DatabaseHost(number, name, int(port)) for number, (name, port) in enumerate(options.servers())]
         self._prefers_standby = options.first("target_session_attrs") == "prefer-standby"
         self._open_at = open_at

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from ringward.storage.postgres.pool.passfile import PassfileKey
-from ringward.storage.postgres.pool.uri_options import UriOptions, in_home
+from ringward.storage.postgres.pool.uri_options import LayeredOptions, in_home
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ def password_sources(uri: str, password_file: Path | None) -> Sequence[PasswordS
         Misconfigured: The service file is malformed.
         ValueError: The address is.
     """
-    layers = UriOptions.of(uri)
+    layers = LayeredOptions.of(uri)
     sources: list[PasswordSource] = [PasswordFile(password_file)] if password_file else []
     for options, name in zip(layers, ("its URI", "its URI", "the service file", "PGPASSWORD"), strict=True):
         if text := options.get("password"):

@@ -27,7 +27,7 @@ _VARIABLES = {
 _Options = Mapping[str, str]
 
 
-class UriOptions(NamedTuple):
+class LayeredOptions(NamedTuple):
     """The options from each place, in order of precedence."""
 
     in_url: _Options
@@ -36,7 +36,7 @@ class UriOptions(NamedTuple):
     in_environment: _Options
 
     @classmethod
-    def of(cls, uri: str) -> UriOptions:
+    def of(cls, uri: str) -> LayeredOptions:
         """Read the options that apply to a URI.
 
         Raises:
