@@ -191,6 +191,10 @@ class PostgresHistory:
                 async with self._pool.transaction(USE_INDEXES) as connection:
                     if not await connection.fetchval(_TRY_LOCK):
                         return removed
+                    # If a failover has lost the watermark, an undo would take the history for complete.
+                    watermark = watermark_of(await connection.fetchval(WATERMARK))
+                    if watermark is None or watermark < end:
+                        return removed
                     removed += int((await connection.execute(text, *arguments)).rpartition(" ")[2])
         self._progress.finish_pass(start_us, microseconds_of(end))
         return removed

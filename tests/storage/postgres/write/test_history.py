@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import asynccontextmanager
 from functools import partial
+from unittest.mock import AsyncMock
 
 import asyncpg
 import pytest
@@ -17,10 +18,10 @@ from ringward.storage.postgres.pool.sessions import SESSION_SETTINGS
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.write.history import PostgresHistory
-from ringward.storage.reads import PageRequest
+from ringward.storage.reads import PageRequest, TupleFilter
 from tests.support.store_examples import tuples
 from tests.support.store_reads import changes
-from tests.support.writes import write_to
+from tests.support.writes import delete_from, write_to
 
 WRITE = """
 INSERT INTO ringward.transactions (tenant) VALUES ('t');
@@ -105,3 +106,12 @@ async def test_the_step_is_redone_after_an_earlier_release_redid_the_one_before(
     assert not await migrations.up()
     await write_to(store, "t", [Changeset(tuples("doc:2#viewer@user:1"))])
     assert await changes(store) == ["+doc:2#viewer@user:1", "+doc:1#viewer@user:1"]
+
+
+async def test_the_retention_removes_nothing_if_a_failover_has_lost_its_watermark(store, monkeypatch):
+    await write_to(store, "t1", [Changeset(tuples("doc:1#banned@user:1"))])
+    await delete_from(store, "t1", TupleFilter())
+    with monkeypatch.context() as patch:
+        patch.setattr("ringward.storage.postgres.write.history.raise_watermark", AsyncMock())
+        assert not await store.history.remove(0)
+    assert await store.history.remove(0)
