@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 
 from ringward.model.attributes import Attribute
 from ringward.model.erasure import SubjectMentions
+from ringward.model.errors import FailedPrecondition
 from ringward.model.history import HistoryEntry, ItemKind
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.tuples import EntityRef, RelationTuple
@@ -140,8 +141,14 @@ class UndoDecisions:
             self._decided[key] = undo.decide(key, search.entries, time=self._time, erasures=self._erasures)
 
     def rows(self) -> Sequence[RowUndo]:
-        """Return the decisions in the order of each row's first selected change."""
-        return [row for row in reversed(self._decided.values()) if row is not None]
+        """Return the decisions in the order of each row's first selected change.
+
+        Raises FailedPrecondition if ``Undo.refusal`` gives a reason.
+        """
+        rows = [row for row in reversed(self._decided.values()) if row is not None]
+        if reason := self._undo.refusal(rows):
+            raise FailedPrecondition(reason)
+        return rows
 
     def _windows(self, side: str, keys: Sequence[RowKey], depth: int) -> Iterator[EntryWindow]:
         groups: dict[tuple[str, str], dict[RowKey, str]] = defaultdict(dict)  # each key with its id on the other side

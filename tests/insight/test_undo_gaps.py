@@ -102,9 +102,15 @@ async def test_a_ban_whose_first_entry_the_retention_has_removed_is_not_forgotte
     async with opened_storage(stored_in) as store:
         assert await store.history.remove(86_400)
     async with client_on(stored_in, is_collected=is_collected) as client:
+        if is_collected:
+            (warning,) = (await call(client, "Plan", since=since)).summary.warnings
+            code, reason = await refusal(undo(client, since=since))
+            assert (code, BAN in warning, BAN in reason) == (grpc.StatusCode.FAILED_PRECONDITION, True, True)
+            await client.write(BAN)
         applied = await undo(client, since=since)
-    assert outcomes(applied) == {GRANT: "RESTORE", BAN: "UNKNOWN_TIMES" if is_collected else "RESTORE", new: "REMOVE"}
-    assert [BAN in warning for warning in applied.summary.warnings] == [True] * is_collected
+        assert not await client.can("doc:1#view@user:ann")
+    assert outcomes(applied) == {GRANT: "RESTORE", BAN: "CHANGED" if is_collected else "RESTORE", new: "REMOVE"}
+    assert not applied.summary.warnings
 
 
 async def test_the_plan_warns_if_until_is_a_whole_second_in_which_the_calls_go_on(any_node):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import NamedTuple
@@ -20,7 +21,13 @@ from ringward.convert import time_from_proto, time_to_proto
 from ringward.engine.plan import Plan
 from ringward.insight.bans import BanFinder, ExcludedMembers, FactReader, SubjectFact
 from ringward.insight.history import author_to_proto, entry_to_proto
-from ringward.insight.undo_selection import SelectedChanges, history_gaps, possible_gaps, select, stored_before
+from ringward.insight.undo_selection import (
+    SelectedChanges,
+    history_gaps,
+    possible_gaps,
+    select,
+    stored_before,
+)
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.erasure import REDACTED
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
@@ -87,6 +94,7 @@ class UndoService:
 
         Raises:
             FailedPrecondition: The request's plan is of other changes or another schema version, or saw lost writes.
+                Or the undo could restore a grant without its ban.
         """
         if not request.plan_id:
             raise InvalidRequest("Apply needs the plan_id of a plan; call Plan first", ErrorCode.VALIDATION)
@@ -96,10 +104,11 @@ class UndoService:
         version = prepared.head.schema_version
         if request.plan_id != prepared.selection.plan_id(version):
             raise _outdated(request.plan_id)
+        undo = replace(prepared.undo, refusal=partial(_refusal, prepared.plan))
         try:
             async with self._invoker.writing(tenant):
                 schema = RequiredSchema(version, must_be_latest=True)
-                snapshot, rows = await self._storage.undo(tenant, prepared.undo, schema=schema, author=author)
+                snapshot, rows = await self._storage.undo(tenant, undo, schema=schema, author=author)
         except NotFound as error:
             raise _outdated(request.plan_id) from error
         async for message in _messages_of(rows, {}):
@@ -251,14 +260,31 @@ def _text_of_row(row: StoredRow, text_of_key: str) -> str:
     return text_of_key if isinstance(row, Relationship) and row.period == ALWAYS else str(row)
 
 
-def _unknown_bans(plan: Plan, rows: Sequence[RowUndo]) -> Iterator[str]:
-    """Yield a warning if a row whose earlier state is unknown may have been a ban."""
+def _unknown_bans(plan: Plan, rows: Sequence[RowUndo]) -> list[RowUndo]:
+    """Return the rows whose earlier state is unknown, and that may be bans."""
     exclusions = ExcludedMembers(plan)
-    unknown = (row.key for row in rows if row.obstacle is UndoObstacle.UNKNOWN_TIMES)
-    if ban := next((key for key in unknown if isinstance(key, RelationTuple) and exclusions.may_be_ban(key)), None):
+    unknown = (row for row in rows if row.obstacle is UndoObstacle.UNKNOWN_TIMES)
+    return [row for row in unknown if isinstance(row.key, RelationTuple) and exclusions.may_be_ban(row.key)]
+
+
+def _refusal(plan: Plan, rows: Sequence[RowUndo]) -> str:
+    """Return why an undo is refused, if it could bring back a grant without its ban; else empty."""
+    missing = [ban.key for ban in _unknown_bans(plan, rows) if ban.current is None]
+    if not missing or not any(row.action in (UndoAction.RESTORE, UndoAction.REMOVE) for row in rows):
+        return ""
+    return (
+        f"The undo cannot be applied, since it could allow more than was ever allowed: {missing[0]} may be a ban, and"
+        " its earlier state is unknown. Write each such row, undo again, and then delete those that did not exist."
+    )
+
+
+def _ban_warnings(plan: Plan, rows: Sequence[RowUndo]) -> Iterator[str]:
+    if refusal := _refusal(plan, rows):
+        yield refusal
+    elif bans := _unknown_bans(plan, rows):
         yield (
-            f"Rows that may be bans are left because their earlier state is unknown, such as {ban}. Write those that"
-            " existed before you apply the undo, or it can allow more than was ever allowed."
+            f"Rows that may be bans are left because their earlier state is unknown, such as {bans[0].key}. Write those"
+            " that existed with their earlier times, or more can be allowed than ever was."
         )
 
 
@@ -285,6 +311,6 @@ def _summary_of(prepared: _PreparedUndo, rows: Sequence[RowUndo]) -> pb.UndoSumm
         other_changes=selection.other_changes,
         since=time_to_proto(selection.since),
         until=time_to_proto(selection.until),
-        warnings=[*prepared.warnings, *_unknown_bans(prepared.plan, rows)],
+        warnings=[*prepared.warnings, *_ban_warnings(prepared.plan, rows)],
         plan_id=selection.plan_id(prepared.head.schema_version),
     )

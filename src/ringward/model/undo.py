@@ -133,6 +133,7 @@ class Undo:
             ``needs_earlier_state`` holds. None if that state is gone.
         planned_at: A snapshot with the writes that the plan relies on. The undo is refused if any of them is lost.
         admits: Returns whether the latest schema admits a row.
+        refusal: Returns why the decisions about all rows must not be applied; empty if they may.
     """
 
     selected: Set[str]
@@ -142,6 +143,7 @@ class Undo:
     stored_before: Mapping[RelationTuple, Period] | None
     planned_at: Snapshot
     admits: Callable[[StoredRow], bool]
+    refusal: Callable[[Sequence[RowUndo]], str] = lambda _: ""
 
     def decide(
         self, key: RowKey, entries: RowEntries, *, time: float, erasures: Sequence[SubjectMentions]

@@ -9,7 +9,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.tables import TUPLES
 from tests.insight.past.clocked_node import TICK_S
 from tests.insight.past.model import Grant
-from tests.insight.past.random_history import RandomHistory
+from tests.insight.past.random_history import REFUSED, RandomHistory
 
 _COLUMNS = f"(tenant, {', '.join(TUPLES.columns)})"
 _KEY = "($1, $2, $3, $4, $5, $6, $7)"
@@ -64,6 +64,14 @@ class IncompleteHistory(RandomHistory):
             self._seen["refused as incomplete"] += 1
         if selection.until >= self._complete_since:
             await super().undo(tenant, selection._replace(since=max(selection.since, self._complete_since)))
+
+    async def _apply_undo(self, tenant, selection, request):
+        plan = await self._node.call("Undo/Plan", selection.request(tenant.name))
+        if "cannot be applied" not in "".join(plan[-1].summary.warnings):
+            return await super()._apply_undo(tenant, selection, request)
+        with pytest.raises(FailedPrecondition, match="may be a ban"):
+            await self._node.call("Undo/Apply", request, self._actor())
+        return REFUSED
 
     def _rows_to_undo(self, tenant, selection):
         rows = super()._rows_to_undo(tenant, selection)

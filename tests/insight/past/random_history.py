@@ -55,6 +55,9 @@ class Interrupted(Exception):
     """Ends an erasure between its two commits."""
 
 
+REFUSED = "refused for an unknown ban"
+
+
 class RandomHistory:
     """A history of two tenants. Each step is one of the methods that ``weights`` names.
 
@@ -295,7 +298,7 @@ class RandomHistory:
         assert await node.history(tenant.name) == history, "the plan has changed something"
         request = selection.request(tenant.name, plan[-1].summary.plan_id)
         if self._random.random() < 0.75:
-            assert await self._apply_undo(tenant, selection, request) == planned
+            assert await self._apply_undo(tenant, selection, request) in (planned, REFUSED)
         else:
             await self._apply_undo_later(tenant, selection, request)
         await self._verify_stored_rows()
