@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import click
+import grpc
 from google.protobuf import json_format
 
 from ringward.cli.arguments import TIME, UNTIL
@@ -27,9 +28,12 @@ from ringward.node_access.retries import TRANSIENT
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.proto.ringward.v1 import inspect_pb2
+from ringward.sdk.steps import Call, Receive
 
+_METHOD = "/ringward.v1.Insight/Decisions"
 _USUAL_LIMIT = 20
 _RECONNECT_S = 1.0
+_IDLE_S = 45.0  # heartbeats come every 30 s. Pings miss a frozen node behind a proxy, which answers them itself
 _MAX_ATTEMPTS = 60
 _OVERLAP = timedelta(seconds=5)  # how late records of other nodes may arrive
 _MAX_REMEMBERED = 50_000
@@ -188,13 +192,13 @@ def _warn_of_sampling(node: NodeClient, request: pb.DecisionsRequest) -> None:
 
 
 def _stream(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Decision]:
-    for response in node.stream("/ringward.v1.Insight/Decisions", request, pb.DecisionsResponse):
+    for response in node.stream(_METHOD, request, pb.DecisionsResponse):
         if response.HasField("decision"):
             yield response.decision
 
 
 def _followed(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Decision]:
-    """Yield records endlessly, reconnecting if the connection breaks.
+    """Yield records endlessly, reconnecting if the connection breaks or goes silent.
 
     After a break the stream restarts a little before the last record, and records that were already yielded are
     skipped.
@@ -204,21 +208,32 @@ def _followed(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Dec
     recent: deque[str] = deque(maxlen=_MAX_REMEMBERED)
     known: Set[str] = frozenset()
     failures = 0
+    idle_s = _IDLE_S
     while True:
+        # A search of a large log sends no heartbeats. So the first has no limit, and a repeated one gets more time.
+        step = Receive(Call(_METHOD, request, pb.DecisionsResponse), idle_s=idle_s if recent else None)
         try:
-            for decision in _stream(node, request):
+            while (response := node.perform(step)) is not None:
                 failures = 0
-                if decision.id not in known:
+                decision = response.decision
+                if not response.HasField("decision"):
+                    idle_s = _IDLE_S
+                elif decision.id not in known:
                     recent.append(decision.id)
                     last = decision.time.ToDatetime(UTC)
                     yield decision
+                step.idle_s = idle_s
         except CallFailed as error:
             failures += 1
+            if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:
+                idle_s *= 2
             # Without any record so far, there is no time to resume from.
             if error.code not in TRANSIENT or failures > _MAX_ATTEMPTS or not recent:
                 raise
             if failures == 1:
                 say_line(f"{error}; trying again", style="dim", is_error=True)
+        finally:
+            step.cancel()
         if recent:
             known = frozenset(recent)
             request.since.FromDatetime(last - _OVERLAP)
