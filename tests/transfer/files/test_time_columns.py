@@ -76,3 +76,9 @@ def test_any_cell_is_a_time_with_a_zone_or_is_refused(cell, date_format, include
     except InvalidRequest:
         return
     assert time.utcoffset() is not None
+
+
+@pytest.mark.parametrize("cell", ["2026-03-02 17.45", "2026-03-02T17,45Z", "2026-03-02 17:45.30"])
+def test_a_fraction_of_an_hour_or_a_minute_is_refused(cell):
+    with pytest.raises(InvalidRequest, match="expected a time"):
+        read_time(cell, "")

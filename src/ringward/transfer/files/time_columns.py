@@ -13,6 +13,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import time_at
+from ringward.model.times import WrittenTime
 
 _SERIAL_EPOCHS = {"excel": "1899-12-30", "excel-1904": "1904-01-01"}
 _MONTH_NAMES = "JANUARY FEBRUARY MARCH APRIL MAY JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER"
@@ -81,7 +82,7 @@ def read_time(cell: str, date_format: str = "") -> datetime:
     if unix := _UNIX_TIME(text):
         return time_at(int(unix[1]))
     with suppress(ValueError):
-        return datetime.fromisoformat(text.replace(" UTC", "Z"))
+        return WrittenTime.parse(text).time
     try:
         day, clock = _split_clock(text)
         return datetime.fromisoformat(f"{_unambiguous_date(day, date_format)}T{clock}")
