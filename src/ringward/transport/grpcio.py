@@ -6,11 +6,12 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
+from contextvars import Context
 from typing import Any
 
 import grpc
 
-from ringward.model.errors import LimitExceeded, Unavailable
+from ringward.model.errors import LimitExceeded, Unavailable, drop_tracebacks
 from ringward.transport.calls import BidiStream, Metadata, Method, MethodKind, StatusError, TransportLimits
 
 
@@ -97,10 +98,11 @@ def _handler(method: Method) -> Any:
             if method.kind is MethodKind.BIDI_FROM_FIRST:
                 message = await anext(requests, None)
         call = GrpcioCall(message, requests, context, method.max_message_bytes)
-        if size_error := call.size_error(message):
-            await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, size_error)
         try:
-            await method.handle(call)
+            if size_error := call.size_error(message):
+                call.fail(grpc.StatusCode.RESOURCE_EXHAUSTED, size_error)
+            else:
+                await method.handle(call)
         except asyncio.CancelledError:
             task = asyncio.current_task()
             if task is None or task.cancelling():
@@ -108,7 +110,11 @@ def _handler(method: Method) -> Any:
             # The call itself was not cancelled, but something that the handler awaited. The library would send no
             # status for that.
             call.fail(grpc.StatusCode.UNAVAILABLE, "the call was broken off by the node")
-        return await call.finish()
+        try:
+            return await call.finish()
+        except grpc.aio.AbortError as error:
+            drop_tracebacks(error)  # the library stores it in the context, which these frames hold
+            raise
 
     match method.kind:
         case MethodKind.UNARY:
@@ -183,7 +189,8 @@ class GrpcioCall:
     async def open(self, metadata: Metadata = ()) -> None:
         """See ``ServerCall``."""
         # In a shielded task: if the library were cancelled here, it would forget the headers and never send a status.
-        self._opening = asyncio.ensure_future(self._context.send_initial_metadata(tuple(metadata)))
+        # The call's context refers to this object, so a task with a copy of it would form a reference cycle.
+        self._opening = asyncio.create_task(self._context.send_initial_metadata(tuple(metadata)), context=Context())
         # Retrieve any exception, so that asyncio does not log it: the client may have left.
         self._opening.add_done_callback(lambda done: done.cancelled() or done.exception())
         await asyncio.shield(self._opening)

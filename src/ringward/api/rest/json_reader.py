@@ -59,11 +59,13 @@ class _FillBuilder:
 
     def __init__(self, *, is_strict: bool) -> None:
         self._is_strict = is_strict
-        self._built: dict[object, _Fill] = {Struct.DESCRIPTOR: _fill_struct, PackedAny.DESCRIPTOR: self._fill_any}
+        self._built: dict[object, _Fill] = {Struct.DESCRIPTOR: _fill_struct}
 
     def for_message(self, descriptor: Descriptor) -> _Fill:
         if descriptor in self._built:
             return self._built[descriptor]
+        if descriptor is PackedAny.DESCRIPTOR:
+            return self._fill_any
         if is_well_known(descriptor):
             return _refuse
         fields: _Fields = {}

@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from threading import Lock, Thread
 from typing import NamedTuple, TypeVar
+from weakref import finalize
 
 import structlog
 from google.protobuf.json_format import ParseError
@@ -333,6 +334,7 @@ class _ReadFile:
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("rb", buffering=0)
+        finalize(self, self._file.close)  # a search that is cancelled while this opens never gets it
         found = os.fstat(self._file.fileno())
         self.inode = found.st_ino
         self.changed_s = found.st_mtime
