@@ -48,6 +48,7 @@ recorded AS MATERIALIZED (
 )
 SELECT (SELECT snapshot FROM ringward.moments WHERE seen_at <= $1 ORDER BY number DESC LIMIT 1) AS base,
     (SELECT id FROM recorded) AS newest, horizon.snapshot AS horizon, id_offset,
+    (SELECT id FROM ringward.transactions WHERE tenant = '' ORDER BY id DESC LIMIT 1) AS reset,
     ARRAY(
         SELECT id FROM (
             (
@@ -152,6 +153,9 @@ class PostgresTimeReader:
         found = Snapshot(min(hidden, default=newest + 1), newest + 1, hidden)
         # Without a moment before the time, the search is complete only if nothing was ever collected.
         if not (found.covers(horizon) and (row["base"] or horizon == _NOTHING)):
+            raise state_expired(time)
+        # A reset is dated when it is inserted, which may be long before its commit. Its moment has the right time.
+        if row["reset"] and horizon.sees(row["reset"]) and not base.sees(row["reset"]):
             raise state_expired(time)
         return (await with_origins(self._writer.fetch, [raised(found, row["id_offset"])], row["id_offset"]))[0]
 
