@@ -125,3 +125,15 @@ async def test_the_plan_warns_if_until_is_a_whole_second_in_which_the_calls_go_o
     (warning,) = (await call(client, "Plan", until={"seconds": last.seconds})).summary.warnings
     assert last.ToJsonString() in warning
     assert not (await call(client, "Plan", until=last)).summary.warnings
+
+
+async def test_the_plan_warns_if_a_grant_returns_and_a_ban_that_was_changed_since_does_not(memory_node):
+    client = memory_node.client
+    await client.write_schema(SCHEMA)
+    await client.write(GRANT, BAN)
+    await as_call(client).call("Changes.Delete", ALL_DOCS)
+    await as_call(client, "later").write(BAN)
+    assert not (await call(client, "Plan")).summary.warnings
+    await undo(client, request_id="later")
+    (warning,) = (await call(client, "Plan")).summary.warnings
+    assert BAN in warning

@@ -260,17 +260,21 @@ def _text_of_row(row: StoredRow, text_of_key: str) -> str:
     return text_of_key if isinstance(row, Relationship) and row.period == ALWAYS else str(row)
 
 
-def _unknown_bans(plan: Plan, rows: Sequence[RowUndo]) -> list[RowUndo]:
-    """Return the rows whose earlier state is unknown, and that may be bans."""
+def _left_bans(plan: Plan, rows: Sequence[RowUndo], obstacle: UndoObstacle) -> list[RowUndo]:
+    """Return the rows that are left for one reason, and may be bans."""
     exclusions = ExcludedMembers(plan)
-    unknown = (row for row in rows if row.obstacle is UndoObstacle.UNKNOWN_TIMES)
-    return [row for row in unknown if isinstance(row.key, RelationTuple) and exclusions.may_be_ban(row.key)]
+    left = (row for row in rows if row.obstacle is obstacle)
+    return [row for row in left if isinstance(row.key, RelationTuple) and exclusions.may_be_ban(row.key)]
+
+
+def _changes_any(rows: Sequence[RowUndo]) -> bool:
+    return any(row.action in (UndoAction.RESTORE, UndoAction.REMOVE) for row in rows)
 
 
 def _refusal(plan: Plan, rows: Sequence[RowUndo]) -> str:
     """Return why an undo is refused, if it could bring back a grant without its ban; else empty."""
-    missing = [ban.key for ban in _unknown_bans(plan, rows) if ban.current is None]
-    if not missing or not any(row.action in (UndoAction.RESTORE, UndoAction.REMOVE) for row in rows):
+    missing = [ban.key for ban in _left_bans(plan, rows, UndoObstacle.UNKNOWN_TIMES) if ban.current is None]
+    if not missing or not _changes_any(rows):
         return ""
     return (
         f"The undo cannot be applied, since it could allow more than was ever allowed: {missing[0]} may be a ban, and"
@@ -281,10 +285,17 @@ def _refusal(plan: Plan, rows: Sequence[RowUndo]) -> str:
 def _ban_warnings(plan: Plan, rows: Sequence[RowUndo]) -> Iterator[str]:
     if refusal := _refusal(plan, rows):
         yield refusal
-    elif bans := _unknown_bans(plan, rows):
+    elif bans := _left_bans(plan, rows, UndoObstacle.UNKNOWN_TIMES):
         yield (
             f"Rows that may be bans are left because their earlier state is unknown, such as {bans[0].key}. Write those"
             " that existed with their earlier times, or more can be allowed than ever was."
+        )
+    # Only a warning: the later call may have lifted the ban on purpose.
+    lifted = [ban.key for ban in _left_bans(plan, rows, UndoObstacle.CHANGED) if ban.earlier and not ban.current]
+    if lifted and _changes_any(rows):
+        yield (
+            f"Rows that may be bans stay deleted because another call or undo has changed them since, such as"
+            f" {lifted[0]}. Write those that should hold, or the undo can allow more than was ever allowed."
         )
 
 

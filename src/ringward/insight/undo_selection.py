@@ -123,7 +123,8 @@ async def possible_gaps(storage: Storage, tenant: str, where: HistoryFilter, sel
     if erasure := await newest_entry(storage.history, tenant, erasures):
         warnings.append(
             f"A subject was erased since, last at {text_of_time(erasure.time)}. If these calls deleted a ban of that"
-            " subject, it does not return, although a grant to a wildcard or a group does."
+            " subject, it does not return, although a grant to a wildcard or a group does. Nor does a ban of one of"
+            " its former groups apply to it."
         )
     if where.until and not where.until.microsecond:
         rest = replace(where, since=where.until, until=where.until.replace(microsecond=999_999))
