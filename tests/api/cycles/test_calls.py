@@ -15,7 +15,7 @@ from ringward.api.settings import DecisionLogSettings, OperationsSettings, RestS
 from ringward.convert import attribute_to_proto, context_to_proto, tuple_to_proto
 from ringward.model.current_call import StalenessBound
 from ringward.node.node import open_node
-from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings
+from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings, GrpcTransport
 from ringward.proto.ringward.v1.past_pb2 import PastRequest
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.api.cycles.garbage import no_cycles
@@ -25,18 +25,24 @@ from tests.support.extended import if_extended
 from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.processes import free_ports
 
-pytestmark = [pytest.mark.slow, pytest.mark.both_transports, pytest.mark.usefixtures("no_half_close")]
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_half_close")]
 
 _numbers = count()
 _QUESTIONS = [call for call in CALLS.values() if "/permissions/" in call.path]
-_LAYOUTS = ["embedded", *if_extended("postgres", "no index", "ring")]
+_SETUPS = [
+    "native, embedded",
+    "rest, embedded",
+    *if_extended("native, postgres", "native, ring", "rest, no index", "grpcio, postgres"),
+]
 
 
-@pytest.fixture(params=["grpc", "rest"])
-async def caller(request, layout, node_settings, tmp_path, caplog):
+@pytest.fixture
+async def caller(request, setup, node_settings, tmp_path, caplog):
+    transport, layout = setup.split(", ")
     caplog.set_level(logging.CRITICAL)  # captured records would keep their errors reachable
     chosen = replace(
         node_settings,
+        grpc_transport=GrpcTransport.GRPCIO if transport == "grpcio" else GrpcTransport.AUTO,
         http=RestSettings(port=0, console=True),
         operations=OperationsSettings(port=0),
         watch=WatchSettings(enabled=True, heartbeat_interval_s=0.05),
@@ -57,7 +63,8 @@ async def caller(request, layout, node_settings, tmp_path, caplog):
             await stack.enter_async_context(open_node(replace(chosen, cluster=other, decisions=None)))
             chosen = replace(chosen, cluster=own)
         node = await stack.enter_async_context(open_node(chosen))
-        caller = await stack.enter_async_context(any_caller(node.grpc_address, node.rest_url, request.param))
+        protocol = "rest" if transport == "rest" else "grpc"
+        caller = await stack.enter_async_context(any_caller(node.grpc_address, node.rest_url, protocol))
         # What a process does only once, such as importing modules, may leave cycles.
         async for call in every_call(caller):
             await caller.succeed(call)
@@ -89,14 +96,14 @@ def in_the_past(calls, tenant, token):
             yield CALLS["pastAsk"]._replace(tenant=tenant, body={"snap_token": token, field.name: body})
 
 
-@pytest.mark.parametrize("layout", _LAYOUTS)
+@pytest.mark.parametrize("setup", _SETUPS)
 async def test_calls_that_succeed(caller):
     with no_cycles():
         async for call in every_call(caller):
             await caller.succeed(call)
 
 
-@pytest.mark.parametrize("layout", _LAYOUTS)
+@pytest.mark.parametrize("setup", _SETUPS)
 async def test_calls_that_are_refused(caller):
     refused = 0
     with no_cycles():
@@ -124,7 +131,7 @@ def mistakes(call):
             yield call.having(metadata=call.body["metadata"] | {name: "unknown"})
 
 
-@pytest.mark.parametrize("layout", _LAYOUTS)
+@pytest.mark.parametrize("setup", _SETUPS)
 @settings(max_examples=40, deadline=None, phases=[Phase.generate], suppress_health_check=list(HealthCheck))
 @given(case=cases())
 async def test_questions_about_random_schemas(caller, case):
@@ -195,7 +202,8 @@ class StatementFault:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("layout", ["stale in outages", "ring"])
+# No ring over grpcio: that library leaves a cycle of its own when a call to a peer is cancelled.
+@pytest.mark.parametrize("setup", ["native, ring", "rest, stale in outages", "grpcio, stale in outages"])
 @pytest.mark.parametrize("end", ["failure", "lost connection", "deadline", "cancellation"])
 async def test_calls_that_are_interrupted_at_each_statement(caller, monkeypatch, end):
     errors = {"failure": asyncpg.DataCorruptedError, "lost connection": asyncpg.AdminShutdownError}
