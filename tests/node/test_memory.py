@@ -138,6 +138,7 @@ class GrowingProcess:
         self._polls = 0
         self.collections = ShortCollections(lambda: round(self.index * self.estimated_share))
         monkeypatch.setattr("ringward.node.memory._POLL_INTERVAL_S", 0)
+        monkeypatch.setattr(sys, "getallocatedblocks", lambda: 0)
         monkeypatch.setattr("ringward.node.memory._trim", lambda: None)
         monkeypatch.setattr("ringward.node.memory.resident_bytes", self._resident_bytes)
         monkeypatch.setattr(self.collections, "_collect_all", lambda: setattr(self, "garbage", 0))
@@ -171,3 +172,18 @@ async def test_only_the_first_burst_of_large_requests_causes_a_pause(monkeypatch
         for process.requests in [300 * MIB, 0] * 3:
             await process.is_noticed()
         assert (collections.full_collections, collections.freed_bytes) == (1, 0)
+
+
+@pytest.mark.extended
+async def test_garbage_between_live_objects_counts_although_its_pages_stay_resident(monkeypatch) -> None:
+    monkeypatch.setattr("ringward.node.memory._POLL_INTERVAL_S", 0.01)
+    monkeypatch.setattr("ringward.node.memory._GROWTH_SHARE", 0)
+    async with ShortCollections() as collections:
+        heavy = Ring()
+        heavy.load = [f"id-{number}" for number in range(2_000_000)]
+        kept = heavy.load[::100]
+        gc.collect()
+        del heavy
+        await wait_until(lambda: collections.full_collections)
+    assert kept
+    assert collections.freed_bytes > 100 * MIB

@@ -36,6 +36,7 @@ _POLLS_PER_COUNT = 50  # polls between two counts of all objects
 _MIN_GROWTH = 500_000  # objects; fewer are not worth a pause, unless they are large
 _MIN_GROWTH_BYTES = 64 * 2**20
 _GROWTH_SHARE = 1 / 8  # of the process's memory
+_BLOCK_BYTES = 64  # the usual size of a small object, such as an id
 
 
 def resident_bytes() -> int:
@@ -96,7 +97,7 @@ class ShortCollections:
 
     Attributes:
         full_collections: How many ran, not counting the one at the start.
-        freed_bytes: By how much they have lowered the resident memory.
+        freed_bytes: About how much memory they have freed.
     """
 
     def __init__(self, explained_bytes: Callable[[], int] = lambda: 0) -> None:
@@ -158,11 +159,18 @@ class ShortCollections:
     def _is_above_ceiling(self) -> bool:
         return resident_bytes() - self._explained_bytes() > self._ceiling_bytes
 
-    def _raise_ceiling(self) -> None:
-        """Leave room for growth above the present use."""
+    def _raise_ceiling(self, reusable_bytes: int = 0) -> None:
+        """Leave room for growth above the present use.
+
+        Args:
+            reusable_bytes: Free memory that is still resident. It is part of the room, or each collection of the same
+                leak would raise the ceiling.
+        """
         resident = resident_bytes()
         min_room = min(_MIN_GROWTH_BYTES, usable_memory_bytes() * _GROWTH_SHARE)
         room = round(max(min_room, resident * _GROWTH_SHARE))
+        # Keep some room in any case, or the next page would start another collection.
+        room = max(room - reusable_bytes, room // 16)
         self._ceiling_bytes = max(self._ceiling_bytes, resident - self._explained_bytes() + room)
 
     async def _reclaim(self, is_needed: Callable[[], bool]) -> None:
@@ -172,12 +180,15 @@ class ShortCollections:
         if not is_needed():
             return
         before = resident_bytes()
+        blocks = sys.getallocatedblocks()
         self._collect_all()
         _trim()
-        freed = max(0, before - resident_bytes())
+        returned = max(0, before - resident_bytes())
+        # Small objects share their pages with live ones, so their memory often stays resident.
+        freed = max(returned, (blocks - sys.getallocatedblocks()) * _BLOCK_BYTES)
         self.full_collections += 1
         self.freed_bytes += freed
-        self._raise_ceiling()
+        self._raise_ceiling(freed - returned)
         log.info("ran a full collection of Python's garbage", resident_bytes=before, freed_bytes=freed)
 
     def _collect_all(self) -> None:

@@ -116,7 +116,7 @@ def declare_memory(metrics: Metrics, collector: ShortCollections) -> None:
     )
     metrics.counter(
         "ringward_memory_freed_bytes_total",
-        "Resident memory that full collections freed.",
+        "Estimated memory that full collections freed.",
         lambda: collector.freed_bytes,
     )
 
