@@ -44,6 +44,7 @@ async def ids_until_heartbeat(decisions):
 async def test_a_follower_gets_the_records_within_its_limit_and_then_only_new_ones(monkeypatch, limit, first):
     monkeypatch.setattr(table, "_POLL_S", 0)
     monkeypatch.setattr(table, "_LATE_S", NEVER_S)
+    monkeypatch.setattr(table, "_SWEEP", timedelta(seconds=NEVER_S))
     log = table.DecisionTable(MemoryRows(), keep_s=NEVER_S)
     await log.write([record("a", age_s=3), record("b", age_s=2), record("c", age_s=1)])
     async with aclosing(log.search(DecisionQuery("t1", limit=limit, follows=True))) as decisions:
@@ -54,17 +55,36 @@ async def test_a_follower_gets_the_records_within_its_limit_and_then_only_new_on
         assert await ids_until_heartbeat(decisions) == []
 
 
-async def test_a_follower_that_was_held_up_gets_the_records_from_that_time(monkeypatch):
-    class LaterClock(datetime):
+@pytest.fixture
+def clock(monkeypatch):
+    class ShiftedClock(datetime):
+        ahead_s = 0
+
         @classmethod
         def now(cls, zone):
-            return datetime.now(zone) + timedelta(seconds=2 * NEVER_S)
+            return datetime.now(zone) + timedelta(seconds=cls.ahead_s)
 
     monkeypatch.setattr(table, "_POLL_S", 0)
+    monkeypatch.setattr(table, "datetime", ShiftedClock)
+    return ShiftedClock
+
+
+async def test_a_follower_that_was_held_up_gets_the_records_from_that_time(clock):
     log = table.DecisionTable(MemoryRows(), keep_s=NEVER_S)
     async with aclosing(log.search(DecisionQuery("t1", follows=True))) as decisions:
         assert await ids_until_heartbeat(decisions) == []
         await log.write([record("meanwhile", age_s=0)])
-        monkeypatch.setattr(table, "datetime", LaterClock)
+        clock.ahead_s = NEVER_S
         assert await ids_until_heartbeat(decisions) == ["meanwhile"]
         assert await ids_until_heartbeat(decisions) == []
+
+
+async def test_a_follower_gets_a_record_that_a_node_stores_late_after_an_outage(clock):
+    log = table.DecisionTable(MemoryRows(), keep_s=NEVER_S)
+    found = []
+    async with aclosing(log.search(DecisionQuery("t1", follows=True))) as decisions:
+        for clock.ahead_s in range(300):
+            found += await ids_until_heartbeat(decisions)
+            if clock.ahead_s == 140:
+                await log.write([record("late", age_s=-100), record("in time", age_s=-140)])
+    assert found == ["in time", "late"]

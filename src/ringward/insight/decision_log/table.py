@@ -22,7 +22,8 @@ _VERDICTS = {result: verdict for verdict, result in RESULT_NAMES.items()}
 _PER_PAGE = 500
 _PER_TURN = 50  # records parsed before other tasks may run; each takes about 10 µs
 _POLL_S = 1.0
-_LATE_S = 5.0  # followers miss a record that is written later than this after its time
+_LATE_S = 5.0  # how long after its time a record is usually written, at most
+_SWEEP = timedelta(seconds=60)  # more than a node pauses after a failed write; followers miss records that are later
 _BETWEEN_REMOVALS_S = 600.0
 
 
@@ -79,7 +80,7 @@ class DecisionTable:
         """Yield the matching records, as ``DecisionSearch`` describes."""
         place: RecordPlace | None = None  # the time and id of the last record read
         recent: dict[str, datetime] = {}  # the time of each record that a poll must not send, by id
-        read_at = datetime.now(UTC)  # when the last read began
+        read_at = datetime.now(UTC)
         if query.limit:
             # The first poll must not send what the limit excludes. Note those records before reading the newest, so
             # that one that is written in between is not lost.
@@ -96,21 +97,40 @@ class DecisionTable:
                         time, record_id = place
                         recent[record_id] = time
                     yield as_decision(text)
-        while query.follows:
+        if query.follows:
+            # With a limit, ``recent`` lacks the older records that the limit has excluded.
+            known_since = read_at - (timedelta(seconds=_LATE_S) if query.limit else _SWEEP)
+            async for decision in self._follow(query, recent, read_at=read_at, known_since=known_since):
+                yield decision
+
+    async def _follow(
+        self, query: DecisionQuery, sent: dict[str, datetime], *, read_at: datetime, known_since: datetime
+    ) -> AsyncGenerator[Decision | None]:
+        """Yield new records, and None before each poll.
+
+        Nodes write their records late and out of order. So each poll begins some seconds before the last one, and skips
+        what was sent. After an outage they are later still, so now and then a poll goes back as far as it can.
+
+        Args:
+            sent: The time of each record since ``known_since`` that must not be sent, by id.
+            read_at: When the last read began.
+        """
+        while True:
             yield None
             await asyncio.sleep(_POLL_S)
-            # Nodes write their records late and out of order. So each poll reads the last seconds again, and skips the
-            # records that were already sent. They count from the last read, which a failover may have held up.
-            begin = read_at - timedelta(seconds=_LATE_S)
+            is_sweep = read_at - known_since > 2 * _SWEEP
+            place = (known_since if is_sweep else read_at - timedelta(seconds=_LATE_S), "")
             read_at = datetime.now(UTC)
-            recent = {record_id: time for record_id, time in recent.items() if time >= begin}
-            place = (begin, "")
             while rows := await self._rows.read(query, place, _PER_PAGE):
                 for place, text in rows:
                     time, record_id = place
-                    if record_id not in recent:
-                        recent[record_id] = time
+                    if record_id not in sent:
+                        sent[record_id] = time
                         yield as_decision(text)
+            if is_sweep:
+                known_since = read_at - _SWEEP
+                for record_id in [record_id for record_id, time in sent.items() if time < known_since]:
+                    del sent[record_id]
 
     async def remove_old(self) -> None:
         """Remove expired records periodically until cancelled, and log failures."""
