@@ -221,7 +221,10 @@ class SubjectEraser:
             delete = f"DELETE FROM ringward.{table} WHERE expired <= {{0}} AND"
             removals += [self._rows_of(side).after(delete, self._deletion) for side in sides]
         if is_written_again:
-            self._remains("the subject was written again during the erasure; stop what writes it, and erase again")
+            self._remains(
+                "the subject was written again during the erasure; stop what writes it, and erase again."
+                " A failover that lost the deletion has the same effect"
+            )
         remove = f"DELETE FROM ringward.history WHERE NOT {_IS_NEWEST_OF_STORED} AND"
         hide = f"UPDATE ringward.history SET {HIDE} WHERE"
         entries = [self._rows_of(side).after(statement) for statement in (remove, hide) for side in _BOTH]

@@ -317,3 +317,31 @@ def test_a_read_fails_if_its_state_is_lost(site, tmp_path, monkeypatch, verb):
     command(site.node, "export", tmp_path / "acme.jsonl")
     with after_calls("/ringward.v1.Relationships/Read", {1: site.fail_over}):
         command(site.node, verb, tmp_path / "acme.jsonl", code=2)
+
+
+def copy_once(source, target, since, *, code=0):
+    result = command(source, "data", "watch", "--to", target.address, "--once", "--since", since, code=code)
+    return " ".join(result.stderr.split())
+
+
+@pytest.mark.extended
+def test_a_copy_that_cannot_verify_its_last_run_does_not_succeed(start, source, run):
+    site = start(*COLLECTING)
+    since = command(source, "data", "token").stdout.strip()
+    command(source, "data", "write", ROWS[0])
+    site.lag()
+    since = re.search(r"from here: --since (\S+)", copy_once(source, site.node, since))[1]
+    site.fail_over()
+    expire_tokens(site, run)
+    assert "may lack changes" in copy_once(source, site.node, since, code=1)
+
+
+@pytest.mark.extended
+def test_a_copy_whose_source_has_lost_writes_offers_no_token(start, source):
+    site = start("--service-watch-enabled")
+    site.lag()
+    command(site.node, "data", "write", ROWS[0])
+    since = command(site.node, "data", "token").stdout.strip()
+    site.fail_over()
+    messages = copy_once(site.node, source, since, code=2)
+    assert ("to go on" in messages, "ringward compare" in messages) == (False, True)

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.sdk.errors import is_lost_token
 from ringward.text.limits import parse_json
 from ringward.transfer.import_log import save_state, state_file
 from ringward.transfer.ledger import WriteLedger, WriteReceipt, WritesLost, WritesUnverified
@@ -27,11 +28,13 @@ class CopyPosition:
         ledger: Has the writes to the target. Its positions are tokens of the source.
 
     Attributes:
-        token: The source's snap token up to which the target has all changes.
+        token: The source's snap token up to which the target has all changes; empty if the source has lost it.
+        has_unverified: Whether the target may have lost writes of the last run, which are not copied again.
     """
 
     def __init__(self, target: NodeClient, ledger: WriteLedger, token: str) -> None:
         self.token = token
+        self.has_unverified = False
         self._ledger = ledger
         self._file = state_file(("copy", target.address, target.tenant))
 
@@ -54,6 +57,14 @@ class CopyPosition:
         except WritesLost as error:
             self._move_back(error)
             advice = f"go on with the --since above to copy that again, and {_COMPARE}"
+            raise CallFailed(f"{error}; {advice}", error.code) from error
+        except CallFailed as error:
+            if not is_lost_token(error):
+                raise
+            self.token = ""
+            advice = (
+                "the copy may keep grants that the source has lost; find them with `ringward compare`, or copy anew"
+            )
             raise CallFailed(f"{error}; {advice}", error.code) from error
         finally:
             # Without progress, the next run may get the same token as this one, and needs the same receipts.
@@ -78,6 +89,7 @@ class CopyPosition:
         except WritesUnverified as error:
             # The source has probably collected these changes too, so that going back would end the copy for good.
             _log.warning(f"{error}; {_COMPARE}")
+            self.has_unverified = True
             self._ledger.receipts = []
         except WritesLost as error:
             if not error.receipts:

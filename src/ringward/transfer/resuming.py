@@ -97,7 +97,10 @@ class ResumableImport:
             raise CallFailed(f"{error}; {advice}", error.code) from error
         except WritesLost as error:
             self._forget(error)
-            advice = "the import is incomplete, so checks may allow too much: run it again"
+            advice = (
+                "the import is incomplete, so checks may allow too much: run it again. If you deleted the tenant just"
+                " before the import, that may be lost too, so delete it again first"
+            )
             raise CallFailed(f"{error}; {advice}", error.code) from error
 
     def _resume_journal(self) -> None:

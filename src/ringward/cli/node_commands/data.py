@@ -441,10 +441,10 @@ def _copy(
                         show(FeedResponse(changes=response.changes))
                     copier.ledger.poll()
         except KeyboardInterrupt:
-            _require_no_difference(copier, target.address)
+            _require_no_difference(copier, position, target.address)
             raise
         else:
-            _require_no_difference(copier, target.address)
+            _require_no_difference(copier, position, target.address)
             say_line(f"{target.address} has caught up", is_error=True)
         finally:
             if position.token:
@@ -458,9 +458,11 @@ def _batches_to_copy(node: NodeClient, snap_token: str, *, schemas: bool, once: 
     return in_batches(responses) if schemas else ([each] for each in responses)
 
 
-def _require_no_difference(copier: ChangeCopier, address: str) -> None:
-    """End the command if the copy differs from its source, or will once it has stopped."""
+def _require_no_difference(copier: ChangeCopier, position: CopyPosition, address: str) -> None:
+    """End the command if the copy may differ from its source, now or once it has stopped."""
     differences = [f"{address} refused {copier.refused} changes, so the two differ"] if copier.refused else []
+    if position.has_unverified:
+        differences.append(f"{address} may lack changes of the last run; confirm the copy with `ringward compare`")
     waiting = copier.waiting.values()
     differences += [f"{address} will miss a start or an end unless the copy goes on: {item}" for item in waiting]
     if differences:
