@@ -176,7 +176,7 @@ async def test_access_sends_context_data(show, page):
 @pytest.mark.usefixtures("company")
 async def test_why_announces_a_pending_grant_and_keeps_its_end(show, page):
     await show(f"why?tenant=company&entity={DOC}&subject={NINA}&permission=view", "admin")
-    await expect(page.get_by_label("Causes")).to_contain_text(re.compile("^Will be allowed from Jun ., 2098"))
+    await expect(page.get_by_label("Causes")).to_contain_text(re.compile("^Will be allowed from 2098-06-0[12] "))
     await expect(page.locator(".edge.missing text")).to_have_text(["viewer (starts later)"])
     proposal = card(page, "What would change").get_by_role("listitem").filter(has_text="Start now")
     await expect(proposal.get_by_role("button")).to_have_attribute(
