@@ -21,12 +21,11 @@ from pathlib import Path
 import pytest
 
 from ringward.local.postgres_server import programs_folder
-from tests.sdk.languages import toolchains
-from tests.sdk.languages.typescript_projects import TOOLS, pack
-from tests.support import releases
+from tests.support import releases, toolchains
 from tests.support.forking import ROOT
 from tests.support.processes import free_ports
 from tests.support.programs import RINGWARD, read_until, started
+from tests.support.typescript_projects import TOOLS, pack
 
 HERE = Path(__file__).parent
 COMMITS = {

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from ringward_client import AsyncClient, Unavailable
-from tests.integration.restores.databases import STANDBY, PostgresDatabase
 from tests.support.eventually import eventually
 from tests.support.postgres import migrate, postgres_server
+from tests.support.restored_databases import STANDBY, PostgresDatabase
 from tests.support.running_node import running_node
 
 

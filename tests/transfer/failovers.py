@@ -16,7 +16,7 @@ from ringward.node_access.retries import RetryingCaller
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
 from tests.support.postgres import migrate, postgres_server, replica_of
 from tests.support.programs import RINGWARD
-from tests.transfer.backup.nodes import on_postgres, serving
+from tests.transfer.nodes import on_postgres, serving
 
 WRITE = "/base.v1.Data/Write"
 

@@ -18,8 +18,8 @@ from tests.support.extended import if_extended, if_slow
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until, started
 from tests.support.releases import RELEASE_0_4, RELEASE_0_6, program_of
-from tests.transfer.backup.nodes import NEW, OLD, command, create, rows_of, serving, write_bundle
 from tests.transfer.failovers import WRITE, PromotedStandby, RestoredFile, after_calls, interrupt
+from tests.transfer.nodes import NEW, OLD, command, create, rows_of, serving, write_bundle
 
 ROWS = tuple(f"doc:{number}#banned@user:ann" for number in range(10))
 LOST = "the database has lost"

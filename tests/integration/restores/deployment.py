@@ -11,7 +11,6 @@ from typing import NamedTuple
 import grpc
 
 from ringward.proto.ringward.v1 import changes_pb2, lookup_pb2
-from tests.integration.restores.databases import PostgresDatabase, SqliteDatabase
 from tests.integration.restores.tokens import (
     PAGES,
     STAFF,
@@ -32,6 +31,7 @@ from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode
 from tests.support.postgres import postgres_server
 from tests.support.programs import RINGWARD
+from tests.support.restored_databases import PostgresDatabase, SqliteDatabase
 from tests.support.seeds import seeded
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  permission view = viewer }"

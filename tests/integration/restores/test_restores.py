@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.integration.restores.databases import DUMP_ELSEWHERE, FILE, POINT_IN_TIME, STANDBY, PostgresDatabase
 from tests.integration.restores.deployment import deployed
 from tests.support.extended import if_extended
 from tests.support.postgres import rejoin, replica_of
 from tests.support.programs import RINGWARD
 from tests.support.releases import RELEASE_0_3, program_of
+from tests.support.restored_databases import DUMP_ELSEWHERE, FILE, POINT_IN_TIME, STANDBY, PostgresDatabase
 
 pytestmark = pytest.mark.slow
 KINDS = (FILE, *PostgresDatabase.kinds)

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from tests.sdk.languages.player import FILE
-from tests.sdk.languages.toolchains import TYPESCRIPT_DRIVER, built
-from tests.sdk.languages.typescript_projects import TOOLS, copy_of_the_package, pack
 from tests.support.running_node import running_node
+from tests.support.toolchains import TYPESCRIPT_DRIVER, built
+from tests.support.typescript_projects import TOOLS, copy_of_the_package, pack
 
 
 @pytest.fixture(scope="session")

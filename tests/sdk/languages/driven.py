@@ -7,8 +7,8 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.sdk.languages.toolchains import GO_DRIVER, TYPESCRIPT_DRIVER, built
 from tests.support.programs import ROOT
+from tests.support.toolchains import GO_DRIVER, TYPESCRIPT_DRIVER, built
 
 COMMANDS = {
     "python": lambda: [sys.executable, Path(__file__).with_name("driver.py")],

@@ -12,9 +12,9 @@ from ringward.model.errors import InvalidRequest
 from ringward.proto.generate_client import descriptors
 from ringward.schema.codegen import go
 from ringward.schema.compiler import compile_schema
-from tests.sdk.languages.toolchains import GO, run
 from tests.support.certificates import Files, issue
 from tests.support.running_node import running_node
+from tests.support.toolchains import GO, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

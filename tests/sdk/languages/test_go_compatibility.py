@@ -8,8 +8,8 @@ import yaml
 
 from tests.sdk.languages.player import Player
 from tests.sdk.languages.proxies import Faults, grpc_proxy
-from tests.sdk.languages.toolchains import GO, run
 from tests.support.releases import RELEASE_0_4, source_of
+from tests.support.toolchains import GO, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.sdk.languages.toolchains import GO, run
 from tests.support.eventually import wait_until
 from tests.support.extended import if_extended
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import RINGWARD, read_until
 from tests.support.releases import RELEASE_0_5, program_of
+from tests.support.toolchains import GO, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -8,8 +8,8 @@ import pytest
 from click.testing import CliRunner
 
 from ringward.cli.main import main
-from tests.sdk.languages.toolchains import GO, run
 from tests.support.programs import ROOT
+from tests.support.toolchains import GO, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -7,12 +7,12 @@ from textwrap import indent
 
 import pytest
 
-from tests.sdk.languages.toolchains import GO, run
 from tests.support.collector import Collector
 from tests.support.eventually import wait_until
 from tests.support.extended import if_extended
 from tests.support.programs import ROOT
 from tests.support.running_node import running_node
+from tests.support.toolchains import GO, run
 
 pytestmark = pytest.mark.timeout(900)
 

@@ -15,13 +15,13 @@ import yaml
 from ringward_client import Client
 from tests.sdk.languages.player import Player
 from tests.sdk.languages.proxies import Faults, rest_proxy
-from tests.sdk.languages.toolchains import TYPESCRIPT, TYPESCRIPT_DRIVER, built, run
-from tests.sdk.languages.typescript_projects import TOOLS, TSC, application, copy_of_the_package, pack
 from tests.support.certificates import Files, issue
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until
 from tests.support.releases import RELEASE_0_4, source_of
 from tests.support.running_node import running_node
+from tests.support.toolchains import TYPESCRIPT, TYPESCRIPT_DRIVER, built, run
+from tests.support.typescript_projects import TOOLS, TSC, application, copy_of_the_package, pack
 
 pytestmark = pytest.mark.slow
 

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.sdk.languages.toolchains import TYPESCRIPT, run
-from tests.sdk.languages.typescript_projects import TSC, application, integrations, save_from_reference
 from tests.support.eventually import wait_until
 from tests.support.extended import if_extended
 from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.releases import RELEASE_0_5, source_of
+from tests.support.toolchains import TYPESCRIPT, run
+from tests.support.typescript_projects import TSC, application, integrations, save_from_reference
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -12,11 +12,11 @@ import trustme
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
 from tests.sdk.languages.proxies import Faults, rest_proxy
-from tests.sdk.languages.typescript_projects import integrations, save_from_reference
 from tests.support.certificates import Files, issue
 from tests.support.collector import Collector, values_of
 from tests.support.eventually import wait_until
 from tests.support.running_node import running_node
+from tests.support.typescript_projects import integrations, save_from_reference
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
 

@@ -8,7 +8,7 @@ import pytest
 
 from ringward.node_access.connection import NodeClient
 from tests.support.postgres import Databases
-from tests.transfer.backup.nodes import clear, on_postgres, serving
+from tests.transfer.nodes import clear, on_postgres, serving
 
 
 @pytest.fixture(scope="module")

@@ -30,7 +30,7 @@ from tests.support.commands import Run
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import started
 from tests.support.releases import PREVIOUS_RELEASE, program_of
-from tests.transfer.backup.nodes import NEW, OLD, ROWS, command, create, delete, fill, rows_of, serving, write_bundle
+from tests.transfer.nodes import NEW, OLD, ROWS, command, create, delete, fill, rows_of, serving, write_bundle
 
 TIME = datetime(2020, 1, 1, tzinfo=UTC)
 

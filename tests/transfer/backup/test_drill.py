@@ -13,7 +13,7 @@ import pytest
 from ringward.local.postgres_server import postgres_server, programs_folder
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT
-from tests.transfer.backup.nodes import command, fill, on_postgres, serving
+from tests.transfer.nodes import command, fill, on_postgres, serving
 
 
 @pytest.mark.slow  # starts the program many times

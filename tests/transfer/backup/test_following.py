@@ -24,7 +24,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify
 from tests.support.programs import read_until, started
 from tests.support.releases import RELEASE_0_5, program_of
-from tests.transfer.backup.nodes import NEW, OLD, command, create, delete, fill, rows_of, serving, write_bundle
+from tests.transfer.nodes import NEW, OLD, command, create, delete, fill, rows_of, serving, write_bundle
 
 pytestmark = pytest.mark.slow
 

@@ -9,7 +9,7 @@ import ringward_client as sdk
 from ringward.transfer.backup.catalog import read_versions, write_version
 from tests.support.extended import if_slow
 from tests.support.patience import PATIENCE_S
-from tests.transfer.backup.nodes import NEW, OLD, clear, command, rows_of
+from tests.transfer.nodes import NEW, OLD, clear, command, rows_of
 
 ANN = "doc:1#viewer@user:ann"
 HEADER = "entity,relation,subject"

@@ -24,7 +24,7 @@ from ringward.transfer.change_copier import ChangeCopier
 from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify
 from tests.support.programs import read_until, started
-from tests.transfer.backup.nodes import command, rows_of
+from tests.transfer.nodes import command, rows_of
 
 SCHEMA = """
 entity user {}

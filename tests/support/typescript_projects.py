@@ -4,9 +4,9 @@ import shutil
 
 from ringward.schema.codegen.typescript import render
 from ringward.schema.compiler import compile_schema
-from tests.sdk.languages.toolchains import TYPESCRIPT, built, run
 from tests.support.page_steps import File, steps_of
 from tests.support.programs import ROOT
+from tests.support.toolchains import TYPESCRIPT, built, run
 
 TOOLS = TYPESCRIPT / "node_modules" / ".bin"
 TSC = TOOLS / "tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node"
