@@ -16,6 +16,7 @@ from typing import Protocol
 from google.protobuf.message import DecodeError
 
 from ringward.cluster.peers.settings import KEEP_ALIVE_S, PeerSettings
+from ringward.model.errors import drop_tracebacks
 from ringward.model.turns import note_checks
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream
@@ -91,6 +92,9 @@ class PeerRequestHandler:
                 receiving.cancel()
         except ExceptionGroup as broken:
             raise broken.exceptions[0] from None
+        except asyncio.CancelledError as error:
+            drop_tracebacks(error)  # the task keeps it, and the group in this frame keeps the task
+            raise
         finally:
             self._is_over.set()
             while self._running:

@@ -76,6 +76,10 @@ class ReceiveSide:
         self._ended = ended
         self.resume()
 
+    def stop_delivering(self) -> None:
+        """Drop the callbacks of ``deliver``."""
+        self._receive = self._ended = None
+
     def pause(self) -> None:
         """Stop delivering messages; a few wait here, and flow control holds back the others."""
         self._is_paused = True
@@ -164,9 +168,14 @@ class NativeStream:
         try:
             await over
         finally:
-            self._received.pause()
+            # The callbacks refer to this stream, so keeping them would leave a reference cycle.
+            self._received.stop_delivering()
+            self._sent.notify = None
         if failure := self._failure():
-            raise failure
+            try:
+                raise failure
+            finally:
+                del failure  # its traceback refers to this frame
 
 
 class NativeCall:
