@@ -366,6 +366,12 @@ class SchemaStore(Protocol):
     async def read(self, tenant: str, version: str) -> SchemaRecord | None:
         """Return a version, or None if the tenant does not have it."""
 
+    async def digests(self, versions: Sequence[tuple[str, str]]) -> Sequence[str | None]:
+        """Return the hex SHA-256 of the UTF-8 text of each (tenant, version), in order; None if it does not exist.
+
+        This is one statement on the writer, meant for about a hundred versions.
+        """
+
     async def read_page(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
         """Return a page of versions, newest first.
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
+from hashlib import sha256
 from operator import itemgetter
 from sqlite3 import Connection
 
@@ -97,6 +98,11 @@ class SqliteSchemas:
         """See SchemaStore."""
         rows = self._reader.rows(_ONE, (tenant, version))
         return _record(rows[0]) if rows else None
+
+    async def digests(self, versions: Sequence[tuple[str, str]]) -> Sequence[str | None]:
+        """See SchemaStore."""
+        records = [await self.read(tenant, version) for tenant, version in versions]
+        return [sha256(record.text.encode()).hexdigest() if record else None for record in records]
 
     async def read_page(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
         """See SchemaStore."""

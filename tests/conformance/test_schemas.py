@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from ringward.engine.schema_catalog import text_digest
 from ringward.model.errors import Conflict, ErrorCode, InvalidRequest
 from ringward.model.xid import time_of_xid
 from ringward.storage.base import SchemaRecord, Storage
@@ -34,6 +35,16 @@ async def test_a_version_is_read_back_as_written(store: Storage) -> None:
     assert record == SchemaRecord(version, text, time_of_xid(version))
     assert timedelta(0) <= datetime.now(UTC) - time_of_xid(version) < timedelta(minutes=1)
     assert await store.schemas.read("other", version) is None
+
+
+async def test_digests_identify_the_texts_of_existing_versions(store: Storage) -> None:
+    text = "// ünïcode \\x41 \N{KEY}\n" * 1000
+    long = await store.schemas.write("t1", text)
+    empty = await store.schemas.write("other", "")
+    asked = [("t1", long), ("other", long), ("t1", ""), ("other", empty), ("a", empty), ("t1", long)]
+    expected = [text_digest(text), None, None, text_digest(""), None, text_digest(text)]
+    assert await store.schemas.digests(asked) == expected
+    assert await store.schemas.digests([]) == []
 
 
 async def test_a_version_is_20_characters_of_base32hex(store: Storage) -> None:

@@ -46,6 +46,15 @@ _CREATION_TIMES = "SELECT version, created_at FROM ringward.schemas WHERE tenant
 _SCHEMA = (
     "SELECT version, text, date_trunc('second', created_at) FROM ringward.schemas WHERE tenant = $1 AND version = $2"
 )
+# Only the primary key has this order. With "=", a plan that is made while the table is small would scan it.
+_DIGESTS = """
+SELECT (
+    SELECT encode(sha256(convert_to(text, 'UTF8')), 'hex') FROM (
+        SELECT tenant, version, text FROM ringward.schemas WHERE (tenant, version) >= (given.tenant, given.version)
+        ORDER BY tenant, version LIMIT 1
+    ) AS found WHERE (tenant, version) = (given.tenant, given.version)
+) FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS given (tenant, version, place) ORDER BY place
+"""
 _SEQUENCE = "SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version = $2"
 _NEWEST_FIRST = """
 SELECT sequence, version, text, date_trunc('second', created_at) FROM ringward.schemas
@@ -142,6 +151,12 @@ class PostgresSchemas(_CatalogPart):
         if on_replica and not rows:
             raise Unavailable(f"schema version {version!r} is not on the replica, and the writer cannot be reached")
         return SchemaRecord(*rows[0]) if rows else None
+
+    async def digests(self, versions: Sequence[tuple[str, str]]) -> Sequence[str | None]:
+        """See SchemaStore."""
+        tenants = [tenant for tenant, _ in versions]
+        ids = [version for _, version in versions]
+        return [digest for (digest,) in await self._pools.writer.fetch(_DIGESTS, tenants, ids)]
 
     async def read_page(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
         """See SchemaStore."""
