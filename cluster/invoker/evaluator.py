@@ -11,8 +11,8 @@ import structlog
 from ringward.cluster.invoker.cache import AnswerCache, cache_key, scope_of
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.reader import IndexReader
+from ringward.cluster.invoker.index.unread import UnreadGap
 from ringward.cluster.invoker.results import Checked, CheckResults, PendingResult, completed
-from ringward.cluster.invoker.state.head_tracker import UnreadGap
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.engine.check.check import CheckRun, answer_of
 from ringward.engine.check.reads import Tally
@@ -73,10 +73,10 @@ class Evaluator:
     def evaluate(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         """Evaluate a request; the result is pending if that needs a read or more than one turn of the event loop."""
         # Waiting briefly for the index costs less than reading the store; see GAP_WAIT_S.
-        if at.tenant and at.tenant.unread_gaps:
-            gap = at.tenant.unread_gaps[-1]
-            if gap.left_s(GAP_WAIT_S) and self._indexes.is_behind(at.tenant):
-                return PendingResult(partial(self._after_gap, gap, request, at))
+        if at.tenant is not None:
+            gaps = self._indexes.gaps_of(at.tenant)
+            if gaps and gaps[-1].left_s(GAP_WAIT_S) and self._indexes.find(at.tenant):
+                return PendingResult(partial(self._after_gap, gaps[-1], request, at))
         return self._run(request, at)
 
     async def _after_gap(self, gap: UnreadGap, request: CheckRequest, at: ResolvedRequest) -> CheckResults:

@@ -22,6 +22,7 @@ from functools import partial
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key
 from ringward.cluster.invoker.evaluator import Evaluator, results_of, scope_for
 from ringward.cluster.invoker.lookups import Lookups
+from ringward.cluster.invoker.own_writes import OwnWrites
 from ringward.cluster.invoker.results import REQUEST_ERRORS, Checked, CheckResults, PendingResult, completed
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.single_flight import SingleFlight
@@ -71,11 +72,13 @@ class Invoker:
         cache: AnswerCache,
         flights: Flights,
         evaluator: Evaluator,
+        writes: OwnWrites,
     ) -> None:
         self.resolver = resolver
         self.lookups = Lookups(evaluator, cache, mark=resolver.heads.database.mark, router=router)
         self.now = resolver.heads.now
-        self.writing = resolver.heads.writing
+        self.writing = writes.writing
+        self.read_back = writes.read_back
         self.forget = resolver.catalog.forget
         self.refresh = resolver.refresh
         self.plan = resolver.plan

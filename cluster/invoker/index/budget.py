@@ -33,6 +33,9 @@ class _Size(NamedTuple):
 class IndexBudget:
     """Accounts for the memory of loaded tenants and hot entities, and evicts what exceeds the budget.
 
+    Args:
+        on_drop: Called with the id of a tenant that was removed.
+
     Attributes:
         tenants: The loaded tenants by id.
         hot: Recently used entities of the types that are not loaded.
@@ -46,6 +49,7 @@ class IndexBudget:
         *,
         is_placed_here: Callable[[str], bool],
         is_idle: Callable[[LoadedTenant], bool],
+        on_drop: Callable[[str], None],
     ) -> None:
         self.tenants: dict[str, LoadedTenant] = {}
         self.hot = HotEntities()
@@ -54,6 +58,7 @@ class IndexBudget:
         self.used_bytes = self.evictions = self._index_bytes = 0
         self._sizes: dict[LoadedTenant, _Size] = {}
         self._is_idle = is_idle
+        self._on_drop = on_drop
 
     def __contains__(self, loaded: LoadedTenant) -> bool:
         return loaded in self._sizes
@@ -130,6 +135,7 @@ class IndexBudget:
             self._count(loaded, _Size())
             del self._sizes[loaded], self.tenants[loaded.head.name]
             loaded.free()
+            self._on_drop(loaded.head.name)
 
     def shrink_hot(self) -> None:
         """Evict the hot entities that exceed the budget."""

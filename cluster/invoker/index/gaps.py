@@ -24,11 +24,14 @@ import structlog
 from ringward.cluster.invoker.index.budget import IndexBudget
 from ringward.cluster.invoker.index.lanes import Lane
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
+from ringward.cluster.invoker.index.unread import UnreadGap
 from ringward.cluster.invoker.state import invalidation_log
-from ringward.cluster.invoker.state.head_tracker import HeadTracker, TenantHead, UnreadGap
+from ringward.cluster.invoker.state.events import GapFound
+from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.cluster.invoker.state.tenant_head import TenantHead
 from ringward.model.errors import AuthzError, SnapshotExpired
 from ringward.model.turns import as_check, give_way
-from ringward.storage.versions import VersionPage, VersionReader
+from ringward.storage.versions import Gap, VersionPage, VersionReader
 
 log = structlog.get_logger(__name__)
 
@@ -70,6 +73,7 @@ class GapReader:
     Args:
         chores: The lane for work that can wait.
         on_change: Called for a tenant whose index has taken changes.
+        on_outdated: Called with the id of a tenant whose types were dropped, because a gap could not be read.
     """
 
     def __init__(
@@ -80,6 +84,7 @@ class GapReader:
         budget: IndexBudget,
         chores: Lane,
         on_change: Callable[[LoadedTenant], None],
+        on_outdated: Callable[[str], None],
     ) -> None:
         self.lane = Lane(workers=2)
         self._store = store
@@ -87,22 +92,35 @@ class GapReader:
         self._budget = budget
         self._chores = chores
         self._on_change = on_change
+        self._on_outdated = on_outdated
 
-    def start(self, tenant: TenantHead, unread: UnreadGap) -> None:
-        """Queue the reading of a gap."""
-        self.lane.add(unread, partial(self._follow, tenant, unread))
+    def start(self, found: GapFound, unread: UnreadGap | None) -> None:
+        """Queue the reading of a new gap.
 
-    async def _follow(self, tenant: TenantHead, unread: UnreadGap) -> None:
+        Args:
+            unread: Its entry in the index; None if the tenant is not loaded, so that only its log needs the gap.
+        """
+        self.lane.add(object(), partial(self._follow, found, unread))
+
+    def restart(self, tenant: TenantHead, unread: UnreadGap) -> None:
+        """Queue the reading of a gap from before a tenant's head was started, which only the index needs."""
+        self.lane.add(unread, partial(self._follow_in_index, tenant, unread))
+
+    async def _follow(self, found: GapFound, unread: UnreadGap | None) -> None:
         """Read a gap for the index, which checks are waiting for, and then for the invalidation log."""
-        read = await self._read_for_index(tenant, unread)
-        tenant.end_gap(unread)
-        pages = await self._read_for_log(tenant, unread, read)
+        read = await self._follow_in_index(found.tenant, unread) if unread else _GapRows()
+        pages = await self._read_for_log(found.tenant, found.gap, read)
         if pages is None:
-            tenant.log.close_gap(unread.step, is_recorded=False)
+            found.tenant.log.close_gap(found.step, is_recorded=False)
         else:
-            self._chores.add(unread, partial(self._record, tenant, unread, pages))
+            self._chores.add(object(), partial(self._record, found.tenant, found.step, pages))
 
     # --- the index ---
+
+    async def _follow_in_index(self, tenant: TenantHead, unread: UnreadGap) -> _GapRows:
+        read = await self._read_for_index(tenant, unread)
+        unread.end()
+        return read
 
     async def _read_for_index(self, tenant: TenantHead, unread: UnreadGap) -> _GapRows:
         """Give the index the rows of a gap that it needs.
@@ -177,6 +195,7 @@ class GapReader:
                 )
             if pages is None:
                 loaded.drop_outdated(unread, [types.pop()])
+                self._on_outdated(loaded.head.name)
         if wanted:
             await self._fill(loaded, unread, pages or (), wanted)
         return pages or ()
@@ -191,6 +210,7 @@ class GapReader:
         else:
             loaded.drop_outdated(unread, types)
             await self._fill(loaded, unread, ())
+        self._on_outdated(loaded.head.name)
 
     async def _fill(
         self, loaded: LoadedTenant, unread: UnreadGap, pages: _Pages, types: Collection[str] | None = None
@@ -220,7 +240,7 @@ class GapReader:
 
     # --- the invalidation log ---
 
-    async def _read_for_log(self, tenant: TenantHead, unread: UnreadGap, read: _GapRows) -> _Pages | None:
+    async def _read_for_log(self, tenant: TenantHead, gap: Gap, read: _GapRows) -> _Pages | None:
         """Return all pages of the gap; None if they are too many for the log, or cannot be read."""
         if read.pages is None or tenant.log.is_closed:
             return None
@@ -232,14 +252,14 @@ class GapReader:
         # The index has fetched only the types that it holds, but cached answers may depend on any type.
         with suppress(AuthzError):
             others = await self._store.read_changes(
-                tenant.name, unread.gap, max_rows=max_rows, max_bytes=_MAX_LOGGED_BYTES, types=read.other_types
+                tenant.name, gap, max_rows=max_rows, max_bytes=_MAX_LOGGED_BYTES, types=read.other_types
             )
             if others is not None:
                 return [*read.pages, *others]
         return None
 
-    async def _record(self, tenant: TenantHead, unread: UnreadGap, pages: _Pages) -> None:
+    async def _record(self, tenant: TenantHead, step: int, pages: _Pages) -> None:
         for page in takewhile(lambda _: not tenant.log.is_closed, pages):
             tenant.log.record_entities(page.entities(), self._heads.tenant_count)
             await give_way()
-        tenant.log.close_gap(unread.step, is_recorded=True)
+        tenant.log.close_gap(step, is_recorded=True)

@@ -13,7 +13,7 @@ the database, and minutes of packing delay no small tenant:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from ringward.cluster.invoker.index.budget import IndexBudget
@@ -22,9 +22,12 @@ from ringward.cluster.invoker.index.lanes import Chores
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.cluster.invoker.index.loader import Loader
 from ringward.cluster.invoker.index.part import Part
-from ringward.cluster.invoker.state.head_tracker import HeadReading, HeadTracker, TenantHead, UnreadGap
+from ringward.cluster.invoker.index.unread import UnreadGap
+from ringward.cluster.invoker.state.events import GapFound, HeadDropped, HeadEvent, HeadStarted, RowsChanged
+from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.model.turns import give_way
-from ringward.storage.versions import VersionReader, Versions
+from ringward.storage.versions import VersionReader
 
 IDLE_S = 60.0
 """How long a tenant must have been unused before it is evicted for another one."""
@@ -61,16 +64,21 @@ class Indexes:
     ) -> None:
         self._heads = heads
         self._chores = chores = Chores()
-        self._budget = budget = IndexBudget(max_bytes, is_placed_here=is_placed_here, is_idle=self._is_idle)
+        self._budget = budget = IndexBudget(
+            max_bytes, is_placed_here=is_placed_here, is_idle=self._is_idle, on_drop=self._on_drop
+        )
         self._loader = loader = Loader(
             store, heads, budget=budget, chores=chores, fills_room=fills_room, on_change=self._update
         )
-        self._gaps = GapReader(store, heads, budget=budget, chores=chores, on_change=self._update)
+        self._gaps = GapReader(
+            store, heads, budget=budget, chores=chores, on_change=self._update, on_outdated=loader.end_pause
+        )
         self._lanes = loader.loading, loader.packing, self._gaps.lane, chores
         self.hot = budget.hot
         self.shrink_hot = budget.shrink_hot
         self._loaded = budget.tenants
         self._wanted = loader.wanted
+        heads.subscribe(self._on_event)
 
     @property
     def max_bytes(self) -> int:
@@ -158,10 +166,12 @@ class Indexes:
         gap = loaded.unread.first_gap if loaded is not None and loaded.unread else None
         return None if gap is None else gap.before
 
-    def is_behind(self, tenant: TenantHead) -> bool:
-        """Return whether the tenant is loaded, but has a gap that is not read yet."""
+    def gaps_of(self, tenant: TenantHead) -> Sequence[UnreadGap]:
+        """Return the gaps whose rows have not all reached the parts of a loaded or loading tenant, oldest first."""
         loaded = self._loaded.get(tenant.name)
-        return loaded is not None and loaded.shared.horizon is not None and bool(loaded.unread)
+        if loaded is None or loaded.unread is None or loaded.head is not tenant:
+            return ()
+        return [change.gap for change in loaded.unread.changes if change.gap]
 
     def is_loading(self, name: str) -> bool:
         """Return whether a tenant is being loaded, or is queued for that."""
@@ -197,29 +207,43 @@ class Indexes:
 
     # --- following changes ---
 
-    def follow(self, tenant: TenantHead, changes: Versions | UnreadGap | None) -> None:
-        """Apply what a head read has found; this is the ``on_change`` callback of ``HeadTracker``."""
-        if tenant.log.is_closed:
-            self._release_hot(tenant)
-        if (loaded := self._loaded.get(tenant.name)) is not None:
-            if changes is not None:
-                loaded.follow(changes)
-                is_kept = not self._needs_reload(loaded)
-            elif tenant.log.is_closed:
-                # The tracker has dropped this head. Keep a large index, which may resume with the next one.
-                is_kept = loaded.rows >= MIN_RESUMED_ROWS
-            else:
-                # A new head for a tenant that is still loaded. The changes between the two heads become gaps.
-                is_kept = loaded.resume(tenant)
-                for unread in tenant.unread_gaps:
-                    self._gaps.start(tenant, unread)
-            if is_kept:
-                self._update(loaded)
-            else:
-                self._budget.drop(loaded)
-        # Also for a tenant that is not loaded: its invalidation log needs the gap too.
-        if isinstance(changes, UnreadGap):
-            self._gaps.start(tenant, changes)
+    def _on_event(self, event: HeadEvent) -> None:
+        tenant = event.tenant
+        loaded = self._loaded.get(tenant.name)
+        match event:
+            case RowsChanged() if loaded:
+                loaded.follow(event.changes)
+                self._after_change(loaded)
+            case GapFound() if loaded:
+                self._gaps.start(event, loaded.follow_gap(event.gap, event.before))
+                self._after_change(loaded)
+            case GapFound():
+                self._gaps.start(event, None)
+            case HeadStarted() if loaded:
+                self._resume(loaded, tenant)
+            case HeadDropped():
+                self._release_hot(tenant)
+                self._loader.forget(tenant.name)
+                # Keep a large index, which may resume with the next head.
+                if loaded and loaded.rows < MIN_RESUMED_ROWS:
+                    self._budget.drop(loaded)
+
+    def _after_change(self, loaded: LoadedTenant) -> None:
+        if self._needs_reload(loaded):
+            self._budget.drop(loaded)
+        else:
+            self._update(loaded)
+
+    def _resume(self, loaded: LoadedTenant, tenant: TenantHead) -> None:
+        if not loaded.resume(tenant):
+            self._budget.drop(loaded)
+            return
+        for unread in loaded.unread.gaps if loaded.unread else ():
+            self._gaps.restart(tenant, unread)
+        self._update(loaded)
+
+    def _on_drop(self, name: str) -> None:
+        self._loader.end_pause(name)
 
     def _needs_reload(self, loaded: LoadedTenant) -> bool:
         """Return whether to reload a small tenant that has run out of room for expired rows.

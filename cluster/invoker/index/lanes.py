@@ -20,14 +20,14 @@ class Lane:
     """
 
     def __init__(self, workers: int = 1) -> None:
-        self.jobs: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
+        self.jobs: asyncio.Queue[Callable[[], Awaitable[object]]] = asyncio.Queue()
         self._workers = workers
         self._keys: set[Hashable] = set()
 
-    def add(self, key: Hashable, job: Callable[[], Awaitable[None]]) -> None:
+    def add(self, key: Hashable, job: Callable[[], Awaitable[object]]) -> None:
         """Queue a job, unless one with the same key is still waiting."""
 
-        def start() -> Awaitable[None]:
+        def start() -> Awaitable[object]:
             self._keys.remove(key)
             return job()
 

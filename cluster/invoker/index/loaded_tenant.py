@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence, Set
-from math import inf
 from typing import Literal, NamedTuple
 
 from ringward.cluster.invoker.index import building, part
@@ -25,8 +24,8 @@ from ringward.cluster.invoker.index.lanes import Chores
 from ringward.cluster.invoker.index.packed.packed_index import DECODED_SHARE, PackedIndex
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
-from ringward.cluster.invoker.index.unread import HeldChange, UnreadChanges
-from ringward.cluster.invoker.state.head_tracker import TenantHead, UnreadGap
+from ringward.cluster.invoker.index.unread import HeldChange, UnreadChanges, UnreadGap
+from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.model.snapshot import Snapshot
 from ringward.storage.versions import Gap, VersionPage, Versions
 
@@ -60,11 +59,11 @@ class LoadedTenant:
         head: The head that the parts follow.
         records: The index of the shared part.
         packed: The packed parts, by entity type.
-        step: The number of changes that it has followed.
+        sequence: The number of the last change that it has followed.
         unread: The changes that are in no journal yet; None if there are none.
     """
 
-    __slots__ = ("_chores", "head", "loaded_at", "missing", "packed", "records", "shared", "step", "unread")
+    __slots__ = ("_chores", "head", "loaded_at", "missing", "packed", "records", "sequence", "shared", "unread")
 
     def __init__(
         self, head: TenantHead, shared_rows: int, missing: Mapping[str, MissingType], *, chores: Chores, now: float
@@ -75,7 +74,7 @@ class LoadedTenant:
         self.shared = Part(self.records, shared_rows)
         self.packed: dict[str, Part] = {}
         self.missing = dict(missing)
-        self.step = 0
+        self.sequence = 0
         self.unread: UnreadChanges | None = None
         self._chores = chores
 
@@ -158,7 +157,7 @@ class LoadedTenant:
         if unread is None or unread.first_gap is None or found is None:
             return None
         # A part that was scanned after the gap shows its rows already.
-        is_before = snapshot == unread.first_gap.gap.since and found.scanned_step < unread.changes[0].step
+        is_before = snapshot == unread.first_gap.gap.since and found.scanned_sequence < unread.changes[0].sequence
         return found if is_before and unread.is_untouched_since_first(entity_type) else None
 
     def report(self) -> list[TypeReport]:
@@ -214,7 +213,6 @@ class LoadedTenant:
                 self.missing[entity_type] = MissingType(self._rows_of(entity_type) or 0)
             self.missing[entity_type].lacks_room = False
             self._remove(entity_type)
-            self.head.next_load_at = -inf
 
     def reclaimable_bytes(self, rows: int) -> int:
         """Return how much more room a missing type with this many rows would find if the tenant were reloaded.
@@ -258,7 +256,6 @@ class LoadedTenant:
             self._chores.free(each.index)
         self.packed.clear()
         self.unread = None
-        self.head.next_load_at = -inf  # a pause before the next load ends when the tenant is dropped
 
     def _remove(self, entity_type: str) -> None:
         self.exclude(entity_type)
@@ -304,13 +301,17 @@ class LoadedTenant:
 
     # --- following changes ---
 
-    def follow(self, changes: Versions | UnreadGap) -> None:
+    def follow_gap(self, gap: Gap, before: HeadReading) -> UnreadGap:
+        """Hold back further changes until a gap is read, and return its entry."""
+        unread = UnreadGap(gap, before)
+        self.sequence += 1
+        self.unread = self.unread or UnreadChanges()
+        self.unread.add(HeldChange(self.sequence, unread))
+        return unread
+
+    def follow(self, changes: Versions) -> None:
         """Pass the changes of a head read to the parts, or hold them back behind an unread gap."""
-        self.step += 1
-        if isinstance(changes, UnreadGap):
-            self.unread = self.unread or UnreadChanges()
-            self.unread.add(HeldChange(self.step, changes))
-            return
+        self.sequence += 1
         if self.unread:
             changes = self._hold_back(self.unread, changes)
         for follower, has_type in self._followers():
@@ -341,13 +342,13 @@ class LoadedTenant:
             if self.unread is None or change is None:
                 return False
             if (page := self.unread.take(change)) is not None:
-                self.unread.note_moved(self._distribute(page, change), change.step)
+                self.unread.note_moved(self._distribute(page, change), change.sequence)
             elif not self.unread.changes:
                 self.unread = None
         return True
 
     def resume(self, head: TenantHead) -> bool:
-        """Switch to a head that has replaced the last one, and add the changes between the two to it as gaps.
+        """Switch to a head that has replaced the last one, and add the changes between the two as a gap.
 
         Returns False if those changes may be incomplete, so that the tenant must be dropped.
         """
@@ -364,14 +365,12 @@ class LoadedTenant:
             return False
         self.head = head
         # Unread gaps are read again through the new head. They keep their places in the queue, since some types may
-        # have got later changes already. Their step is 0, since they all precede the new head's invalidation log.
+        # have got later changes already.
         for each in unread_gaps:
-            again = UnreadGap(Gap(each.gap.since, new._replace(snapshot=each.gap.until.snapshot)), 0, each.before)
+            again = UnreadGap(Gap(each.gap.since, new._replace(snapshot=each.gap.until.snapshot)), each.before)
             assert self.unread is not None, "it has these gaps"
             self.unread.change_of(each).gap = again
-            head.unread_gaps += (again,)
-        head.unread_gaps += (UnreadGap(Gap(old.snapshot, new), 0, before),)
-        self.follow(head.unread_gaps[-1])
+        self.follow_gap(Gap(old.snapshot, new), before)
         return True
 
     def _hold_back(self, unread: UnreadChanges, changes: Versions) -> Versions:
@@ -380,8 +379,8 @@ class LoadedTenant:
         waiting = set(filter(unread.concerns, types))
         for entity_type in sorted(waiting):
             pages = VersionPage.split(changes.of_types(entity_type.__eq__), part.ROWS_PER_TURN)
-            unread.add(HeldChange(self.step, types={entity_type}, pages=deque(pages)))
-        unread.note_moved(types - waiting, self.step)
+            unread.add(HeldChange(self.sequence, types={entity_type}, pages=deque(pages)))
+        unread.note_moved(types - waiting, self.sequence)
         return changes.of_types((types - waiting).__contains__)
 
     def _distribute(self, page: VersionPage, change: HeldChange) -> Set[str]:
@@ -394,7 +393,7 @@ class LoadedTenant:
         types = in_page if change.types is None else in_page & change.types
         for follower, has_type in self._followers():
             own = set(filter(has_type, types))
-            if own and change.step > follower.scanned_step:
+            if own and change.sequence > follower.scanned_sequence:
                 follower.add(page if own == in_page else page.of_types(own))
         return types
 

@@ -24,7 +24,8 @@ from ringward.cluster.invoker.index.lanes import Chores, Lane
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.part_builder import PartBuilder
-from ringward.cluster.invoker.state.head_tracker import HeadTracker, TenantHead
+from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.cluster.invoker.state.tenant_head import TenantHead
 from ringward.model.errors import AuthzError
 from ringward.storage.versions import TypeRange, VersionReader
 from ringward.text.value_forms import print_size
@@ -93,17 +94,28 @@ class Loader:
         self._on_change = on_change
         self._builder = PartBuilder(store, heads, budget=budget, chores=chores, on_change=on_change)
         self._next_warning_at = -inf
+        self._next_attempt_at: dict[str, float] = {}
+        self._wasted_s: dict[str, float] = {}  # in each tenant's last attempt
 
     def want(self, tenant: TenantHead) -> None:
         """Start loading what is missing of a tenant, unless that was tried recently, or it is placed elsewhere."""
         budget = self._budget
         name = tenant.name
-        if budget.max_bytes and name not in self.wanted and tenant.next_load_at <= self._heads.now():
+        if budget.max_bytes and name not in self.wanted and self._next_attempt_at.get(name, -inf) <= self._heads.now():
             # Every request for an incomplete tenant gets here, so look up its placement at most once a second.
-            tenant.next_load_at = self._heads.now() + _RETRY_S
+            self._next_attempt_at[name] = self._heads.now() + _RETRY_S
             if budget.is_placed_here(name) or (self._fills_room and budget.has_spare_room):
                 self.wanted.add(name)
                 self.loading.add(name, partial(self._load_shared, name))
+
+    def end_pause(self, name: str) -> None:
+        """Let the next attempt to load a tenant begin at once."""
+        self._next_attempt_at.pop(name, None)
+
+    def forget(self, name: str) -> None:
+        """Forget the attempts to load a tenant."""
+        self.end_pause(name)
+        self._wasted_s.pop(name, None)
 
     def queue_packing(self, loaded: LoadedTenant) -> None:
         """Queue the packing that a tenant needs after its changes."""
@@ -261,7 +273,6 @@ class Loader:
         wasted_s = now - attempt.began_at - attempt.useful_s
         # By default, as after an error, retry soon, but spend at most half of the time on failed attempts.
         pause_s = max(_RETRY_S, wasted_s)
-        tenant = self._heads.known(name)
         self.wanted.discard(name)
         if error is not None:
             log.warning("a tenant could not be loaded into memory", tenant=name, reason=str(error))
@@ -271,15 +282,15 @@ class Loader:
         elif loaded is not None and loaded.lacks_room and not loaded.head.log.is_closed:
             # Take the faster of the last two attempts. A single slow one says little about the next: the database
             # may have stalled, or it was the first scan.
-            usually_wasted_s = min(wasted_s, tenant.wasted_load_s) if tenant else 0.0
+            usually_wasted_s = min(wasted_s, self._wasted_s.get(name, 0.0))
             pause_s = max(NO_ROOM_S, _NO_ROOM_PAUSE * usually_wasted_s)
             self._warn_of_size(loaded)
             # Unmerged changes of any tenant may be taking up the room.
             for other in self._budget.tenants.values():
                 self.queue_packing(other)
-        if tenant is not None:
-            tenant.next_load_at = now + min(pause_s, _MAX_PAUSE_S)
-            tenant.wasted_load_s = wasted_s
+        if self._heads.known(name) is not None:
+            self._next_attempt_at[name] = now + min(pause_s, _MAX_PAUSE_S)
+            self._wasted_s[name] = wasted_s
 
     def _warn_of_size(self, loaded: LoadedTenant) -> None:
         """Log the budget that a tenant needs beside the others in use, unless a warning was logged recently."""

@@ -29,7 +29,7 @@ class Part:
         horizon: Versions that expired behind it may be missing. None while the part is loading, and answers nothing.
         build_bytes: The memory reserved for a new packed index; None unless one is being built.
         next_packing_at: No merge or packing is attempted before this time.
-        scanned_step: The last change of the tenant that the part's scan shows.
+        scanned_sequence: The number of the tenant's last change that the part's scan shows.
     """
 
     index: TenantIndex | PackedIndex
@@ -38,7 +38,7 @@ class Part:
     horizon: Snapshot | None = None
     build_bytes: int | None = None
     next_packing_at: float = 0.0
-    scanned_step: int = 0
+    scanned_sequence: int = 0
 
     @property
     def size_bytes(self) -> int:

@@ -84,7 +84,7 @@ class PartBuilder:
         head = loaded.head.reading.head
         # The scan shows all changes so far, including those that are still unread, so the part must not get them.
         journal = Journal(keeps_applied=True)
-        packed = Part(TenantIndex(0), rows, journal, build_bytes=0, scanned_step=loaded.step)
+        packed = Part(TenantIndex(0), rows, journal, build_bytes=0, scanned_sequence=loaded.sequence)
         journal.make_room(rows)
         # Register the part before the scan, with an empty index, so that its journal gets all later changes.
         loaded.packed[entity_type] = packed

@@ -226,7 +226,7 @@ class IndexReader:
             loaded = self._indexes.find(at.tenant)
             return None if loaded is None else loaded.part_of(entity_type, at.snapshot)
         # The request is at an earlier step. A part still shows that step if the later changes are held behind a gap.
-        loaded = self._indexes.find(at.tenant) if at.tenant.unread_gaps else None
+        loaded = self._indexes.find(at.tenant) if self._indexes.gaps_of(at.tenant) else None
         return None if loaded is None else loaded.part_before_gap(entity_type, at.snapshot)
 
     def _is_turn_over(self, work: int) -> bool:

@@ -12,13 +12,52 @@ A type answers at the head only while no change that may concern it is here.
 
 from __future__ import annotations
 
+import asyncio
+import time
 from collections import Counter, deque
 from collections.abc import Collection, Iterable, Set
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 
-from ringward.cluster.invoker.state.head_tracker import UnreadGap
+from ringward.cluster.invoker.state.tenant_head import HeadReading
+from ringward.model.current_call import waiting_for
 from ringward.model.snapshot import Snapshot
-from ringward.storage.versions import VersionPage
+from ringward.storage.versions import Gap, VersionPage
+
+
+@dataclass(slots=True, eq=False)
+class UnreadGap:
+    """A gap that the index does not have yet.
+
+    Attributes:
+        before: The tenant's last reading that does not show the gap.
+        is_known: Set once the index knows which entity types it touches, or ``is_read`` is set.
+        is_read: Set once the index has it, or has given up on it.
+    """
+
+    gap: Gap
+    before: HeadReading
+    noticed_at: float = field(default_factory=time.monotonic)
+    is_known: asyncio.Event = field(default_factory=asyncio.Event)
+    is_read: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def left_s(self, limit_s: float) -> float:
+        """Return how much longer ``wait`` would wait at most."""
+        return 0.0 if self.is_known.is_set() else max(0.0, self.noticed_at + limit_s - time.monotonic())
+
+    async def wait(self, limit_s: float) -> None:
+        """Wait until the gap's types are known, but at most until ``limit_s`` after it was noticed."""
+        if left_s := self.left_s(limit_s):
+            await _wait_for(self.is_known, left_s)
+
+    async def wait_until_read(self, limit_s: float) -> bool:
+        """Wait up to ``limit_s`` for ``is_read``, and return whether it is set."""
+        return await _wait_for(self.is_read, limit_s)
+
+    def end(self) -> None:
+        """Record that the index has read the gap or given up on it, and wake its waiters."""
+        self.is_known.set()
+        self.is_read.set()
 
 
 @dataclass(slots=True, eq=False)
@@ -26,12 +65,12 @@ class HeldChange:
     """A gap, some types of one, or the rows of one type in a small change.
 
     Attributes:
-        step: Its number among the tenant's changes, in order of arrival.
+        sequence: Its number among the tenant's changes, in order of arrival.
         types: The types that it may concern; None for any. Rows of other types in its pages are ignored.
         pages: The pages that have not moved to the journals yet; None until a gap is read.
     """
 
-    step: int
+    sequence: int
     gap: UnreadGap | None = None
     types: Set[str] | None = None
     pages: deque[VersionPage] | None = None
@@ -48,7 +87,7 @@ class UnreadChanges:
         self.changes: deque[HeldChange] = deque()
         self._types = Counter[str]()
         self._untyped = 0
-        self._moved_steps: dict[str, int] = {}
+        self._last_moved: dict[str, int] = {}
 
     @property
     def gaps(self) -> list[UnreadGap]:
@@ -78,7 +117,7 @@ class UnreadChanges:
 
     def is_untouched_since_first(self, entity_type: str) -> bool:
         """Return whether the parts have received no rows of a type from the oldest held change on."""
-        return self._moved_steps.get(entity_type, 0) < self.changes[0].step
+        return self._last_moved.get(entity_type, 0) < self.changes[0].sequence
 
     def add(self, change: HeldChange) -> None:
         """Append a change."""
@@ -103,7 +142,7 @@ class UnreadChanges:
             others = change.types - set(types)
             if others:
                 # Split the change, so that the types that are read can move while the others wait.
-                rest = HeldChange(change.step, gap, others)
+                rest = HeldChange(change.sequence, gap, others)
                 self.narrow(gap, types)
                 self.changes.insert(self.changes.index(change) + 1, rest)
                 self._count(rest, 1)
@@ -136,9 +175,9 @@ class UnreadChanges:
         self.size_bytes -= page.size_bytes
         return page
 
-    def note_moved(self, types: Iterable[str], step: int) -> None:
-        """Record that the parts have received rows of these types from a step."""
-        self._moved_steps.update(dict.fromkeys(types, step))
+    def note_moved(self, types: Iterable[str], sequence: int) -> None:
+        """Record that the parts have received rows of these types from the change with this sequence number."""
+        self._last_moved.update(dict.fromkeys(types, sequence))
 
     def change_of(self, gap: UnreadGap) -> HeldChange:
         """Return the held change of a gap that still awaits its pages."""
@@ -149,3 +188,11 @@ class UnreadChanges:
             self._untyped += sign
         for entity_type in change.types or ():
             self._types[entity_type] += sign
+
+
+async def _wait_for(event: asyncio.Event, limit_s: float) -> bool:
+    """Wait up to ``limit_s`` for an event, and return whether it is set."""
+    with suppress(TimeoutError), waiting_for("store"):
+        async with asyncio.timeout(limit_s):
+            await event.wait()
+    return event.is_set()

@@ -6,14 +6,7 @@ arrived, so it needs a head read that began after that.
 One read runs at a time, for all waiting calls of all tenants, and reports which tenants changed. The unchanged ones
 share one ``HeadReading`` and advance with it at no cost. A changed tenant keeps its old reading until a call asks for
 it. A read returns only a few changed rows, so it is always short. A larger change is reported as a *gap*, whose rows
-are fetched in the background (``../index/gaps.py``).
-
-Calls may accept older heads (docs/design/consistency.md). A head's age counts from the start of its read. A head from
-before a write that this node acknowledged is never accepted.
-
-Once the next start or end of a tenant's timed relationships is *due*, a head is used only together with the time of a
-fresh read (docs/adr/0020). The database's clock decides what is due. Between reads, this node's clock bounds how far
-that clock may have advanced.
+are fetched in the background (``../index/gaps.py``). The tracker publishes what it finds as events (``events.py``).
 """
 
 from __future__ import annotations
@@ -21,23 +14,22 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Collection, Sequence
-from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 from functools import partial
 from math import inf
 from typing import Protocol
 from weakref import WeakValueDictionary
 
-from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
+from ringward.cluster.invoker.state.events import GapFound, HeadDropped, HeadEvent, HeadStarted, RowsChanged
 from ringward.cluster.invoker.state.outage import WriterOutage
+from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.cluster.invoker.state.transitions import Transitions
-from ringward.engine.lookup.columns import ColumnTracker
 from ringward.model.current_call import waiting_for
-from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, Unavailable
+from ringward.model.errors import LimitExceeded, OutcomeUnknown, Unavailable
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.statement_batcher import StatementBatcher
-from ringward.storage.versions import Gap, StoreHead, StoreUpdate, TenantUpdate, VersionReader, Versions
+from ringward.storage.versions import Gap, StoreUpdate, TenantUpdate, VersionReader, Versions
 from ringward.telemetry.spans import SpanKind, child_span
 
 MAX_TENANTS = 50_000
@@ -49,8 +41,6 @@ Beyond it, the least recently used lose their index and their cached answers.
 _MAX_PAST_READINGS = 10_000  # for a replica that lags
 _BUSY_S = 0.2  # for this long after a change, a tenant is expected to change again
 _TRANSITION_S = 0.03  # checks wait for a start or end until it is this much overdue, to avoid reading the store
-_READ_BACK_S = 2.0  # between tests that the writer is still up, while a write waits for a gap
-_CLOCK_DRIFT = 1.001  # how much faster than ours the clock of the database may run
 
 # This clock counts suspended time, so that a machine that wakes up does not take its old heads for new.
 _clock = partial(time.clock_gettime, time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic
@@ -70,141 +60,6 @@ class Replica(Protocol):
         """
 
 
-@dataclass(slots=True)
-class HeadReading:
-    """A head, with the times of the last read that returned it.
-
-    Attributes:
-        read_at: When that read began, by this node's clock.
-        time: The database's Unix time during that read.
-    """
-
-    head: StoreHead
-    read_at: float
-    time: float = 0.0
-
-
-@dataclass(slots=True, eq=False)
-class UnreadGap:
-    """A gap that the index does not have yet.
-
-    Attributes:
-        step: The gap's step in the tenant's invalidation log.
-        before: The tenant's last reading that does not show the gap.
-        is_known: Set once the index knows which entity types it touches, or ``is_read`` is set.
-        is_read: Set once the index has it, or has given up on it.
-    """
-
-    gap: Gap
-    step: int
-    before: HeadReading
-    noticed_at: float = field(default_factory=time.monotonic)
-    is_known: asyncio.Event = field(default_factory=asyncio.Event)
-    is_read: asyncio.Event = field(default_factory=asyncio.Event)
-
-    def left_s(self, limit_s: float) -> float:
-        """Return how much longer ``wait`` would wait at most."""
-        return 0.0 if self.is_known.is_set() else max(0.0, self.noticed_at + limit_s - time.monotonic())
-
-    async def wait(self, limit_s: float) -> None:
-        """Wait until the gap's types are known, but at most until ``limit_s`` after it was noticed."""
-        if left_s := self.left_s(limit_s):
-            await _wait_for(self.is_known, left_s)
-
-
-@dataclass(slots=True, eq=False)
-class TenantHead:
-    """What this node knows about a tenant at its last head read.
-
-    It is replaced by a new object, with a new log, whenever changes may have been missed.
-
-    Attributes:
-        changed_at: The head at which its last change was found. All snapshots from that one on show the same data.
-        used_at: When a call last used the tenant.
-        deleted_by: See ``TenantUpdate``.
-        revision: Replaced whenever an answer may change.
-        written_at: The commit time of the last write that this node acknowledged.
-        serves_stale: Whether any call has accepted an older head.
-        busy_until: The tenant changed recently, so until then a read asks for its changes in its first statement.
-        due_at: See ``TenantUpdate``.
-        timed_by: See ``TenantUpdate``.
-        lineage: The lineage of the ``StoreHead``, and how often a timeline may have gone back. An index can continue
-            with a new ``TenantHead`` only if this is unchanged.
-        unread_gaps: The gaps that the index lacks, oldest first.
-        next_load_at: Before this time, the index does not try to load what it lacks of the tenant.
-        wasted_load_s: How much time the last such attempt spent without gaining anything.
-    """
-
-    name: str
-    database: DatabaseId
-    reading: HeadReading
-    changed_at: Snapshot
-    used_at: float
-    schema_version: str = ""
-    deleted_by: int = 0
-    log: InvalidationLog = field(default_factory=InvalidationLog)
-    revision: object = field(default_factory=object)
-    written_at: float = -inf
-    serves_stale: bool = False
-    busy_until: float = -inf
-    due_at: float = inf
-    timed_by: int = 0
-    columns: ColumnTracker = field(default_factory=ColumnTracker)
-    lineage: tuple[str, int] = ("", 0)
-    unread_gaps: tuple[UnreadGap, ...] = ()
-    next_load_at: float = -inf
-    wasted_load_s: float = 0.0
-
-    def end_gap(self, unread: UnreadGap) -> None:
-        """Record that the index has read a gap or given up on it, and wake its waiters."""
-        self.unread_gaps = tuple(each for each in self.unread_gaps if each is not unread)
-        unread.is_known.set()
-        unread.is_read.set()
-
-    @property
-    def is_due(self) -> bool:
-        """Whether the head lacks a start or end whose time had come when it was read."""
-        return self.due_at <= self.reading.time
-
-    @property
-    def has_times(self) -> bool:
-        """Whether the tenant has timed relationships, or had them since the horizon."""
-        return self.due_at < inf or self.timed_by > 0
-
-    def may_be_due(self, now: float) -> bool:
-        """Return whether the next start or end may be due at ``now``, a time of this node's clock."""
-        return self.due_at <= self.reading.time + (now - self.reading.read_at) * _CLOCK_DRIFT
-
-    def is_within(self, limit_s: float, now: float, reading: HeadReading | None = None) -> bool:
-        """Return whether a call that accepts the age ``limit_s`` may use the head, or the given earlier reading."""
-        read_at = (reading or self.reading).read_at
-        return limit_s > 0 and read_at >= max(self.written_at, now - limit_s) and not self.may_be_due(now)
-
-    def expiry_of(self, snapshot: Snapshot) -> str:
-        """Return the message that says why a snapshot has expired; empty if it has not."""
-        is_kept = snapshot.covers(self.reading.head.horizon)
-        if is_kept and (not self.deleted_by or snapshot.sees(self.deleted_by)):
-            return ""
-        cause = "its state has been collected, or the database was reset by SQL"
-        if is_kept:
-            cause = "the tenant was deleted since, or a subject was erased"
-        return f"the snap token for transaction {snapshot.xmax - 1} is too old: {cause}"
-
-    def accepts(self, reading: HeadReading, limit_s: float, now: float) -> bool:
-        """Return whether an earlier reading is within the age ``limit_s``, and neither expired nor outdated."""
-        snapshot = reading.head.snapshot
-        return self.is_within(limit_s, now, reading) and not self.expiry_of(snapshot) and not self.is_outdated(snapshot)
-
-    def is_outdated(self, snapshot: Snapshot) -> bool:
-        """Return whether a snapshot shows other data than the head, and may miss a change of starts or ends."""
-        if snapshot.covers(self.changed_at):
-            return False
-        # Transactions don't commit in order of id. One below timed_by that the snapshot misses may have changed times
-        # too, if it can have changed the tenant's data at all.
-        late = (xid for xid in snapshot.in_progress if xid < self.timed_by)
-        return not snapshot.sees(self.timed_by) or any(map(self.changed_at.sees, late))
-
-
 class HeadTracker:
     """Tracks the heads of all tenants that this node is asked about.
 
@@ -212,7 +67,6 @@ class HeadTracker:
 
     Args:
         mark: The number that identifies the database.
-        on_change: Called with the changes or the gap of each step, and with None for a head that is new or dropped.
         replica: Where data is read, if not from the writer.
         clock: Returns seconds that never go back. It is also available as ``now``.
 
@@ -225,7 +79,6 @@ class HeadTracker:
         store: VersionReader,
         *,
         mark: int,
-        on_change: Callable[[TenantHead, Versions | UnreadGap | None], None] = lambda _tenant, _changes: None,
         replica: Replica | None = None,
         clock: Callable[[], float] = _clock,
     ) -> None:
@@ -234,7 +87,7 @@ class HeadTracker:
         self.outage = WriterOutage()
         self.transitions = Transitions(lambda name: store.apply_due(name))  # noqa: PLW0108 - looked up when called
         self.store = store
-        self._on_change = on_change
+        self._listeners: list[Callable[[HeadEvent], None]] = []
         self._replica = replica
         self._reading: HeadReading | None = None
         self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
@@ -257,6 +110,10 @@ class HeadTracker:
         """When the last successful read began."""
         return self._reading.read_at if self._reading else -inf
 
+    def subscribe(self, listener: Callable[[HeadEvent], None]) -> None:
+        """Call a function with each event from now on."""
+        self._listeners.append(listener)
+
     def age_within(self, limit_s: float) -> float | None:
         """Return the age of the newest head; None if there is no head, or it is older than the limit."""
         age_s = self.now() - self.read_at
@@ -278,17 +135,6 @@ class HeadTracker:
         """
         with child_span("storage.head", SpanKind.CLIENT), waiting_for("head"):
             return await self._batcher.ask(names) or ()
-
-    async def read_back(self, name: str) -> None:
-        """Read the head after a write, and wait until the index has read all gaps up to it.
-
-        Raises as ``read``.
-        """
-        (tenant,) = await self.read([name])
-        for unread in tenant.unread_gaps:
-            while not await _wait_for(unread.is_read, _READ_BACK_S):
-                # The gap reader retries for as long as an outage lasts. This read raises in one, which ends the wait.
-                await self.read([name])
 
     async def read_unless_lost(self, names: Sequence[str], *, accepts_stale: bool = False) -> Sequence[TenantHead]:
         """Return what ``read`` returns, or nothing if the writer is lost or turns out to be.
@@ -347,25 +193,9 @@ class HeadTracker:
                 return reading
         return None
 
-    @asynccontextmanager
-    async def writing(self, name: str) -> AsyncIterator[None]:
-        """Wrap a write, so that every later answer of this node shows it.
-
-        If calls accept older heads of the tenant, the head is read before the write is acknowledged. If that read
-        fails, this raises OutcomeUnknown: acknowledging the write would leave no head to answer at during the outage.
-        """
-        yield
-        committed_at = self.now()
-        tenant = self._tenants.get(name)
-        if tenant is not None and tenant.serves_stale:
-            try:
-                await self.read_back(name)
-            except AuthzError as error:
-                message = f"the write was committed, but reading it back failed, so checks may not show it yet: {error}"
-                raise OutcomeUnknown(message, ErrorCode.DATASTORE) from error
-        # Only now rule out the older heads. If the read above has failed, stale answers still need them.
+    def record_write(self, name: str, committed_at: float) -> None:
+        """Rule out the tenant's heads from before a write that this node is about to acknowledge."""
         self._written_at = max(self._written_at, committed_at)
-        # Look the tenant up again, since a head read may have replaced it meanwhile.
         if (tenant := self._tenants.get(name)) is not None:
             tenant.written_at = max(tenant.written_at, committed_at)
 
@@ -441,7 +271,7 @@ class HeadTracker:
         return shared
 
     def _update(self, name: str, update: TenantUpdate, reading: HeadReading, since: Snapshot | None) -> None:
-        """Move a tenant to a new reading, and pass its changes to its log and to ``on_change``.
+        """Move a tenant to a new reading, and pass its changes to its log and to the listeners.
 
         Args:
             since: The snapshot from which the changes were requested; None for a tenant that was unknown.
@@ -473,14 +303,12 @@ class HeadTracker:
             # A gap. The log treats everything as changed until its rows have been read.
             assert since is not None, "a gap begins at the snapshot that was given"
             assert before.head.snapshot == since, "a changed tenant keeps its reading"
-            unread = UnreadGap(Gap(since, head), tenant.log.open_gap(), before)
-            tenant.unread_gaps += (unread,)
-            self._on_change(tenant, unread)
+            self._publish(GapFound(tenant, Gap(since, head), tenant.log.open_gap(), before))
         elif has_changed:
             tenant.log.advance(changes, len(self._tenants))
-            self._on_change(tenant, changes)
+            self._publish(RowsChanged(tenant, changes))
         elif is_new:
-            self._on_change(tenant, None)
+            self._publish(HeadStarted(tenant))
 
     def _replace(self, name: str, reading: HeadReading) -> TenantHead:
         """Track a tenant from scratch, since its changes may have been missed."""
@@ -499,12 +327,8 @@ class HeadTracker:
             # Requests in progress still use the tenant. With a copy, its head no longer advances with the shared one.
             tenant.reading = replace(tenant.reading)
             tenant.log.close()
-            self._on_change(tenant, None)
+            self._publish(HeadDropped(tenant))
 
-
-async def _wait_for(event: asyncio.Event, limit_s: float) -> bool:
-    """Wait up to ``limit_s`` for an event, and return whether it is set."""
-    with suppress(TimeoutError), waiting_for("store"):
-        async with asyncio.timeout(limit_s):
-            await event.wait()
-    return event.is_set()
+    def _publish(self, event: HeadEvent) -> None:
+        for listener in self._listeners:
+            listener(event)

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
-from ringward.cluster.invoker.state.head_tracker import HeadReading, HeadTracker, TenantHead
+from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.state import (
     ROW_USES,
     BatchHead,
@@ -28,6 +28,7 @@ from ringward.cluster.invoker.state.state import (
     request_to_retry,
     skips_writer,
 )
+from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost, set_writer_lost
@@ -106,7 +107,7 @@ class SnapshotResolver:
         heads = self.heads
         tenant = None if bound == EXACT else heads.known(*names)
         if tenant is not None:
-            # From now on, writes to this tenant are read back before they are acknowledged (HeadTracker.writing).
+            # From now on, writes to this tenant are read back before they are acknowledged (../own_writes.py).
             tenant.serves_stale = True
         needed = head_for_batch(bound, tenant, heads.now(), has_peers=self.has_peers)
         if needed is BatchHead.FRESH:

@@ -12,7 +12,8 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import NamedTuple
 
-from ringward.cluster.invoker.state.head_tracker import HeadReading, HeadTracker, TenantHead
+from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.model.check import value_class
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, NotFound, SnapshotExpired, Unavailable

@@ -127,7 +127,7 @@ class ErasureService:
             author = _author_of(erasure)
             deletion, response.deleted = await self._delete(erasure, facts, author)
             # Apply the deletion here before its rows are removed: an index that missed it would be loaded again.
-            await self._invoker.resolver.heads.read_back(tenant)
+            await self._invoker.read_back(tenant)
             await _settle(response.deleted)
             await erase_logs()
             async with self._invoker.writing(tenant):

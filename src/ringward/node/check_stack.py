@@ -9,6 +9,7 @@ from ringward.cluster.invoker.cache import AnswerCache
 from ringward.cluster.invoker.evaluator import Evaluator
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.invoker import Flights, Invoker
+from ringward.cluster.invoker.own_writes import OwnWrites
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
@@ -30,6 +31,7 @@ class CheckStack:
     cache: AnswerCache
     flights: Flights
     evaluator: Evaluator
+    writes: OwnWrites
 
     @classmethod
     def over(
@@ -46,18 +48,10 @@ class CheckStack:
             is_placed_here: Returns whether a tenant should be loaded on this node.
             is_traced: Whether to record reads of the store as spans.
         """
-        heads = HeadTracker(
-            storage,
-            mark=storage.mark,
-            # The heads and the indexes need each other, so the lambda looks ``indexes`` up only when it is called.
-            on_change=lambda tenant, changes: indexes.follow(tenant, changes),  # noqa: PLW0108 - see above
-            replica=replica_of(storage, settings.database),
-        )
+        heads = HeadTracker(storage, mark=storage.mark, replica=replica_of(storage, settings.database))
         # A node that answers cheap checks itself also benefits from tenants that are placed on other nodes.
         fills_room = settings.cluster is not None and not settings.cluster.forwards_all
-        indexes: Indexes = Indexes(
-            storage, heads, settings.index_bytes, is_placed_here=is_placed_here, fills_room=fills_room
-        )
+        indexes = Indexes(storage, heads, settings.index_bytes, is_placed_here=is_placed_here, fills_room=fills_room)
         catalog = SchemaCatalog(
             storage.schemas,
             settings.schema_cache_entries,
@@ -74,7 +68,7 @@ class CheckStack:
         )
         cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
         evaluator = Evaluator(TracedReads(storage) if is_traced else storage, indexes, cache)
-        return cls(heads, catalog, resolver, indexes, cache, Flights(), evaluator)
+        return cls(heads, catalog, resolver, indexes, cache, Flights(), evaluator, OwnWrites(heads, indexes))
 
     def size_bytes(self) -> int:
         """Return the estimated memory of the index and the caches."""
@@ -86,4 +80,11 @@ class CheckStack:
         Args:
             router: Forwards checks to their owners. Without one, all are answered here, as those from peers must be.
         """
-        return Invoker(self.resolver, router=router, cache=self.cache, flights=self.flights, evaluator=self.evaluator)
+        return Invoker(
+            self.resolver,
+            router=router,
+            cache=self.cache,
+            flights=self.flights,
+            evaluator=self.evaluator,
+            writes=self.writes,
+        )

@@ -13,8 +13,8 @@ from structlog.testing import capture_logs
 from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker.results import completed
 from ringward.cluster.invoker.state import transitions as transitions_module
-from ringward.cluster.invoker.state.head_tracker import TenantHead
 from ringward.cluster.invoker.state.state import PeerTerms, TokenUse
+from ringward.cluster.invoker.state.tenant_head import TenantHead
 from ringward.cluster.invoker.state.transitions import Transitions
 from ringward.cluster.task_group import kept_running
 from ringward.engine.check.check import check

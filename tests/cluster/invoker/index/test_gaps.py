@@ -6,9 +6,9 @@ from contextlib import asynccontextmanager
 import pytest
 
 from ringward.api.headers import CallStaleness
+from ringward.cluster.invoker import own_writes
 from ringward.cluster.invoker.index import gaps
 from ringward.cluster.invoker.index.reader import IndexReader
-from ringward.cluster.invoker.state import head_tracker
 from ringward.cluster.invoker.state.state import StateRequest
 from ringward.cluster.task_group import kept_running
 from ringward.model.current_call import StalenessBound
@@ -55,7 +55,7 @@ async def rows_unread(pipeline):
 
 async def until_known(pipeline):
     (tenant,) = await pipeline.heads.read(["t1"])
-    await tenant.unread_gaps[-1].is_known.wait()
+    await pipeline.indexes.gaps_of(tenant)[-1].is_known.wait()
 
 
 async def from_memory(pipeline, *users, **options):
@@ -211,7 +211,7 @@ async def test_a_stale_answer_before_a_gap_shows_no_change_that_has_overtaken_it
 
 async def test_a_stale_answer_misses_no_write_of_this_node(storage, pipeline):
     await pipeline.load()
-    async with pipeline.heads.writing("t1"):
+    async with pipeline.invoker.writing("t1"):
         await write(storage, *docs(100), deleted=[MEMBERSHIP])
     await pipeline.resolve()
     break_store(pipeline)
@@ -222,10 +222,10 @@ async def test_a_stale_answer_misses_no_write_of_this_node(storage, pipeline):
 @pytest.mark.parametrize("is_lost", [False, True])
 async def test_a_write_is_not_acknowledged_without_its_gap(storage, pipeline, monkeypatch, is_lost):
     async def write_much():
-        async with pipeline.heads.writing("t1"):
+        async with pipeline.invoker.writing("t1"):
             await write(storage, *docs(100), deleted=[MEMBERSHIP])
 
-    monkeypatch.setattr(head_tracker, "_READ_BACK_S", 0.001)
+    monkeypatch.setattr(own_writes, "_READ_BACK_S", 0.001)
     await pipeline.load()
     pipeline.heads.known("t1").serves_stale = True
     pipeline.store.calls.clear()
@@ -261,7 +261,7 @@ async def test_in_an_outage_a_read_waits_for_rows_that_are_fetched_but_not_appli
     monkeypatch.setattr(pipeline.indexes, "_catch_up", catch_up_later)
     await write(storage, *docs(100), BOB, deleted=[MEMBERSHIP])
     async with kept_running(pipeline.indexes.run):
-        await pipeline.heads.read_back("t1")
+        await pipeline.invoker.read_back("t1")
         break_store(pipeline)
         pipeline.store.read = pipeline.store.read_versions = pipeline.store.list_ids = fail_and_apply
         with CallStaleness(IN_OUTAGE) as stale:

@@ -91,7 +91,7 @@ async def test_a_gap_that_is_being_read_delays_no_other_tenant(storage, pipeline
     pipeline.store.read_changes = slow_for_one
     async with kept_running(pipeline.indexes.run):
         slow, other = await pipeline.heads.read(["t1", "t2"])
-        await other.unread_gaps[0].is_read.wait()
+        await pipeline.indexes.gaps_of(other)[0].is_read.wait()
         assert [pipeline.indexes.is_complete(each) for each in (slow, other)] == [False, True]
 
 
@@ -136,7 +136,7 @@ async def test_a_large_write_is_in_memory_before_it_is_acknowledged_to_callers_o
     await pipeline.load()
     (tenant := pipeline.heads.known("t1")).serves_stale = True
     async with kept_running(pipeline.indexes.run):
-        async with pipeline.heads.writing("t1"):
+        async with pipeline.invoker.writing("t1"):
             await write(storage, *viewers(200))
         assert pipeline.indexes.is_complete(tenant)
 

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ringward.cluster.invoker.routing.recent_counts import RecentCounts
 from ringward.cluster.invoker.routing.subject_spread import EVERYWHERE, SubjectSpread, _parts_of
 
 WINDOW = 4_000
@@ -69,6 +70,17 @@ def test_idle_subjects_are_dropped() -> None:
         for _ in range(WINDOW // 10):
             spread.count(b"%d" % number, 0.1)
     assert len(spread) <= 21
+
+
+def test_dividing_a_subject_does_not_visit_all_divided_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    visited = []
+    recent = RecentCounts.recent
+    monkeypatch.setattr(RecentCounts, "recent", lambda counts, key: visited.append(key) or recent(counts, key))
+    spread = SubjectSpread(WINDOW)
+    for subject in [*range(1_000)] * 2:
+        spread.count(subject, 1 / 400)
+    assert len(spread) == 1_000
+    assert len(visited) < 50 * len(spread)
 
 
 def parts_of_a_subject_with(share: float, nodes: int, seed: int) -> set[int]:

@@ -103,9 +103,11 @@ async def test_a_large_write_is_a_gap_of_the_same_tenant():
     heads = HeadTracker(store, mark=0)
     (tenant,) = await heads.read(["t1"])
     revision = tenant.revision
+    events = []
+    heads.subscribe(events.append)
     large_write(store)
     assert await heads.read(["t1"]) == [tenant]
-    assert [each.gap for each in tenant.unread_gaps] == [(start, tenant.reading.head)]
+    assert [each.gap for each in events] == [(start, tenant.reading.head)]
     assert (tenant.revision is revision, tenant.changed_at, tenant.log.step) == (False, store.snapshot(), 1)
 
 
@@ -120,7 +122,7 @@ async def test_the_least_recently_used_tenants_are_dropped(pipeline, monkeypatch
 
 async def test_a_head_from_before_an_own_write_is_not_accepted(storage, pipeline):
     await pipeline.can("ann")
-    async with pipeline.heads.writing("t1"):
+    async with pipeline.invoker.writing("t1"):
         await write(storage, deleted=[MEMBERSHIP])
     with CallStaleness(StalenessBound(60.0, 60.0)):
         with unreachable(storage), pytest.raises(Unavailable):
@@ -132,5 +134,5 @@ async def test_a_write_is_not_acknowledged_if_stale_answers_would_miss_it(storag
     with CallStaleness(StalenessBound(0.0, 60.0)):
         await pipeline.can("ann")
     with unreachable(storage), pytest.raises(OutcomeUnknown, match="was committed"):
-        async with pipeline.heads.writing("t1"):
+        async with pipeline.invoker.writing("t1"):
             await write(storage, deleted=[MEMBERSHIP])

@@ -1,0 +1,53 @@
+"""Makes every answer of a node show the writes that this node has acknowledged, even a stale answer.
+
+A write rules out the tenant's earlier heads. If the writer were lost right after it, no head would be left to answer
+at. So where stale answers are given, the write is *read back* into memory before it is acknowledged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from ringward.cluster.invoker.index.indexes import Indexes
+from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.model.errors import AuthzError, ErrorCode, OutcomeUnknown
+
+_READ_BACK_S = 2.0  # between tests that the writer is still up, while a write waits for a gap
+
+
+class OwnWrites:
+    """Wraps the writes of a node."""
+
+    def __init__(self, heads: HeadTracker, indexes: Indexes) -> None:
+        self._heads = heads
+        self._indexes = indexes
+
+    @asynccontextmanager
+    async def writing(self, name: str) -> AsyncIterator[None]:
+        """Wrap a write to a tenant.
+
+        Raises OutcomeUnknown if it must be read back, and that fails.
+        """
+        yield
+        committed_at = self._heads.now()
+        tenant = self._heads.known(name)
+        if tenant is not None and tenant.serves_stale:
+            try:
+                await self.read_back(name)
+            except AuthzError as error:
+                message = f"the write was committed, but reading it back failed, so checks may not show it yet: {error}"
+                raise OutcomeUnknown(message, ErrorCode.DATASTORE) from error
+        # Only now rule out the older heads. If the read above has failed, stale answers still need them.
+        self._heads.record_write(name, committed_at)
+
+    async def read_back(self, name: str) -> None:
+        """Read the head after a write, and wait until the index has read all gaps up to it.
+
+        Raises as ``HeadTracker.read``.
+        """
+        (tenant,) = await self._heads.read([name])
+        for unread in self._indexes.gaps_of(tenant):
+            while not await unread.wait_until_read(_READ_BACK_S):
+                # The gap reader retries for as long as an outage lasts. This read raises in one, which ends the wait.
+                await self._heads.read([name])

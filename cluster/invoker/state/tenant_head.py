@@ -1,0 +1,116 @@
+"""Defines what a node knows about a tenant at its last head read, and which calls may use that.
+
+Calls may accept older heads (docs/design/consistency.md). A head's age counts from the start of its read. A head from
+before a write that this node acknowledged is never accepted.
+
+Once the next start or end of a tenant's timed relationships is *due*, a head is used only together with the time of a
+fresh read (docs/adr/0020). The database's clock decides what is due. Between reads, this node's clock bounds how far
+that clock may have advanced.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from math import inf
+
+from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
+from ringward.engine.lookup.columns import ColumnTracker
+from ringward.model.snapshot import DatabaseId, Snapshot
+from ringward.storage.versions import StoreHead
+
+_CLOCK_DRIFT = 1.001  # how much faster than ours the clock of the database may run
+
+
+@dataclass(slots=True)
+class HeadReading:
+    """A head, with the times of the last read that returned it.
+
+    Attributes:
+        read_at: When that read began, by this node's clock.
+        time: The database's Unix time during that read.
+    """
+
+    head: StoreHead
+    read_at: float
+    time: float = 0.0
+
+
+@dataclass(slots=True, eq=False)
+class TenantHead:
+    """What this node knows about a tenant at its last head read.
+
+    It is replaced by a new object, with a new log, whenever changes may have been missed.
+
+    Attributes:
+        changed_at: The head at which its last change was found. All snapshots from that one on show the same data.
+        used_at: When a call last used the tenant.
+        deleted_by: See ``TenantUpdate``.
+        revision: Replaced whenever an answer may change.
+        written_at: The commit time of the last write that this node acknowledged.
+        serves_stale: Whether any call has accepted an older head.
+        busy_until: The tenant changed recently, so until then a read asks for its changes in its first statement.
+        due_at: See ``TenantUpdate``.
+        timed_by: See ``TenantUpdate``.
+        lineage: The lineage of the ``StoreHead``, and how often a timeline may have gone back. An index can continue
+            with a new ``TenantHead`` only if this is unchanged.
+    """
+
+    name: str
+    database: DatabaseId
+    reading: HeadReading
+    changed_at: Snapshot
+    used_at: float
+    schema_version: str = ""
+    deleted_by: int = 0
+    log: InvalidationLog = field(default_factory=InvalidationLog)
+    revision: object = field(default_factory=object)
+    written_at: float = -inf
+    serves_stale: bool = False
+    busy_until: float = -inf
+    due_at: float = inf
+    timed_by: int = 0
+    columns: ColumnTracker = field(default_factory=ColumnTracker)
+    lineage: tuple[str, int] = ("", 0)
+
+    @property
+    def is_due(self) -> bool:
+        """Whether the head lacks a start or end whose time had come when it was read."""
+        return self.due_at <= self.reading.time
+
+    @property
+    def has_times(self) -> bool:
+        """Whether the tenant has timed relationships, or had them since the horizon."""
+        return self.due_at < inf or self.timed_by > 0
+
+    def may_be_due(self, now: float) -> bool:
+        """Return whether the next start or end may be due at ``now``, a time of this node's clock."""
+        return self.due_at <= self.reading.time + (now - self.reading.read_at) * _CLOCK_DRIFT
+
+    def is_within(self, limit_s: float, now: float, reading: HeadReading | None = None) -> bool:
+        """Return whether a call that accepts the age ``limit_s`` may use the head, or the given earlier reading."""
+        read_at = (reading or self.reading).read_at
+        return limit_s > 0 and read_at >= max(self.written_at, now - limit_s) and not self.may_be_due(now)
+
+    def expiry_of(self, snapshot: Snapshot) -> str:
+        """Return the message that says why a snapshot has expired; empty if it has not."""
+        is_kept = snapshot.covers(self.reading.head.horizon)
+        if is_kept and (not self.deleted_by or snapshot.sees(self.deleted_by)):
+            return ""
+        cause = "its state has been collected, or the database was reset by SQL"
+        if is_kept:
+            cause = "the tenant was deleted since, or a subject was erased"
+        return f"the snap token for transaction {snapshot.xmax - 1} is too old: {cause}"
+
+    def accepts(self, reading: HeadReading, limit_s: float, now: float) -> bool:
+        """Return whether an earlier reading is within the age ``limit_s``, and neither expired nor outdated."""
+        snapshot = reading.head.snapshot
+        return self.is_within(limit_s, now, reading) and not self.expiry_of(snapshot) and not self.is_outdated(snapshot)
+
+    def is_outdated(self, snapshot: Snapshot) -> bool:
+        """Return whether a snapshot shows other data than the head, and may miss a change of starts or ends."""
+        if snapshot.covers(self.changed_at):
+            return False
+        # Transactions don't commit in order of id. One below timed_by that the snapshot misses may have changed times
+        # too, if it can have changed the tenant's data at all.
+        late = (xid for xid in snapshot.in_progress if xid < self.timed_by)
+        return not snapshot.sees(self.timed_by) or any(map(self.changed_at.sees, late))
