@@ -27,6 +27,9 @@ AttributeVersion = tuple[str, str, str, AttributeValue, int, int]
 MAX_CHANGED_ROWS = 100
 """The most row versions in one ``TenantUpdate``. All checks of a node wait while it applies them, about 2 ms."""
 
+MAX_WRITES_BETWEEN = 100_000
+"""The most transactions and schema versions between two heads for which ``StoreUpdate.changed`` names the tenants."""
+
 CHANGES_PER_PAGE = 50
 """The most row versions in a page of ``read_changes``; an index applies them in under a millisecond."""
 
@@ -186,6 +189,7 @@ class StoreHead(NamedTuple):
         lineage: Stays the same through restarts and failovers, and changes when a repair or a dump may have rewritten
             rows.
         losses: How many crashes that may have lost commits this node's head reads have noticed on this timeline.
+        cursor: An opaque value, from which the store finds the tenants that change after this head.
     """
 
     timeline: str
@@ -195,6 +199,7 @@ class StoreHead(NamedTuple):
     epochs: Epochs = Epochs()
     lineage: str = ""
     losses: int = 0
+    cursor: tuple[str, ...] = ()
 
     def continues(self, previous: StoreHead) -> bool:
         """Return whether transaction ids mean the same as at the previous head."""
@@ -241,6 +246,8 @@ class StoreUpdate(NamedTuple):
 
     Attributes:
         changed: Includes every tenant whose data or schemas changed since the previous head; None if any may have.
+            That is so after a reset by SQL, a crash, more than ``MAX_WRITES_BETWEEN`` writes, and if the previous
+            head's snapshot has expired. Otherwise a move of the horizon changes no tenant.
         tenants: One update for each tenant that was asked for.
         time: The Unix time of the database during the read.
     """

@@ -30,7 +30,8 @@ POSITION = (
 """SQL: the position, as text."""
 
 POSITION_BY_SESSION = """(
-    SELECT concat(pg_current_snapshot(), ' ', pid, '/', extract(epoch FROM backend_start), ' ')
+    SELECT concat(pg_current_snapshot(), ' ', pid, '/', extract(epoch FROM backend_start), ' ',
+        CASE WHEN current_setting('synchronous_commit') = 'off' THEN 'unknown' END)
     FROM pg_stat_get_activity(pg_backend_pid())
 )"""
 """SQL: the same for a server that refuses ``POSITION``. It is slower, and differs between sessions."""
@@ -42,15 +43,18 @@ class Position(NamedTuple):
     Attributes:
         view: The server's ``pg_current_snapshot()``.
         recovery: Differs between two positions if the server may have recovered from a crash between them.
-        is_lossy: Whether a crash can lose commits, since ``synchronous_commit`` is off.
+        is_lossy: Whether a crash can lose commits, since ``synchronous_commit`` is off. False if the position
+            names a session, since a new session is no sign of a crash.
+        is_durable_session: Whether the position names a session, and ``synchronous_commit`` is not off.
     """
 
     view: Snapshot
     recovery: str
     is_lossy: bool
+    is_durable_session: bool
 
     @classmethod
     def parse(cls, text: str) -> Position:
         """Return the position for its text."""
         view, recovery, is_lossy = text.split(" ")
-        return cls(parse_snapshot(view), recovery, is_lossy == "t")
+        return cls(parse_snapshot(view), recovery, is_lossy=is_lossy == "t", is_durable_session=not is_lossy)

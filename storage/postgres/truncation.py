@@ -41,8 +41,8 @@ FILES = f"(SELECT abs(sum(hashoid(relfilenode))) FROM {_TABLES})::text::xid8"
 """SQL: a digest of the files that hold the data. It is cast to xid8 to fit an unused column of the head query."""
 
 # A trigger that was disabled and enabled again no longer has the mode ALWAYS, so a TRUNCATE in between is found too.
-# Only ``transactions`` has the other two triggers (migration 10).
-_IS_DISABLED = "tgname IN ('reset', 'reset_once', 'reset_at_commit') AND tgenabled <> 'A'"
+# Only ``transactions`` has the two triggers of migration 10, and only ``schemas`` that of migration 11.
+_IS_DISABLED = "tgname IN ('reset', 'reset_once', 'reset_at_commit', 'written_by') AND tgenabled <> 'A'"
 _LACKS_TRIGGER = f"""(
     NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = tables.oid AND tgname = 'reset')
     OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = tables.oid AND {_IS_DISABLED})

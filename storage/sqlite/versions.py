@@ -26,6 +26,7 @@ from ringward.storage.versions import (
     CHANGES_PER_PAGE,
     MAX_CHANGED_ROWS,
     MAX_ENTITY_ROWS,
+    MAX_WRITES_BETWEEN,
     NONE_DUE,
     Gap,
     StoreHead,
@@ -40,12 +41,9 @@ from ringward.storage.versions import (
 _ROWS_PER_STATEMENT = 500  # about a millisecond
 _CHANGES_PER_STATEMENT = 2 * MAX_CHANGED_ROWS  # a head read stops after the first
 _ROWS_PER_COUNT = 2000
-_MAX_COMMITS_BETWEEN = 1000  # between two heads; beyond that, any tenant may have changed
 
-_CHANGED_TENANTS = """
-SELECT tenant FROM commits WHERE number > ? AND number <= ?
-UNION SELECT tenant FROM schemas WHERE sequence > ? AND sequence <= ?
-"""
+_TENANTS_OF_COMMITS = "SELECT tenant FROM commits WHERE number > ? AND number <= ?"
+_TENANTS_OF_SCHEMAS = "SELECT tenant FROM schemas WHERE sequence > ? AND sequence <= ?"
 _SCHEMA_VERSION = "SELECT version FROM schemas WHERE tenant = ? AND sequence <= ? ORDER BY sequence DESC LIMIT 1"
 
 
@@ -211,7 +209,7 @@ class SqliteVersionReader:
             snapshot = self._commit_range.snapshot_at(number)
             epochs = self._commit_range.epochs
             head = StoreHead(self._timeline, snapshot, Snapshot.at_commit(horizon), position, epochs)
-            changed = self._changed_tenants(previous, number, schema) if previous else None
+            changed = await self._changed_tenants(previous, number, schema) if previous else None
         updates = {}
         for tenant, since in tenants.items():
             # A name that is not valid Unicode can't be stored, so that tenant is empty.
@@ -238,16 +236,27 @@ class SqliteVersionReader:
         # If the horizon has moved meanwhile, the record of a deletion may have been collected before it was read.
         return StoreUpdate(head, changed, updates, self._clock()) if horizon == self._commit_range.horizon else None
 
-    def _changed_tenants(self, previous: StoreHead, number: int, schema: int) -> Collection[str] | None:
+    async def _changed_tenants(self, previous: StoreHead, number: int, schema: int) -> Collection[str] | None:
         """Return the tenants that changed since a previous head; None if any may have."""
         first, first_schema, _ = map(int, previous.position.split(":"))
-        if first < self._commit_range.horizon or number - first + schema - first_schema > _MAX_COMMITS_BETWEEN:
+        if first < self._commit_range.horizon or number - first + schema - first_schema > MAX_WRITES_BETWEEN:
             return None
-        rows = self._reader.rows(_CHANGED_TENANTS, (first, number, first_schema, schema))
+        changed = await self._tenants_between(_TENANTS_OF_COMMITS, first, number)
+        changed |= await self._tenants_between(_TENANTS_OF_SCHEMAS, first_schema, schema)
         # A deletion of a tenant after the head may have removed the new schemas, by which that tenant would be found.
         if schema != first_schema and self._commit_range.deletion > number:
             return None
-        return {tenant for (tenant,) in rows}
+        return changed
+
+    async def _tenants_between(self, statement: str, first: int, last: int) -> set[str]:
+        """Return the tenants of the commits or schema versions after one number up to another."""
+        tenants: set[str] = set()
+        for start in range(first, last, _ROWS_PER_STATEMENT):
+            if start > first:
+                await give_way()
+            rows = self._reader.rows(statement, (start, min(start + _ROWS_PER_STATEMENT, last)))
+            tenants.update(tenant for (tenant,) in rows)
+        return tenants
 
     async def _changes(self, tenant: str, first: int, last: int) -> Versions | None:
         """Return the changes after one commit up to another; None if there are too many.

@@ -53,6 +53,30 @@ async def test_repeated_head_reads_notice_schema_and_data_writes(store: Storage)
         assert changed == {"t1"}
 
 
+async def test_garbage_collection_changes_no_tenant_unless_it_passes_the_previous_head(store: Storage) -> None:
+    overtaken = (await store.read_head(None, {})).head
+    await write_to(store, "t1", [Changeset([ANN])])
+    await write_to(store, "t1", [Changeset(tuples_deleted=[ANN])])
+    await write_to(store, "t2", [])
+    previous = (await store.read_head(None, {})).head
+    await store.collect_garbage(0)
+    await write_to(store, "other", [])
+    head, changed, _, _ = await store.read_head(previous, {})
+    assert head.horizon != previous.horizon
+    assert changed == {"other"}
+    assert (await store.read_head(overtaken, {})).changed is None
+
+
+@pytest.mark.extended
+async def test_changed_tenants_are_named_after_thousands_of_writes(store: Storage) -> None:
+    head = (await store.read_head(None, {})).head
+    tenants = {f"t{number}" for number in range(1100)}
+    for tenant in tenants:
+        await write_to(store, tenant, [])
+        await store.schemas.write(f"schema-{tenant}", "")
+    assert (await store.read_head(head, {})).changed == tenants | {f"schema-{tenant}" for tenant in tenants}
+
+
 async def test_changes_have_each_version_once(store: Storage) -> None:
     first = await write_to(store, "t1", [Changeset([ANN, TEAM], [SMALL])])
     second = await write_to(store, "t1", [Changeset([BOB, TEAM], [LARGE], [ANN])])

@@ -32,13 +32,21 @@ from ringward.storage.postgres.admin import readiness
 from ringward.storage.postgres.admin.readiness import NEWER_TABLES, ensure_server_supported
 from ringward.storage.postgres.errors import translated
 from ringward.storage.postgres.pool.sessions import MAINTENANCE
+from ringward.storage.postgres.truncation import RETRY_WHILE_LOCKED
 
 Connect = Callable[[], Awaitable[asyncpg.Connection]]
 """Opens a connection to the writer; raises our errors."""
 
 LATEST = 0
 
+LOCK_SCHEMAS = RETRY_WHILE_LOCKED.format(
+    "LOCK TABLE ringward.schemas IN SHARE UPDATE EXCLUSIVE MODE;"  # waits until autovacuum has given way
+    " SET LOCAL lock_timeout = '200ms'; LOCK TABLE ringward.schemas IN ACCESS EXCLUSIVE MODE"
+)
+"""SQL: locks the table of schemas against all access. Head reads queue behind each attempt, so those are short."""
+
 _SCHEDULE_STEP = 5
+_SCHEMA_WRITES_STEP = 11
 
 _LOCK = 0x72696E6777617264  # "ringward" in bytes; the key space of advisory locks is shared by the whole database
 
@@ -165,6 +173,8 @@ class Migrations:
         if goal <= before:
             return ()
         _ensure_ledger(connection)
+        if 0 < before < _SCHEMA_WRITES_STEP <= goal:
+            _wait_for_dumps(connection)
         with _exact_version(connection, before, goal):
             command.upgrade(self._config(connection), readiness.revision_of(goal))
         return [step for step in self._steps(connection) if before < step.number <= goal]
@@ -236,6 +246,16 @@ def _exact_version(connection: Connection, before: int, after: int) -> Iterator[
     while after in readiness.COMPATIBLE_STEPS and after != required:
         after -= 1
         connection.execute(update, {"version": readiness.revision_of(after)})
+
+
+def _wait_for_dumps(connection: Connection) -> None:
+    """Wait until the table of schemas can be locked, without keeping the lock.
+
+    Step 11 would wait for a dump too, but with the locks of the steps before it, which block all writes.
+    """
+    savepoint = connection.begin_nested()
+    connection.execute(text(LOCK_SCHEMAS))
+    savepoint.rollback()
 
 
 def _ensure_no_times(connection: Connection) -> None:

@@ -2,12 +2,7 @@
 
 One statement has one view of the database, so all its parts show the same moment. The head's *position* holds that view
 (``position.py``). Its *snapshot* is that view, ending at the newest transaction of the store (``snapshots.trimmed``).
-
-*Changed tenants.* Each transaction that changes data leaves one row with its id and tenant. Positions give the number
-of transactions that ended between them. If as many rows lie between them, these name all changed tenants. Otherwise
-something else ended: usually a notification or the work of another database, but perhaps a schema write, which leaves
-no such row. Then the table of schemas is scanned for rows with a new ``xmin``. If it is too large for that, the
-horizon has moved, or the server has recovered from a crash, any tenant may have changed.
+``changed_tenants.py`` explains how it finds the tenants that changed since the previous head.
 
 *Changes of a tenant* are the rows that its new transactions created or expired. They are complete unless the horizon
 has passed the earlier snapshot or the tenant was deleted since. Rows are collected only after the new horizon is
@@ -35,6 +30,14 @@ from ringward.storage.postgres.admin.readiness import ensure_counter
 from ringward.storage.postgres.epochs import ORIGIN, with_origin
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.position import POSITION, Position
+from ringward.storage.postgres.read.changed_tenants import (
+    NEWEST_SCHEMA_WRITE,
+    SCHEMA_TRIGGER,
+    WRITES_BY_TENANT,
+    HeadCursor,
+    changed_tenants,
+    unseen_writes,
+)
 from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import (
     LIVE,
@@ -70,62 +73,26 @@ With ``tenant =`` the order would be that of ``schedule_by_time`` too, and the p
 NEXT_DUE = f"(SELECT due_at FROM ringward.schedule WHERE {IN_ORDER_OF_TIME.format('{0}', '>= {1}')} LIMIT 1)"  # noqa: S608
 """SQL, to be formatted with a tenant and a time: its first start or end from then on; null if there is none."""
 
-# The limit for the changed rows of all tenants. Beyond it, each tenant with new transactions has a gap.
+# The limit for the changed rows of all tenants. Beyond it, each further tenant with new transactions has a gap.
 _MAX_ROWS_TOGETHER = 3 * MAX_CHANGED_ROWS
 _MORE_ROWS_PER_TENANT = 5
-_MAX_TRANSACTIONS_BETWEEN = 1000  # between two heads; beyond that, any tenant may have changed
-_MAX_IDS_BETWEEN = 2**30  # the same for ids, since the scan of the schemas compares xmin, which has only 32 bits
-_MAX_SCHEMA_BYTES = 2 * 2**20  # the largest table of schemas to scan, without long texts: a few thousand versions
 
 # Each row has six texts, two transaction ids, its kind, and the place of its tenant among those asked for.
-_HEAD, _CHANGED, _TENANT, _TUPLE, _ATTRIBUTE = range(5)
+_HEAD, _SCHEMAS, _CHANGED, _TENANT, _TUPLE, _ATTRIBUTE = range(6)
 _kind_and_place = itemgetter(8, 9)
 
-# Ids that were in progress are looked up one by one, so that a transaction of hours does not cause a scan over hours.
-# With "id = late", a plan that is made while the table is small would scan it.
-# The range has an upper end, since without one the planner expects a third of the table.
-# The subquery hides the limit from the planner, which would sort the range if it expected fewer rows than that.
-_UNSEEN = f"""(
-    (
-        SELECT tenant, id FROM ringward.transactions
-        WHERE {{where}} AND id >= pg_snapshot_xmax({{since}}) AND id < '{LIVE}' ORDER BY id LIMIT (SELECT {{limit}})
-    ) UNION ALL
-    SELECT found.* FROM pg_snapshot_xip({{since}}) AS late CROSS JOIN LATERAL (
-        SELECT tenant, id FROM ringward.transactions WHERE {{where}} AND id BETWEEN late AND late ORDER BY id LIMIT 1
-    ) AS found
-) AS unseen"""  # noqa: S608 - names are constants
-_UNSEEN_OF_TENANT = _UNSEEN.format(
-    where="tenant = given.tenant", since="since::pg_snapshot", limit=MAX_CHANGED_ROWS + 1
-)
+_UNSEEN_OF_TENANT = unseen_writes(where="tenant = given.tenant", since="since::pg_snapshot", limit=MAX_CHANGED_ROWS + 1)
 
-# Parameters: $1 the previous view, $2 the tenants, $3 the snapshot of each, $4 its next transition then, or 0.
-_BEFORE = "$1::text::pg_snapshot"
-_ENDED = "(SELECT pg_snapshot_xmax({0})::text::bigint - count(*) FROM pg_snapshot_xip({0}))"
-_RECORDED = f"""
-WITH recorded AS MATERIALIZED (
-    SELECT * FROM {_UNSEEN.format(where="true", since=_BEFORE, limit=_MAX_TRANSACTIONS_BETWEEN)}
-)"""  # noqa: S608 - names are constants
-_HEAD_ROW = f"""
+# Parameters: $1 the previous cursor, $2 the tenants, $3 the snapshot of each, $4 its next transition then, or 0.
+_HEAD_ROWS = f"""
 SELECT {WRITABLE_TIMELINE}, {POSITION}, snapshot::text, id_offset::text, {CLOCK}::text, {ORIGIN},
     recorded.id, {FILES}, {_HEAD}, 0::bigint
 FROM {HORIZON}
 LEFT JOIN (SELECT id, epoch, concurrent FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS recorded ON true
+UNION ALL SELECT {SCHEMA_TRIGGER}, NULL, NULL, NULL, NULL, NULL, {NEWEST_SCHEMA_WRITE}, NULL, {_SCHEMAS}, 0
 """  # noqa: S608 - names are constants
-# A null stands for any tenant.
 _CHANGED_TENANTS = f"""
-SELECT tenant, NULL, NULL, NULL, NULL, NULL, NULL, NULL, {_CHANGED}, 0 FROM unnest(
-    ARRAY(SELECT tenant FROM recorded) || CASE
-        WHEN (SELECT count(*) FROM recorded)
-            = {_ENDED.format("pg_current_snapshot()")} - {_ENDED.format(_BEFORE)}
-            THEN '{{}}'
-        WHEN pg_relation_size('ringward.schemas') > {_MAX_SCHEMA_BYTES} THEN '{{NULL}}'
-        ELSE ARRAY(
-            SELECT tenant FROM ringward.schemas
-            WHERE age(xmin) <= (SELECT age(pg_snapshot_xmax({_BEFORE})::xid)) AND age(xmin) >= 0
-                OR xmin = ANY (ARRAY(SELECT pg_snapshot_xip({_BEFORE})::xid))
-        )
-    END
-) AS tenant
+SELECT tenant, writes::text, NULL, NULL, NULL, NULL, NULL, NULL, {_CHANGED}, 0 FROM {WRITES_BY_TENANT}
 """  # noqa: S608 - names are constants
 _ASKED = f"""
 asked AS MATERIALIZED (
@@ -171,27 +138,28 @@ _ROWS_OF_XID = " UNION ALL ".join(
     )
 )
 _ROWS_AT_HEAD = _ROWS_OF_XID.format(is_expired=f"expired < '{LIVE}'")
+# The tenants are sorted first, so that their rows need no sort, which would read them all.
 _CHANGED_ROWS = f"""(
-    SELECT changed.*, place FROM asked CROSS JOIN LATERAL (
+    SELECT changed.*, place FROM (SELECT * FROM asked ORDER BY place) AS asked CROSS JOIN LATERAL (
         SELECT found.* FROM unnest(asked.xids) AS xid CROSS JOIN LATERAL ({_ROWS_AT_HEAD}) AS found
         LIMIT {MAX_CHANGED_ROWS + 1}
     ) AS changed
     WHERE cardinality(asked.xids) <= {MAX_CHANGED_ROWS}
-    LIMIT (SELECT {_MAX_ROWS_TOGETHER + 1} + {_MORE_ROWS_PER_TENANT} * cardinality($2::text[]))
+    ORDER BY place LIMIT (SELECT {_MAX_ROWS_TOGETHER + 1} + {_MORE_ROWS_PER_TENANT} * cardinality($2::text[]))
 )"""  # noqa: S608 - names are constants
 
 # The server sets up every part of a plan, even one that reads nothing, so parts that are not needed are left out.
-_ONLY_HEAD = f"{_RECORDED} {_HEAD_ROW} UNION ALL {_CHANGED_TENANTS}"
-_WITHOUT_CHANGES = f"{_HEAD_ROW} UNION ALL " + _TENANT_ROWS.format(
+_ONLY_HEAD = f"{_HEAD_ROWS} UNION ALL {_CHANGED_TENANTS}"
+_WITHOUT_CHANGES = f"{_HEAD_ROWS} UNION ALL " + _TENANT_ROWS.format(
     transactions=0,
     next_due=NEXT_DUE.format("asked.tenant", "asked.due"),
     asked="unnest($1::text[], $2::bigint[]) WITH ORDINALITY AS asked (tenant, due, place)",
 )
-_WITH_CHANGES = f"""{_RECORDED}, {_ASKED} {_HEAD_ROW} UNION ALL {_CHANGED_TENANTS} UNION ALL
+_WITH_CHANGES = f"""WITH {_ASKED} {_HEAD_ROWS} UNION ALL {_CHANGED_TENANTS} UNION ALL
 {_TENANT_ROWS.format(transactions="cardinality(xids)", next_due=_NEXT_DUE_SINCE, asked="asked")}
 UNION ALL {_CHANGED_ROWS}"""
 
-_ALL_UNSEEN = _UNSEEN.format(where="tenant = asked.tenant", since="asked.since", limit="NULL::bigint")
+_ALL_UNSEEN = unseen_writes(where="tenant = asked.tenant", since="asked.since", limit="NULL::bigint")
 ALL_CHANGES = f"""
 SELECT found.* FROM (SELECT $1::text AS tenant, $2::pg_snapshot AS since) AS asked
 CROSS JOIN LATERAL unnest(ARRAY(SELECT id FROM {_ALL_UNSEEN} WHERE pg_visible_in_snapshot(id, $3))) AS xid
@@ -215,7 +183,7 @@ def head_query(
     A name that can't be stored is sent as null and finds nothing. For a tenant in ``due``, the result has the right
     ``due_at`` only if it has the tenant's changes too.
     """
-    before = previous.position.partition(" ")[0] if previous else None
+    before = HeadCursor(*previous.cursor).seen if previous else None
     if previous and not tenants:
         return _ONLY_HEAD, (before,)
     names = [tenant if is_searchable(tenant) else None for tenant in tenants]
@@ -233,6 +201,7 @@ class HeadRows:
     """The rows of a head query.
 
     Attributes:
+        schema_trigger: See ``HeadCursor.trigger``.
         timeline: None if the server refuses writes.
         id_offset: As stored on the server.
         files: See ``truncation.FILES``.
@@ -250,7 +219,12 @@ class HeadRows:
             counts[kind] += len(found)
         # The statement's limit is one row higher, so reaching it shows that rows were cut off.
         max_rows = _MAX_ROWS_TOGETHER + _MORE_ROWS_PER_TENANT * counts[_TENANT]
-        self._is_truncated = counts[_TUPLE] + counts[_ATTRIBUTE] > max_rows
+        self._truncated_from = inf  # the place of the first tenant that may lack rows
+        if counts[_TUPLE] + counts[_ATTRIBUTE] > max_rows:
+            self._truncated_from = max(place for kind, place in self._rows if kind in (_TUPLE, _ATTRIBUTE))
+        (of_schemas,) = self._rows[_SCHEMAS, 0]
+        self._newest_schema_write: int = of_schemas[6] or 0
+        self.schema_trigger: str = of_schemas[0] or ""
         self.timeline: str | None = self._head[0]
         self.id_offset = int(self._head[3])
         self.files: int = self._head[7]
@@ -273,28 +247,20 @@ class HeadRows:
             head = StoreHead(timeline, snapshot, raised(parse_snapshot(horizon), self.id_offset), position)
             # The lineage is the timeline without the server's start time, so that it outlasts a restart.
             head = head._replace(lineage=f"{timeline.partition(' ')[2]} {self.id_offset}")
+            newest_write = max(newest or 0, self._newest_schema_write)
+            head = head._replace(cursor=HeadCursor.at(now, newest_write=newest_write, trigger=self.schema_trigger))
             if previous and previous.timeline == timeline:
                 before = Position.parse(previous.position)
                 has_recovered = before.recovery != now.recovery
                 # A crash loses commits only if they are acknowledged before they are flushed.
                 head = head._replace(losses=previous.losses + (has_recovered and now.is_lossy))
-                # A recovery reuses ids, so the two views can't be compared. And once the horizon has moved, rows of the
-                # transactions between them may have been collected.
-                if not has_recovered and previous.horizon == head.horizon:
-                    changed = self._changed_tenants(before.view, now.view)
+                writes = {row[0]: int(row[1]) for row in self._rows.get((_CHANGED, 0), ())}
+                changed = changed_tenants(previous, head, writes)
         # The caller's snapshots have ids that may mean other transactions now, so no changes are reported for them.
         if previous and not head.continues(previous):
             tenants = dict.fromkeys(tenants)
         updates = {name: self._tenant(place, since, head) for place, (name, since) in enumerate(tenants.items(), 1)}
         return StoreUpdate(head, changed, updates, float(time))
-
-    def _changed_tenants(self, before: Snapshot, view: Snapshot) -> Collection[str] | None:
-        """Return the tenants that changed between two views; None if any may have."""
-        rows = self._rows.get((_CHANGED, 0), ())
-        if len(rows) >= _MAX_TRANSACTIONS_BETWEEN or view.xmax - before.xmax > _MAX_IDS_BETWEEN:
-            return None
-        changed = {row[0] for row in rows}
-        return None if None in changed else changed
 
     def _tenant(self, place: int, since: Snapshot | None, head: StoreHead) -> TenantUpdate:
         ((version, transactions, due_at, _, _, _, deletion, timed_by, _, _),) = self._rows[_TENANT, place]
@@ -303,8 +269,8 @@ class HeadRows:
         if head.horizon.sees(deleted_by):
             deleted_by = 0
         rows = [*self._rows.get((_TUPLE, place), ()), *self._rows.get((_ATTRIBUTE, place), ())]
-        # If the limit for all tenants cut off rows, they may be those of any tenant with new transactions.
-        max_transactions = 0 if self._is_truncated else MAX_CHANGED_ROWS
+        # If the limit for all tenants cut off rows, they are those of the last tenant with rows, or of later ones.
+        max_transactions = 0 if place >= self._truncated_from else MAX_CHANGED_ROWS
         has_gap = len(rows) > MAX_CHANGED_ROWS or int(transactions) > max_transactions
         # The rows are the complete changes only if none were removed since the caller's snapshot, by a deletion of the
         # tenant or by garbage collection, and if the head includes that snapshot.

@@ -84,6 +84,7 @@ class HeadReader:
         self._refusals = 0  # how often in a row the server has refused POSITION
         self._by_session_until = -inf  # until when POSITION_BY_SESSION is used instead
         self._files: int | None = None  # the digest ``truncation.FILES``, as last examined
+        self._has_schema_trigger = True
 
     async def read_head(
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float] = NONE_DUE
@@ -253,6 +254,12 @@ class HeadReader:
         if rows.files != files:
             await self.examine_files()
             return await self._query(previous, tenants, due)
+        if self._has_schema_trigger and not rows.schema_trigger:
+            log.warning(
+                "checks are slower, since the trigger that records schema writes is missing or was disabled;"
+                " run `ringward migrate up` and `ringward repair datastore` as the owner of the tables"
+            )
+        self._has_schema_trigger = bool(rows.schema_trigger)
         # Other pooled connections may still lead to the former primary.
         if self.timeline and self.timeline != rows.timeline:
             self.former_timeline = self.timeline

@@ -34,6 +34,7 @@ STEPS = (
     "0008_authors.py",
     "0009_truncation.py",
     "0010_resets.py",
+    "0011_schema_writes.py",
 )
 FIRST, LAST = STEPS[0], STEPS[-1]
 

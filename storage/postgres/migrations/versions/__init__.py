@@ -9,6 +9,7 @@ A step that has been released is never changed. Earlier releases can run on the 
     0005, 0006   the schedule of timed relationships, and the fence that keeps earlier releases away from it
     0007         epochs, which reveal lost transactions
     0009, 0010   the triggers that record a TRUNCATE, and those for a reset that users insert
+    0011         the transaction of each schema version, by which head reads find new ones
 
 Start at 0001_tables.py.
 """

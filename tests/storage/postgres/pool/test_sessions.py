@@ -146,18 +146,6 @@ async def test_the_time_of_a_head_is_not_rounded(stack, with_defaults, admin):
     assert await now() <= (await store.read_head(None, {})).time <= await now()
 
 
-async def test_a_new_schema_is_noticed_where_arrays_have_no_nulls(stack, with_defaults, admin):
-    store = await opened(stack, await with_defaults(array_nulls="off"))
-    await admin.execute(  # too large to be searched
-        "ALTER TABLE ringward.schemas ALTER text SET STORAGE PLAIN;"
-        "INSERT INTO ringward.schemas (tenant, version, text, created_at)"
-        " SELECT 'other', n, repeat('x', 5000), now() FROM generate_series(1, 300) n"
-    )
-    before = await store.read_head(None, {})
-    await store.schemas.write("t1", "entity user {}")
-    assert (await store.read_head(before.head, {})).changed is None
-
-
 async def test_a_day_of_retention_has_24_hours_when_daylight_saving_time_begins(stack, with_defaults, admin):
     began = datetime.fromtimestamp(datetime.now(UTC).timestamp() - 2 * 86_400, UTC).timetuple().tm_yday - 1
     store = await opened(stack, await with_defaults(timezone=f"AAA0BBB,{began},{(began + 100) % 365}"))

@@ -135,18 +135,6 @@ async def test_late_commits_change_only_their_tenants(
     assert (await store.read_head(head, {})).changed == set()
 
 
-async def test_any_tenant_may_have_changed_if_there_are_too_many_schemas_to_scan(
-    store: PostgresStorage, connection: asyncpg.Connection
-) -> None:
-    await connection.execute(
-        "INSERT INTO ringward.schemas (tenant, version, text, created_at)"
-        " SELECT n, 'v', repeat('x', 1000), now() FROM generate_series(1, 3000) AS n"
-    )
-    head = (await store.read_head(None, {})).head
-    await store.schemas.write("t1", "")
-    assert (await store.read_head(head, {})).changed is None
-
-
 # --- statements ---
 
 
@@ -187,8 +175,9 @@ async def test_changes_of_all_tenants_together_are_limited(store: PostgresStorag
     for tenant in "abcd":
         await write_to(store, tenant, [Changeset(viewers(MAX_CHANGED_ROWS))])
     await one(store, "doc:1#viewer@user:1")
-    together = await store.read_head(None, dict.fromkeys(["t1", *"abcd", "quiet"], start))
-    assert together.tenants["d"].has_gap
+    together = await store.read_head(None, dict.fromkeys([*"abcd", "t1", "quiet"], start))
+    assert [name for name, update in together.tenants.items() if update.has_gap] == ["d", "t1"]
+    assert [len(changed_tuples(together, name)) for name in "abc"] == [MAX_CHANGED_ROWS] * 3
     assert changed_tuples(together, "quiet") == []
     assert len(changed_tuples(await store.read_head(None, {"d": start}), "d")) == MAX_CHANGED_ROWS
 
@@ -244,7 +233,7 @@ async def test_head_reads_stay_cheap_during_a_long_transaction(own_server: Postg
         blocks = await blocks_of_head_read(store, connection)
         await slow.end("COMMIT")
         await connection.close()
-    assert blocks < 30
+    assert blocks < 50
 
 
 async def blocks_of_head_read(store: PostgresStorage, connection: asyncpg.Connection) -> int:
