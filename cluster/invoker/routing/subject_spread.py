@@ -29,6 +29,7 @@ EVERYWHERE = 1 << 16
 # Parts are merged in pairs once a merged part would be below this share of the largest that is allowed. With this
 # hysteresis, a subject near the bound is not divided and merged repeatedly.
 _MERGED_BELOW = 2 / 3
+_SWEPT_PER_CHANGE = 32  # subjects, on average
 
 
 class SubjectSpread:
@@ -46,6 +47,7 @@ class SubjectSpread:
         self._largest_part = largest_part
         self._counts = RecentCounts[Hashable](window)
         self._parts: dict[Hashable, int] = {}  # of the subjects that are divided
+        self._changes = 0  # of ``_parts``, since the last sweep
 
     def __len__(self) -> int:
         """Return the number of subjects that are divided."""
@@ -74,9 +76,16 @@ class SubjectSpread:
         return EVERYWHERE if is_for_most_nodes else parts
 
     def _divide(self, subject: Hashable, parts: int) -> None:
-        """Store a subject's number of parts, and forget the subjects that are undivided or no longer asked about."""
-        self._parts[subject] = parts
-        self._parts = {one: many for one, many in self._parts.items() if many > 1 and self._counts.recent(one)}
+        """Store a subject's number of parts, and now and then forget the subjects that are no longer asked about."""
+        if parts > 1:
+            self._parts[subject] = parts
+        else:
+            del self._parts[subject]
+        self._changes += 1
+        # A ring of hundreds of nodes divides thousands of subjects: too many to visit at each change.
+        if self._changes * _SWEPT_PER_CHANGE >= len(self._parts):
+            self._changes = 0
+            self._parts = {one: many for one, many in self._parts.items() if self._counts.recent(one)}
 
 
 def _parts_of(share: float, largest: float, parts: int) -> int:
