@@ -52,6 +52,7 @@ class Tails(Generic[T]):
         self._kept_commits = kept_commits
         self._refresh_s = refresh_s
         self._tails: dict[str, tuple[Tail[T], asyncio.Task[None]]] = {}
+        self._shares = 1  # of ``max_bytes``; at least one for each tail
         self._group: asyncio.TaskGroup | None = None
         self._readers = asyncio.Semaphore(_MAX_READERS)
         self.commits = 0
@@ -135,14 +136,23 @@ class Tails(Generic[T]):
                 refresh_s=self._refresh_s,
                 size_of=self._size_of,
             )
+            tail.limit(self.max_bytes // self._shares)
             # In a context of its own, not that of the first follower's call.
             self._tails[tenant] = tail, self._group.create_task(self._supervise(tail), context=Context())
             self._divide_memory()
         return self._tails[tenant][0]
 
     def _divide_memory(self) -> None:
+        """Divide the memory again if there are more tails than shares, or far fewer.
+
+        This visits all tails, so the number of shares is rounded up to a power of two, and changes rarely.
+        """
+        count = max(1, len(self._tails))
+        if self._shares / 4 < count <= self._shares:
+            return
+        self._shares = 1 << (count - 1).bit_length()
         for tail, _ in self._tails.values():
-            tail.limit(self.max_bytes // len(self._tails))
+            tail.limit(self.max_bytes // self._shares)
 
     async def _count_and_make(self, commit: Commit) -> T:
         self.commits += 1

@@ -425,6 +425,23 @@ async def test_tails_share_one_budget_of_bytes(storage: CountingStorage) -> None
             assert await take(cursor, 6) == [1, 2, 3, 4, 5, 6]
 
 
+async def test_starting_or_stopping_a_tail_does_not_visit_all_others(tails, monkeypatch):
+    visited = []
+    limit = Tail.limit
+    monkeypatch.setattr(Tail, "limit", lambda tail, max_bytes: visited.append(tail) or limit(tail, max_bytes))
+    async with tails.following("first", None) as first:
+        async with AsyncExitStack() as stack:
+            cursors = [first]
+            for number in range(63):
+                cursors.append(await stack.enter_async_context(tails.following(f"t{number}", None)))
+                assert tails.max_bytes / 4 < sum(each._tail._max_bytes for each in cursors) <= tails.max_bytes
+            for _ in range(36):
+                async with tails.following("reconnecting", None):
+                    pass
+        assert first._tail._max_bytes > tails.max_bytes / 4
+    assert len(visited) < 500
+
+
 async def test_a_new_follower_does_not_join_a_tail_of_a_lost_history(storage, tails):
     first = await write_to(storage, "t1", [])
     async with tails.following("t1", None) as old:
