@@ -254,7 +254,7 @@ def test_token_cache_keeps_fewer_tokens_if_they_list_many_tenants() -> None:
     keys: Any = object()
     caller = Caller("", roles=frozenset(), tenants=TenantScope(map(str, range(100))))
     for name in (b"a", b"b", b"c", b"c"):
-        memory.remember(name, keys, expires_s=10.0, caller=caller)
+        memory.remember(name, keys, expires_s=10.0, caller=caller, now_s=0.0)
     assert [memory.get(name, keys, 0.0) for name in (b"a", b"b", b"c")] == [None, caller, caller]
 
 
@@ -262,15 +262,37 @@ def test_token_cache_is_bounded_and_cleared_when_keys_change() -> None:
     memory = GoodTokens(max_weight=2)
     keys: Any = object()
     for name in (b"a", b"b", b"c"):
-        memory.remember(name, keys, expires_s=10.0, caller=ANONYMOUS)
+        memory.remember(name, keys, expires_s=10.0, caller=ANONYMOUS, now_s=0.0)
     assert [memory.get(name, keys, 0.0) for name in (b"a", b"b", b"c")] == [None, ANONYMOUS, ANONYMOUS]
     assert not memory.get(b"c", keys, 10.0)
     other: Any = object()
     assert not memory.get(b"c", other, 0.0)
-    memory.remember(b"d", other, expires_s=10.0, caller=ANONYMOUS)
+    memory.remember(b"d", other, expires_s=10.0, caller=ANONYMOUS, now_s=0.0)
     assert memory.get(b"d", other, 0.0)
     assert not memory.get(b"b", other, 0.0)
     assert repr(memory) == "<GoodTokens 1 of 2>"
+
+
+@pytest.mark.parametrize(("memory_bytes", "tokens"), [(2**28, 10_000), (4 * 10**9, 40_000), (2**40, 100_000)])
+def test_token_cache_grows_with_memory(monkeypatch: pytest.MonkeyPatch, memory_bytes: int, tokens: int) -> None:
+    monkeypatch.setattr("ringward.api.auth.oidc.usable_memory_bytes", lambda: memory_bytes)
+    assert repr(GoodTokens()) == f"<GoodTokens 0 of {tokens}>"
+
+
+@pytest.mark.parametrize(
+    ("per_s", "life_s", "cached", "warnings"),
+    [(100, 3_600, 100, 1), (10, 3_600, 100, 0), (64, 1, 64, 0)],
+    ids=["thrashing", "few evictions", "expired"],
+)
+def test_token_cache_warns_only_if_it_evicts_many_valid_tokens(per_s, life_s, cached, warnings) -> None:
+    memory = GoodTokens(max_weight=100)
+    keys: Any = object()
+    with capture_logs() as logs:
+        for number in range(10_000):
+            now_s = number / per_s
+            memory.remember(b"%d" % number, keys, expires_s=now_s + life_s, caller=ANONYMOUS, now_s=now_s)
+    assert len(logs) == warnings
+    assert repr(memory) == f"<GoodTokens {cached} of 100>"
 
 
 async def test_no_log_line_quotes_a_token(ask: Ask, issuer: FakeIssuer) -> None:

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import math
 import time
+from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
 from functools import partial
 
+import structlog
 from jwt import PyJWS, PyJWTError
 
 from ringward.api.auth.authenticator import bearer_token, digest_of
@@ -21,8 +23,16 @@ from ringward.api.auth.token_rights import TokenRights
 from ringward.api.settings import OidcSettings
 from ringward.model.caller import Caller
 from ringward.model.errors import ErrorCode, Unauthenticated
+from ringward.text.value_forms import usable_memory_bytes
 
-_MAX_REMEMBERED = 10_000  # tokens, about 1 kB each
+log = structlog.get_logger(__name__)
+
+_MIN_CAPACITY = 10_000  # tokens
+_MAX_CAPACITY = 100_000
+_MEMORY_PER_TOKEN = 100_000  # bytes; a token takes about 1 kB, so the cache gets a hundredth of the memory
+_MAX_EVICTIONS_PER_MINUTE = 1_000  # without a warning; verifying so many again takes under a hundredth of a core
+_WARN_EVERY_S = 3_600.0
+_EXPIRED_AT_ONCE = 100
 _TENANTS_PER_ENTRY = 8  # this many tenants of a token take as much memory as one more token
 _MAX_KEY_ID_LENGTH = 1_000  # characters
 _JWS = PyJWS()
@@ -78,7 +88,7 @@ class OidcTokens:
             raise _invalid("the token has no claim exp, which authn.oidc.enforce_expiry requires")
         caller = self._rights.caller(claims_of(payload))
         caller.verify = partial(self._ensure_still_valid, keys, (key_id, method), expires_s)
-        self._cache.remember(digest, keys, expires_s, caller)
+        self._cache.remember(digest, keys, expires_s=expires_s, caller=caller, now_s=self._now_s())
         return caller
 
     async def keep_current(self) -> None:
@@ -145,13 +155,22 @@ def verified_payload(token: str, keys: IssuerKeys, key_id: str, method: str) -> 
 
 
 class GoodTokens:
-    """Caches the callers of valid tokens by digest, until the token expires or the issuer's keys change."""
+    """Caches the callers of valid tokens by digest, until the token expires or the issuer's keys change.
 
-    def __init__(self, max_weight: int = _MAX_REMEMBERED) -> None:
+    Args:
+        max_weight: The capacity, in tokens with few tenants. By default it depends on the node's memory.
+    """
+
+    def __init__(self, max_weight: int | None = None) -> None:
+        if max_weight is None:
+            max_weight = min(_MAX_CAPACITY, max(_MIN_CAPACITY, usable_memory_bytes() // _MEMORY_PER_TOKEN))
         self._max_weight = max_weight
-        self._entries: dict[bytes, tuple[float, Caller]] = {}  # expiry time and caller, oldest first
+        self._entries: OrderedDict[bytes, tuple[float, Caller]] = OrderedDict()  # expiry time and caller, oldest first
         self._keys: IssuerKeys | None = None
         self._weight = 0
+        self._evictions = 0  # of valid tokens, in the current minute
+        self._minute = 0.0
+        self._warned_at_s = -math.inf
 
     def __repr__(self) -> str:
         return f"<GoodTokens {len(self._entries)} of {self._max_weight}>"
@@ -161,19 +180,45 @@ class GoodTokens:
         entry = self._entries.get(digest)
         return entry[1] if entry is not None and keys is self._keys and now_s < entry[0] else None
 
-    def remember(self, digest: bytes, keys: IssuerKeys, expires_s: float, caller: Caller) -> None:
-        """Add a token that is valid under these keys; evicts the oldest if the cache is full."""
+    def remember(self, digest: bytes, keys: IssuerKeys, *, expires_s: float, caller: Caller, now_s: float) -> None:
+        """Add a token that is valid under these keys; evicts the oldest while they are expired or the cache is full."""
         if keys is not self._keys:
-            self._entries = {}
+            self._entries.clear()
             self._keys = keys
             self._weight = 0
         if known := self._entries.pop(digest, None):
             self._weight -= _weight_of(known[1])
         self._entries[digest] = expires_s, caller
         self._weight += _weight_of(caller)
-        while self._weight > self._max_weight:
-            _, evicted = self._entries.pop(next(iter(self._entries)))
-            self._weight -= _weight_of(evicted)
+        self._evict(now_s)
+
+    def _evict(self, now_s: float) -> None:
+        evicted = 0
+        while self._entries:
+            expires_s, caller = next(iter(self._entries.values()))
+            is_valid = now_s < expires_s
+            # Remove only a few expired tokens at a time: after a quiet hour, all of them have expired.
+            if self._weight <= self._max_weight and (is_valid or evicted >= _EXPIRED_AT_ONCE):
+                return
+            self._entries.popitem(last=False)
+            self._weight -= _weight_of(caller)
+            evicted += 1
+            if is_valid:
+                self._count_eviction(now_s)
+
+    def _count_eviction(self, now_s: float) -> None:
+        if now_s // 60 != self._minute:
+            self._minute = now_s // 60
+            self._evictions = 0
+        self._evictions += 1
+        if self._evictions > _MAX_EVICTIONS_PER_MINUTE and now_s - self._warned_at_s >= _WARN_EVERY_S:
+            self._warned_at_s = now_s
+            advice = "use fewer tokens" + (", or give the node more memory" if self._max_weight < _MAX_CAPACITY else "")
+            log.warning(
+                "more tokens are in use than the node can cache, so it verifies them repeatedly",
+                cached=len(self._entries),
+                advice=advice,
+            )
 
 
 def _weight_of(caller: Caller) -> int:
