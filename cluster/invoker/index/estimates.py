@@ -71,13 +71,11 @@ class MissingType:
 
     Attributes:
         estimated_at: When a load attempt first saw the estimate; None before that.
-        lacks_room: False if the type was dropped for another reason, and no attempt has considered it since.
     """
 
     rows: int
     estimate: MemoryEstimate | None = None
     estimated_at: float | None = None
-    lacks_room: bool = True
 
     def min_bytes(self, form: FormCost) -> int:
         """Return the least room for which a load is attempted."""
@@ -92,7 +90,6 @@ class MissingType:
 
         Call it at the start of each load attempt.
         """
-        self.lacks_room = True
         if self.estimate is None:
             return
         if self.estimated_at is None:

@@ -24,6 +24,7 @@ from ringward.cluster.invoker.index.lanes import Chores
 from ringward.cluster.invoker.index.packed.packed_index import DECODED_SHARE, PackedIndex
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
+from ringward.cluster.invoker.index.type_table import TypeState, TypeTable
 from ringward.cluster.invoker.index.unread import HeldChange, UnreadChanges, UnreadGap
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.model.snapshot import Snapshot
@@ -58,12 +59,25 @@ class LoadedTenant:
     Attributes:
         head: The head that the parts follow.
         records: The index of the shared part.
-        packed: The packed parts, by entity type.
+        types: The state of each entity type.
+        packed: See ``TypeTable``.
+        missing: See ``TypeTable``.
         sequence: The number of the last change that it has followed.
         unread: The changes that are in no journal yet; None if there are none.
     """
 
-    __slots__ = ("_chores", "head", "loaded_at", "missing", "packed", "records", "sequence", "shared", "unread")
+    __slots__ = (
+        "_chores",
+        "head",
+        "loaded_at",
+        "missing",
+        "packed",
+        "records",
+        "sequence",
+        "shared",
+        "types",
+        "unread",
+    )
 
     def __init__(
         self, head: TenantHead, shared_rows: int, missing: Mapping[str, MissingType], *, chores: Chores, now: float
@@ -72,8 +86,9 @@ class LoadedTenant:
         self.loaded_at = now
         self.records = TenantIndex(shared_rows, excluded=missing)
         self.shared = Part(self.records, shared_rows)
-        self.packed: dict[str, Part] = {}
-        self.missing = dict(missing)
+        self.types = TypeTable(missing)
+        self.packed = self.types.packed
+        self.missing = self.types.missing
         self.sequence = 0
         self.unread: UnreadChanges | None = None
         self._chores = chores
@@ -109,11 +124,6 @@ class LoadedTenant:
         return sum(each.usual_bytes(self.form) for each in self.missing.values())
 
     @property
-    def lacks_room(self) -> bool:
-        """Whether all missing types are missing for lack of room, so that another attempt now would fail too."""
-        return all(missing.lacks_room for missing in self.missing.values())
-
-    @property
     def is_catching_up(self) -> bool:
         """Whether it has fetched changes that are not applied yet, which needs no store."""
         has_movable = self.unread is not None and self.unread.next_movable() is not None
@@ -139,7 +149,7 @@ class LoadedTenant:
 
     def follows(self, entity_type: str) -> bool:
         """Return whether a part has a type, or is loading it."""
-        return entity_type in self.packed or entity_type not in self.records.excluded
+        return self.types.state_of(entity_type) not in (TypeState.MISSING, TypeState.OUTDATED)
 
     def part_of(self, entity_type: str, snapshot: Snapshot | None = None) -> Part | None:
         """Return the part that has all rows of a type up to a snapshot, by default the head; None if none has."""
@@ -167,7 +177,8 @@ class LoadedTenant:
         types = {name: TypeReport(name, state, rows, self.records.bytes_of(name)) for name, rows in held.items()}
         for name, missing in self.missing.items():
             size_bytes = missing.usual_bytes(self.form)
-            types[name] = TypeReport(name, "loading" if name in self.packed else "missing", missing.rows, size_bytes)
+            is_loading = self.types.state_of(name) is TypeState.PACKING
+            types[name] = TypeReport(name, "loading" if is_loading else "missing", missing.rows, size_bytes)
         for name, packed in self.packed.items():
             types.setdefault(name, TypeReport(name, "held", packed.rows, packed.size_bytes))
         return sorted(types.values())
@@ -188,18 +199,20 @@ class LoadedTenant:
             missing.estimate = estimate
             missing.estimated_at = None
 
-    def exclude(self, entity_type: str) -> None:
-        """Take a type out of the shared part, which stops answering for it at once, and frees it later."""
-        if entity_type not in self.records.excluded:
-            self._chores.add_steps((self, entity_type), self.records.exclude(entity_type))
+    def finish_packing(self, entity_type: str) -> None:
+        """Let a type's new packed part answer, in place of the shared part or the store."""
+        self.types.finish_packing(entity_type)
+        self._exclude(entity_type)
+        self.divide_cache()
 
     def drop_type(self, entity_type: str) -> None:
         """Stop holding or loading a type for lack of room, and record how much room it needs to be loaded again."""
         rows = self._rows_of(entity_type)
-        if rows is not None:
-            self.missing[entity_type] = MissingType(rows, self._estimate_to_return(entity_type))
-        self.missing.setdefault(entity_type, MissingType(0))
-        self._remove(entity_type)
+        if rows is None:
+            size = self.missing.get(entity_type) or MissingType(0)
+        else:
+            size = MissingType(rows, self._estimate_to_return(entity_type))
+        self._remove(entity_type, TypeState.MISSING, size)
 
     def drop_outdated(self, gap: UnreadGap, types: Collection[str]) -> None:
         """Stop holding or loading types whose rows in a gap will not be read.
@@ -209,10 +222,8 @@ class LoadedTenant:
         if not self.awaits(gap):
             return
         for entity_type in filter(self.follows, types):
-            if entity_type not in self.missing:
-                self.missing[entity_type] = MissingType(self._rows_of(entity_type) or 0)
-            self.missing[entity_type].lacks_room = False
-            self._remove(entity_type)
+            size = self.missing.get(entity_type) or MissingType(self._rows_of(entity_type) or 0)
+            self._remove(entity_type, TypeState.OUTDATED, size)
 
     def reclaimable_bytes(self, rows: int) -> int:
         """Return how much more room a missing type with this many rows would find if the tenant were reloaded.
@@ -254,12 +265,18 @@ class LoadedTenant:
         """
         for each in self.parts:
             self._chores.free(each.index)
-        self.packed.clear()
+        for entity_type, packed in [*self.packed.items()]:
+            self.types.drop(entity_type, TypeState.MISSING, MissingType(packed.rows))
         self.unread = None
 
-    def _remove(self, entity_type: str) -> None:
-        self.exclude(entity_type)
-        if (packed := self.packed.pop(entity_type, None)) is not None:
+    def _exclude(self, entity_type: str) -> None:
+        """Take a type out of the shared part, which stops answering for it at once, and frees it later."""
+        if entity_type not in self.records.excluded:
+            self._chores.add_steps((self, entity_type), self.records.exclude(entity_type))
+
+    def _remove(self, entity_type: str, state: TypeState, size: MissingType) -> None:
+        self._exclude(entity_type)
+        if (packed := self.types.drop(entity_type, state, size)) is not None:
             self._chores.free(packed.index)
             self.divide_cache()
 

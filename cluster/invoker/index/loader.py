@@ -136,6 +136,7 @@ class Loader:
         attempt = _Attempt(name, self._heads.now())
         loaded = self._budget.tenants.get(name)
         if loaded is not None:
+            loaded.types.begin_attempt()
             # Estimates expire, so that a wrong one cannot keep a type out for ever.
             for missing in loaded.missing.values():
                 missing.review(horizon=loaded.head.reading.head.horizon, now=attempt.began_at)
@@ -216,11 +217,11 @@ class Loader:
         name = loaded.head.name
         now = self._heads.now
         attempt = _Attempt(name, now())
+        loaded.types.begin_attempt()
         try:
             # A copy, since packing removes types from ``missing``.
             types = dict(loaded.missing)
             for entity_type, missing in types.items():
-                missing.lacks_room = True
                 missing.rows = await self._count(name, entity_type, _MAX_COUNTED_ROWS)
             for entity_type, missing in sorted(types.items(), key=lambda each: each[1].rows):
                 # Finish the count of a huge type only now, so that the smaller ones don't wait for it.
@@ -279,7 +280,7 @@ class Loader:
         elif loaded is not None and loaded in self._budget and not loaded.missing:
             self.loads += 1
             pause_s = 0.0
-        elif loaded is not None and loaded.lacks_room and not loaded.head.log.is_closed:
+        elif loaded is not None and not loaded.types.has_outdated and not loaded.head.log.is_closed:
             # Take the faster of the last two attempts. A single slow one says little about the next: the database
             # may have stalled, or it was the first scan.
             usually_wasted_s = min(wasted_s, self._wasted_s.get(name, 0.0))

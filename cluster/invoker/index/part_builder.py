@@ -87,7 +87,7 @@ class PartBuilder:
         packed = Part(TenantIndex(0), rows, journal, build_bytes=0, scanned_sequence=loaded.sequence)
         journal.make_room(rows)
         # Register the part before the scan, with an empty index, so that its journal gets all later changes.
-        loaded.packed[entity_type] = packed
+        loaded.types.begin_packing(entity_type, packed)
         try:
             size = min(max(rows // _PAGES_PER_SCAN, _MIN_PAGE_ROWS), _MAX_PAGE_ROWS)
             scan = self._store.scan_versions(name, head.snapshot, size, TypeRange.only(entity_type))
@@ -104,13 +104,10 @@ class PartBuilder:
             elif self.holds(loaded, packed):
                 packed.index = index
                 packed.horizon = loaded.head.reading.head.horizon
-                loaded.missing.pop(entity_type, None)
-                loaded.exclude(entity_type)
-                loaded.divide_cache()
+                loaded.finish_packing(entity_type)
         finally:
             packed.build_bytes = None
-            if packed.horizon is None:
-                loaded.packed.pop(entity_type, None)
+            loaded.types.cancel_packing(entity_type)
             self._on_change(loaded)
         return packed.horizon is not None
 
