@@ -9,10 +9,13 @@ import asyncio
 import sys
 import time
 from collections import Counter, OrderedDict
+from collections.abc import Sequence
 from dataclasses import dataclass
+from enum import Enum, auto
 from functools import partial
 from hashlib import sha256
 from math import inf
+from typing import NamedTuple
 
 import structlog
 from cachetools import TTLCache
@@ -28,16 +31,35 @@ from ringward.text.value_forms import print_size
 
 log = structlog.get_logger(__name__)
 
+ENTRY_BYTES = 400
+"""The memory of a cached version without its plan: its key, its entry, and its place in the table."""
+
 _RECENT_S = 60.0
+_MAX_EVICTED = 10_000  # recently evicted keys that are remembered for the warnings
 _WARNING_INTERVAL_S = 600.0
 
 _Key = tuple[str | None, str]
 """A tenant and a version, or None and the digest of a draft."""
 
 
+class _CacheLimit(Enum):
+    """The limit because of which a version was evicted."""
+
+    ENTRIES = auto()
+    MEMORY = auto()
+
+
 @dataclass(frozen=True, slots=True)
 class _CachedPlan:
     plan: Plan
+    incarnation: object
+
+
+class WantedVersion(NamedTuple):
+    """The arguments of ``SchemaCatalog.plan``."""
+
+    tenant: str
+    version: str
     incarnation: object
 
 
@@ -47,7 +69,7 @@ class SchemaCatalog:
     A version never changes; it disappears only when its tenant is deleted. Equal texts share one plan.
 
     Args:
-        entries: The most versions to keep.
+        entries: The most versions to keep; 0 if only memory limits them.
         max_bytes: The memory budget of the plans.
         max_text_bytes: The size limit for schema texts in requests. Stored versions are exempt, since another node may
             allow more.
@@ -66,7 +88,7 @@ class SchemaCatalog:
         self._digests: dict[Plan, str] = {}
         self._reference_counts: Counter[Plan] = Counter()
         self._compiling: ThreadJobs[str, Plan] = ThreadJobs()
-        self._evicted: TTLCache[_Key, None] = TTLCache(entries, _RECENT_S)
+        self._evicted: TTLCache[_Key, _CacheLimit] = TTLCache(_MAX_EVICTED, _RECENT_S)
         self._warned_at = -inf
 
     def __repr__(self) -> str:
@@ -98,6 +120,23 @@ class SchemaCatalog:
             raise NotFound(f"tenant {tenant!r} has no schema version {version!r}", ErrorCode.SCHEMA_NOT_FOUND)
         return await self._compile((tenant, version), record.text, incarnation)
 
+    async def prefetch(self, versions: Sequence[WantedVersion]) -> Sequence[WantedVersion]:
+        """Cache the versions whose texts are compiled already, with one read for all; return those that need ``plan``.
+
+        Versions that the store no longer has are skipped.
+        """
+        missing = [each for each in versions if not self.has(*each)]
+        if not missing:
+            return ()
+        digests = await self._store.digests([(each.tenant, each.version) for each in missing])
+        uncompiled = []
+        for wanted, digest in zip(missing, digests, strict=True):
+            if digest in self._by_digest:
+                self._keep((wanted.tenant, wanted.version), wanted.incarnation, digest, self._by_digest[digest])
+            elif digest is not None:
+                uncompiled.append(wanted)
+        return uncompiled
+
     async def draft(self, text: str) -> Plan:
         """Return the plan of a schema that is not stored.
 
@@ -123,6 +162,16 @@ class SchemaCatalog:
         self._plans.move_to_end(key)
         return cached.plan
 
+    def has(self, tenant: str, version: str, incarnation: object) -> bool:
+        """Return whether a version is cached for this incarnation; unlike ``peek``, this does not count as use."""
+        cached = self._plans.get((tenant, version))
+        return cached is not None and cached.incarnation is incarnation
+
+    def demote(self, tenant: str, version: str) -> None:
+        """Make a version the next to be evicted, unless it is used again before that."""
+        if (tenant, version) in self._plans:
+            self._plans.move_to_end((tenant, version), last=False)
+
     def forget(self, tenant: str) -> None:
         """Drop the plans of a deleted tenant."""
         for key in [key for key in self._plans if key[0] == tenant]:
@@ -132,8 +181,8 @@ class SchemaCatalog:
         digest = text_digest(text)
         keep = partial(self._keep, key, incarnation)
         plan = self._by_digest.get(digest)
+        self._warn_if_evicted(key)
         if plan is None:
-            self._warn_if_evicted(key)
             plan = await self._compiling.join(digest, lambda: Plan(compile_schema(text)), keep)
         # The job caches the plan only under the key of the caller that started it, and other versions may have the same
         # text.
@@ -145,27 +194,33 @@ class SchemaCatalog:
         plan = self._by_digest.setdefault(digest, plan)
         self._plans[key] = _CachedPlan(plan, incarnation)
         self._reference_counts[plan] += 1
-        if len(self._plans) > self._entries:
-            self._remove(next(iter(self._plans)))
+        added_bytes = ENTRY_BYTES
         if plan not in self._digests:
             self._digests[plan] = digest
             plan.on_growth = self._grow
-            self._grow(plan.size_bytes)
+            added_bytes += plan.size_bytes
+        if 0 < self._entries < len(self._plans):
+            self._evict(_CacheLimit.ENTRIES)
+        self._grow(added_bytes)
 
     def _grow(self, size_bytes: int) -> None:
         self.size_bytes += size_bytes
         while (excess := self.size_bytes - self.max_bytes) > 0:
             # The largest plan is exempt from the budget, so stop once the others fit without it.
-            if any(plan.core_bytes >= excess for plan in self._reference_counts):
+            if any(plan.core_bytes + ENTRY_BYTES >= excess for plan in self._reference_counts):
                 return
-            key = next(iter(self._plans))
-            self._evicted[key] = None
-            self._remove(key)
+            self._evict(_CacheLimit.MEMORY)
+
+    def _evict(self, limit: _CacheLimit) -> None:
+        key = next(iter(self._plans))
+        self._evicted[key] = limit
+        self._remove(key)
 
     def _remove(self, key: _Key) -> None:
         if key not in self._plans:
             return
         plan = self._plans.pop(key).plan
+        self.size_bytes -= ENTRY_BYTES
         self._reference_counts[plan] -= 1
         if not self._reference_counts[plan]:
             del self._reference_counts[plan], self._by_digest[self._digests.pop(plan)]
@@ -173,8 +228,17 @@ class SchemaCatalog:
             plan.on_growth = None
 
     def _warn_if_evicted(self, key: _Key) -> None:
-        if key in self._evicted and time.monotonic() - self._warned_at >= _WARNING_INTERVAL_S:
-            self._warned_at = time.monotonic()
+        limit = self._evicted.get(key)
+        if limit is None or time.monotonic() - self._warned_at < _WARNING_INTERVAL_S:
+            return
+        self._warned_at = time.monotonic()
+        if limit is _CacheLimit.ENTRIES:
+            log.warning(
+                "more schema versions are in use than may be cached, so checks read them from the database;"
+                " remove or raise service.schema.cache.number_of_counters",
+                number_of_counters=self._entries,
+            )
+        else:
             log.warning(
                 "the schemas in use do not fit into memory and are recompiled; raise service.schema.cache.max_size",
                 max_size=print_size(self.max_bytes),

@@ -25,6 +25,7 @@ CONTRACT = [
 ]
 
 OTHER_DEFAULTS = {
+    "service.schema.cache.number_of_counters": "0",  # only memory limits them
     "service.permission.cache.number_of_counters": "1000000",  # sub-checks are cached too
     "service.permission.cache.max_cost": "2%",
     "database.engine": "sqlite",

@@ -4,6 +4,7 @@ import gc
 import sys
 import tracemalloc
 import weakref
+from dataclasses import replace
 
 import pytest
 from structlog.testing import capture_logs
@@ -11,7 +12,7 @@ from structlog.testing import capture_logs
 from ringward.engine.lookup.reverse_expand import reverse_expand
 from ringward.engine.overlay import NO_OVERLAY
 from ringward.engine.plan import Plan
-from ringward.engine.schema_catalog import SchemaCatalog
+from ringward.engine.schema_catalog import ENTRY_BYTES, SchemaCatalog, WantedVersion
 from ringward.insight.explain.dependents import reverse_schema
 from ringward.insight.replay.masked_rules import masked_plan
 from ringward.model.tuples import SubjectRef
@@ -43,7 +44,7 @@ async def store():
 @pytest.fixture
 def catalog(store):
     """Has room for three small schemas besides the largest."""
-    return SchemaCatalog(store, 1000, max_bytes=3 * Plan(compile_schema(schema("a"))).size_bytes + 100)
+    return SchemaCatalog(store, 1000, max_bytes=3 * (Plan(compile_schema(schema("a"))).size_bytes + ENTRY_BYTES) + 100)
 
 
 async def test_versions_and_drafts_beyond_the_budget_are_evicted(store, catalog):
@@ -68,7 +69,7 @@ async def test_a_shared_schema_counts_once_until_its_last_tenant_is_deleted(stor
         plan = await catalog.plan(tenant, await store.write(tenant, schema("a")))
     plan.unions_for(ANN)
     for tenant in "abcdefgh":
-        assert (catalog.size_bytes, catalog.compiled) == (plan.size_bytes, 1)
+        assert (catalog.size_bytes, catalog.compiled) == (plan.size_bytes + len(catalog) * ENTRY_BYTES, 1)
         catalog.forget(tenant)
     plan.unions_for(SubjectRef("a", "1", "owner"))
     assert catalog.size_bytes == 0
@@ -87,6 +88,29 @@ async def test_recompiling_schemas_in_use_logs_one_warning(catalog):
             for name in "abcde" * rounds:
                 await catalog.draft(schema(name))
         assert sum("service.schema.cache.max_size" in line["event"] for line in logs) == warnings
+
+
+@pytest.mark.parametrize(
+    ("entries", "max_bytes", "cached", "settings"),
+    [(0, 10**9, 9, []), (4, 10**9, 4, ["number_of_counters"]), (0, 3 * ENTRY_BYTES, 4, ["max_size"])],
+)
+async def test_a_limit_that_evicts_versions_of_one_text_warns(store, entries, max_bytes, cached, settings):
+    catalog = SchemaCatalog(store, entries, max_bytes=max_bytes)
+    versions = [(tenant, await store.write(tenant, schema("a"))) for tenant in "abcdefghi"]
+    with capture_logs() as logs:
+        for each in versions * 2:
+            await catalog.plan(*each)
+    assert (len(catalog), [line["event"].rpartition(".")[2] for line in logs]) == (cached, settings)
+
+
+async def test_a_prefetch_caches_known_texts_and_returns_the_others(store, catalog):
+    known, other = [WantedVersion("t1", await store.write("t1", schema(name)), "first") for name in "ab"]
+    gone = known._replace(tenant="t2")
+    plan = await catalog.draft(schema("a"))
+    assert await catalog.prefetch([known, other, gone]) == [other]
+    assert [catalog.peek(*each) for each in (known, other, gone)] == [plan, None, None]
+    await store.restore("t2", [replace(await store.read("t1", known.version), text=schema("c"))])
+    assert await catalog.prefetch([known, gone]) == [gone]
 
 
 @pytest.mark.parametrize(

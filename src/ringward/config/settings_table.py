@@ -388,10 +388,10 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.schema.cache.number_of_counters",
-        "How many schema versions stay compiled in memory.",
+        "How many schema versions stay compiled in memory; with 0, only service.schema.cache.max_size limits them.",
         ValueKind.INTEGER,
-        "1000",
-        minimum=1,
+        "0",
+        minimum=0,
     ),
     Setting(
         "service.schema.cache.max_size",

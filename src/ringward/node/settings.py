@@ -139,7 +139,7 @@ class NodeSettings:
         connection_age_s: After about this time a client has to replace its connection, so that it finds new nodes.
         connection_age_grace_s: How long gRPC calls in progress on the old connection may then go on.
         max_schema_bytes: The limit on the schema text of a request.
-        schema_cache_entries: How many compiled schema versions stay in memory.
+        schema_cache_entries: How many compiled schema versions stay in memory; 0 for as many as fit.
         schema_cache_bytes: The memory limit for those.
         answer_cache_entries: How many answers to checks stay cached.
         answer_cache_bytes: The approximate memory limit for those; an answer takes 1 to 3 kilobytes.
@@ -169,7 +169,7 @@ class NodeSettings:
     connection_age_s: float = 300.0
     connection_age_grace_s: float = math.inf
     max_schema_bytes: int = 512 * 1024
-    schema_cache_entries: int = 1000
+    schema_cache_entries: int = 0
     schema_cache_bytes: int = 64 * 2**20
     answer_cache_entries: int = 1_000_000
     answer_cache_bytes: int = 64 * 2**20
