@@ -260,6 +260,6 @@ class GapReader:
 
     async def _record(self, tenant: TenantHead, step: int, pages: _Pages) -> None:
         for page in takewhile(lambda _: not tenant.log.is_closed, pages):
-            tenant.log.record_entities(page.entities(), self._heads.tenant_count)
+            tenant.log.record_entities(page.entities())
             await give_way()
         tenant.log.close_gap(step, is_recorded=True)

@@ -22,6 +22,7 @@ from typing import Protocol
 from weakref import WeakValueDictionary
 
 from ringward.cluster.invoker.state.events import GapFound, HeadDropped, HeadEvent, HeadStarted, RowsChanged
+from ringward.cluster.invoker.state.invalidation_log import InvalidationLog, LogBudget
 from ringward.cluster.invoker.state.outage import WriterOutage
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.cluster.invoker.state.transitions import Transitions
@@ -92,6 +93,7 @@ class HeadTracker:
         self._reading: HeadReading | None = None
         self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
         self._tenants: dict[str, TenantHead] = {}
+        self._log_budget = LogBudget()
         self._setbacks = 0  # how often a timeline may have lost commits without ending
         self._written_at = -inf  # for tenants that were not known when they were written
         self._applying: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -99,11 +101,6 @@ class HeadTracker:
 
     def __repr__(self) -> str:
         return f"HeadTracker({len(self._tenants)} tenants)"
-
-    @property
-    def tenant_count(self) -> int:
-        """How many tenants are known."""
-        return len(self._tenants)
 
     @property
     def read_at(self) -> float:
@@ -305,7 +302,7 @@ class HeadTracker:
             assert before.head.snapshot == since, "a changed tenant keeps its reading"
             self._publish(GapFound(tenant, Gap(since, head), tenant.log.open_gap(), before))
         elif has_changed:
-            tenant.log.advance(changes, len(self._tenants))
+            tenant.log.advance(changes)
             self._publish(RowsChanged(tenant, changes))
         elif is_new:
             self._publish(HeadStarted(tenant))
@@ -314,7 +311,9 @@ class HeadTracker:
         """Track a tenant from scratch, since its changes may have been missed."""
         old = self._tenants.get(name)
         self._drop([old] if old else [])
-        tenant = self._tenants[name] = TenantHead(name, self.database, reading, reading.head.snapshot, reading.read_at)
+        tenant = self._tenants[name] = TenantHead(
+            name, self.database, reading, reading.head.snapshot, reading.read_at, log=InvalidationLog(self._log_budget)
+        )
         # The tenant may have been written while it was not tracked, so assume the node's last write to any tenant.
         tenant.written_at = self._written_at
         tenant.serves_stale = old is not None and old.serves_stale

@@ -12,7 +12,7 @@ See docs/adr/0010-the-exact-cache.md.
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Collection, Iterable
 
 from ringward.engine.decisions import ANY_ENTITY, holders_key
@@ -26,11 +26,23 @@ MAX_KEYS = 100_000
 MAX_GAP_ROWS = 20_000
 """A larger gap invalidates everything, since its entities would push the others out of the log."""
 
-_MAX_SHARES = 1_000  # MAX_KEYS is divided by at most this, so that each log remembers some writes among many tenants
 _ALL_CHECKS = ""  # the aspect of usersets, wildcards and attributes
 
 _Key = EntityKey | tuple[EntityKey, str]
 """An entity, alone or with an aspect."""
+
+
+class LogBudget:
+    """Keeps the logs of a node within ``MAX_KEYS`` together, by making them forget the oldest changes of any tenant."""
+
+    def __init__(self) -> None:
+        self._owners: deque[InvalidationLog] = deque()  # one entry for each key, oldest first
+
+    def add(self, log: InvalidationLog, keys: int) -> None:
+        """Account for new keys of a log."""
+        self._owners.extend([log] * keys)
+        while len(self._owners) > MAX_KEYS:
+            self._owners.popleft().forget_oldest()
 
 
 class InvalidationLog:
@@ -41,23 +53,31 @@ class InvalidationLog:
         is_closed: Whether the log no longer follows the tenant.
     """
 
-    __slots__ = ("_changes", "_forgotten", "_known_from", "_last_gap", "_open_gaps", "is_closed", "step")
+    __slots__ = (
+        "_budget",
+        "_changes",
+        "_counted",
+        "_forgotten",
+        "_known_from",
+        "_last_gap",
+        "_open_gaps",
+        "is_closed",
+        "step",
+    )
 
-    def __init__(self) -> None:
+    def __init__(self, budget: LogBudget | None = None) -> None:
         self.step = 0
         self.is_closed = False
+        self._budget = budget or LogBudget()
+        self._counted = 0  # the keys that the budget knows of
         self._forgotten = 0  # changes up to this step may be missing
         self._open_gaps: tuple[int, ...] = ()  # the steps whose changes are still to be recorded
         self._known_from = 0  # the latest of ``_forgotten`` and the open gaps; all changes after it are recorded
         self._last_gap = 0  # the step of the newest gap, open or closed
         self._changes: OrderedDict[_Key, int] = OrderedDict()  # oldest first
 
-    def advance(self, changes: Versions, logs: int = 1) -> None:
-        """Add a step with its changes, and forget the oldest changes beyond this log's share.
-
-        Args:
-            logs: The number of logs that share ``MAX_KEYS``.
-        """
+    def advance(self, changes: Versions) -> None:
+        """Add a step with its changes."""
         self.step += 1
         for row in changes.tuples:
             # A userset or a wildcard can stand for any subject. See ``TupleVersion`` for the columns.
@@ -70,7 +90,7 @@ class InvalidationLog:
                 key = holders_key(row[0], slot_of(row[2], row[3], row[5]), subject)
                 self._changes[key] = self.step
                 self._changes.move_to_end(key)
-        self.record_entities([f"{attribute[0]}:{attribute[1]}" for attribute in changes.attributes], logs)
+        self.record_entities([f"{attribute[0]}:{attribute[1]}" for attribute in changes.attributes])
 
     def open_gap(self) -> int:
         """Add a step whose changes are unknown, and return it."""
@@ -78,20 +98,26 @@ class InvalidationLog:
         self._open_gaps += (self.step,)
         return self.step
 
-    def record_entities(self, entities: Iterable[EntityKey], logs: int = 1) -> None:
+    def record_entities(self, entities: Iterable[EntityKey]) -> None:
         """Record that entities have changed in every aspect.
 
         They are recorded at the newest step. The entities of a gap may have changed earlier, but that only invalidates
         more.
-
-        Args:
-            logs: See ``advance``.
         """
         for entity in entities:
             self._record(entity, (_ALL_CHECKS,))
-        while len(self._changes) > MAX_KEYS // min(logs, _MAX_SHARES):
-            self._forgotten = max(self._forgotten, self._changes.popitem(last=False)[1])
-            self._known_from = max(self._known_from, self._forgotten)
+        self._budget.add(self, len(self._changes) - self._counted)
+        self._counted = len(self._changes)
+
+    def forget_oldest(self) -> None:
+        """Forget the oldest change, so that no result from before it holds."""
+        if self.is_closed:
+            return
+        self._forgotten = max(self._forgotten, self._changes.popitem(last=False)[1])
+        self._known_from = max(self._known_from, self._forgotten)
+        self._counted -= 1
+        if not self._changes:
+            self._changes.clear()  # frees the table, which removing keys does not shrink
 
     def close_gap(self, step: int, *, is_recorded: bool) -> None:
         """Close a gap, whose entities have either all been recorded or stay unknown."""

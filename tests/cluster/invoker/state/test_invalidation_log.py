@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringward.cluster.invoker.state import invalidation_log
-from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
+from ringward.cluster.invoker.state.invalidation_log import InvalidationLog, LogBudget
 from ringward.engine.decisions import ANY_ENTITY, holders_key
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import RelationTuple
@@ -76,12 +76,12 @@ def test_a_full_log_forgets_only_that_entities_are_unchanged(steps, max_keys):
         assert first_valid == last if max_keys == 1_000 else first_valid >= last
 
 
-def test_logs_share_their_memory():
-    alone, one_of_many = InvalidationLog(), InvalidationLog()
-    for number in range(100):
-        changes = Versions([("doc", str(number), "owner", "user", "ann", "", number + 1, 0)])
-        alone.advance(changes)
-        one_of_many.advance(changes, logs=5_000)
-    assert alone.is_unchanged(0, ["doc:other"], "user:ann", ())
-    assert not one_of_many.is_unchanged(0, ["doc:other"], "user:ann", ())
-    assert one_of_many.is_unchanged(90, ["doc:other"], "user:ann", ())
+def test_logs_share_their_memory_by_the_age_of_changes(monkeypatch):
+    monkeypatch.setattr(invalidation_log, "MAX_KEYS", 1_000)
+    budget = LogBudget()
+    busy, *others = logs = [InvalidationLog(budget) for _ in range(2_000)]
+    for number, log in enumerate([*others, *[busy] * 100]):
+        log.advance(Versions([("doc", str(number), "owner", "user", "ann", "", number + 1, 0)]))
+        others[0].close()
+    assert sum(len(log._changes) for log in logs) == 1_000
+    assert [is_unchanged(log, 0, "doc:other") for log in (others[1], others[-1], busy)] == [False, True, True]
