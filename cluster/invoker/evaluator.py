@@ -75,7 +75,7 @@ class Evaluator:
         # Waiting briefly for the index costs less than reading the store; see GAP_WAIT_S.
         if at.tenant is not None:
             gaps = self._indexes.gaps_of(at.tenant)
-            if gaps and gaps[-1].left_s(GAP_WAIT_S) and self._indexes.find(at.tenant):
+            if gaps and gaps[-1].left_s(GAP_WAIT_S) and self._indexes.holds(at.tenant.name):
                 return PendingResult(partial(self._after_gap, gaps[-1], request, at))
         return self._run(request, at)
 

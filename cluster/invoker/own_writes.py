@@ -7,19 +7,27 @@ at. So where stale answers are given, the write is *read back* into memory befor
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 from ringward.cluster.invoker.index.indexes import Indexes
+from ringward.cluster.invoker.results import REQUEST_ERRORS
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.errors import AuthzError, ErrorCode, OutcomeUnknown
 
 _READ_BACK_S = 2.0  # between tests that the writer is still up, while a write waits for a gap
 
 
 class OwnWrites:
-    """Wraps the writes of a node."""
+    """Wraps the writes of a node.
 
-    def __init__(self, heads: HeadTracker, indexes: Indexes) -> None:
+    Args:
+        reads_all_back: Whether the node itself accepts staleness, and not only the calls of some tenants.
+    """
+
+    def __init__(self, heads: HeadTracker, catalog: SchemaCatalog, indexes: Indexes, *, reads_all_back: bool) -> None:
+        self._reads_all_back = reads_all_back
+        self._catalog = catalog
         self._heads = heads
         self._indexes = indexes
 
@@ -32,7 +40,7 @@ class OwnWrites:
         yield
         committed_at = self._heads.now()
         tenant = self._heads.known(name)
-        if tenant is not None and tenant.serves_stale:
+        if self._reads_all_back or (tenant is not None and tenant.serves_stale):
             try:
                 await self.read_back(name)
             except AuthzError as error:
@@ -42,12 +50,16 @@ class OwnWrites:
         self._heads.record_write(name, committed_at)
 
     async def read_back(self, name: str) -> None:
-        """Read the head after a write, and wait until the index has read all gaps up to it.
+        """Read the head after a write, and wait until memory has its schema and all gaps up to it.
 
-        Raises as ``HeadTracker.read``.
+        Raises the errors of the store.
         """
         (tenant,) = await self._heads.read([name])
         for unread in self._indexes.gaps_of(tenant):
             while not await unread.wait_until_read(_READ_BACK_S):
                 # The gap reader retries for as long as an outage lasts. This read raises in one, which ends the wait.
                 await self._heads.read([name])
+        if tenant.schema_version:
+            # The tenant may have been deleted since, which is no failure of this write.
+            with suppress(*REQUEST_ERRORS):
+                await self._catalog.plan(name, tenant.schema_version, tenant.log)

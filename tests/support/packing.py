@@ -2,7 +2,7 @@
 
 import asyncio
 
-from ringward.cluster.invoker.index import building, indexes, loaded_tenant, part
+from ringward.cluster.invoker.index import building, loaded_tenant, part
 from ringward.cluster.invoker.index.packed import packed_keys, packer_columns
 
 
@@ -11,7 +11,6 @@ def force_packing(patch, *, rows=0, merged_bytes=1_500, on_thread=False):
     patch.setattr(loaded_tenant, "MIN_PACKED_ROWS", rows)
     patch.setattr(part, "MIN_MERGED_BYTES", merged_bytes)
     patch.setattr(part, "ROOMY_MERGED_BYTES", merged_bytes)
-    patch.setattr(indexes, "MIN_RESUMED_ROWS", 0)
     patch.setattr(packed_keys, "KEYS_PER_BLOCK", 3)
     patch.setattr(packer_columns, "KEYS_PER_BLOCK", 3)
     patch.setattr(packer_columns, "_BLOCK_BYTES", 128)

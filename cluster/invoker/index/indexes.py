@@ -23,7 +23,17 @@ from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.cluster.invoker.index.loader import Loader
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.unread import UnreadGap
-from ringward.cluster.invoker.state.events import GapFound, HeadDropped, HeadEvent, HeadStarted, RowsChanged
+from ringward.cluster.invoker.state.events import (
+    AllBehind,
+    DatabaseChanged,
+    GapFound,
+    HeadDropped,
+    HeadEvent,
+    HeadResumed,
+    HeadStarted,
+    HeadSuspended,
+    RowsChanged,
+)
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.model.turns import give_way
@@ -31,9 +41,6 @@ from ringward.storage.versions import VersionReader
 
 IDLE_S = 60.0
 """How long a tenant must have been unused before it is evicted for another one."""
-
-MIN_RESUMED_ROWS = 1_000
-"""A smaller tenant is dropped with its head, since loading it costs no more than reading a gap."""
 
 _PAGES_PER_CHORE = 20
 _POLL_S = 0.02
@@ -71,11 +78,12 @@ class Indexes:
             store, heads, budget=budget, chores=chores, fills_room=fills_room, on_change=self._update
         )
         self._gaps = GapReader(
-            store, heads, budget=budget, chores=chores, on_change=self._update, on_outdated=loader.end_pause
+            store, heads, budget=budget, chores=chores, on_change=self._update, on_outdated=loader.note_interruption
         )
         self._lanes = loader.loading, loader.packing, self._gaps.lane, chores
         self.hot = budget.hot
         self.shrink_hot = budget.shrink_hot
+        self.retry_interrupted = loader.retry_interrupted
         self._loaded = budget.tenants
         self._wanted = loader.wanted
         heads.subscribe(self._on_event)
@@ -173,6 +181,11 @@ class Indexes:
             return ()
         return [change.gap for change in loaded.unread.changes if change.gap]
 
+    def holds(self, name: str) -> bool:
+        """Return whether some of a tenant is in memory; unlike ``find``, this starts no load."""
+        loaded = self._loaded.get(name)
+        return loaded is not None and loaded.shared.horizon is not None
+
     def is_loading(self, name: str) -> bool:
         """Return whether a tenant is being loaded, or is queued for that."""
         return name in self._wanted
@@ -208,6 +221,8 @@ class Indexes:
     # --- following changes ---
 
     def _on_event(self, event: HeadEvent) -> None:
+        if isinstance(event, AllBehind | DatabaseChanged):
+            return
         tenant = event.tenant
         loaded = self._loaded.get(tenant.name)
         match event:
@@ -219,28 +234,34 @@ class Indexes:
                 self._after_change(loaded)
             case GapFound():
                 self._gaps.start(event, None)
-            case HeadStarted() if loaded:
-                self._resume(loaded, tenant)
-            case HeadDropped():
+            case HeadSuspended():
                 self._release_hot(tenant)
+                self._loader.end_pause(tenant.name)
+            case HeadResumed() if loaded:
+                self._resume(loaded, tenant)
+            case HeadStarted() if loaded:
+                self._drop_for_reload(loaded)
+            case HeadDropped():
                 self._loader.forget(tenant.name)
-                # Keep a large index, which may resume with the next head.
-                if loaded and loaded.rows < MIN_RESUMED_ROWS:
+                if loaded:
                     self._budget.drop(loaded)
 
     def _after_change(self, loaded: LoadedTenant) -> None:
         if self._needs_reload(loaded):
-            self._budget.drop(loaded)
+            self._drop_for_reload(loaded)
         else:
             self._update(loaded)
 
     def _resume(self, loaded: LoadedTenant, tenant: TenantHead) -> None:
         if not loaded.resume(tenant):
-            self._budget.drop(loaded)
+            self._drop_for_reload(loaded)
             return
         for unread in loaded.unread.gaps if loaded.unread else ():
             self._gaps.restart(tenant, unread)
-        self._update(loaded)
+
+    def _drop_for_reload(self, loaded: LoadedTenant) -> None:
+        self._budget.drop(loaded)
+        self._loader.note_interruption(loaded.head.name)
 
     def _on_drop(self, name: str) -> None:
         self._loader.end_pause(name)

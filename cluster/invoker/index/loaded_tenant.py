@@ -8,8 +8,7 @@ The shared part is defined by what it excludes. So it may answer "absent" for a 
 wrong count can cost memory or time, but never an answer. An excluded type does not return to it.
 
 The changes of a type must be applied in order. So those that come after a gap wait until it is read (``unread.py``).
-After a failover, the tracker starts a new ``TenantHead``. If the history proves that nothing was lost, the tenant
-resumes with the new head, and the changes between the two heads are a gap too.
+After a failover, the tenant continues with a new ``TenantHead`` if its rows have survived (``../state/resumption.py``).
 """
 
 from __future__ import annotations
@@ -365,20 +364,14 @@ class LoadedTenant:
         return True
 
     def resume(self, head: TenantHead) -> bool:
-        """Switch to a head that has replaced the last one, and add the changes between the two as a gap.
-
-        Returns False if those changes may be incomplete, so that the tenant must be dropped.
-        """
-        before = self.head.reading
+        """Switch to the head that continues a suspended one; return False if the tenant must be dropped instead."""
         new = head.reading.head
-        old = before.head
         unread_gaps = self.unread.gaps if self.unread else []
-        since = unread_gaps[0].gap.since if unread_gaps else old.snapshot
-        # No row may have been rewritten by a repair, lost by a failover, or removed since the oldest missing change.
-        if head.lineage != self.head.lineage or not new.includes(old.snapshot) or head.expiry_of(since):
+        # An unfinished scan may have pages of both timelines.
+        if self.shared.horizon is None:
             return False
-        # Only an epoch proves that another timeline has all writes. And an unfinished scan may have pages of both.
-        if new.timeline != old.timeline and not (old.snapshot.epoch and self.shared.horizon):
+        # Rows may have been removed since the oldest missing change.
+        if unread_gaps and head.expiry_of(unread_gaps[0].gap.since):
             return False
         self.head = head
         # Unread gaps are read again through the new head. They keep their places in the queue, since some types may
@@ -387,7 +380,6 @@ class LoadedTenant:
             again = UnreadGap(Gap(each.gap.since, new._replace(snapshot=each.gap.until.snapshot)), each.before)
             assert self.unread is not None, "it has these gaps"
             self.unread.change_of(each).gap = again
-        self.follow_gap(Gap(old.snapshot, new), before)
         return True
 
     def _hold_back(self, unread: UnreadChanges, changes: Versions) -> Versions:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import islice
 from math import ceil, inf
 
 import structlog
@@ -38,6 +39,7 @@ NO_ROOM_S = 60.0
 _NO_ROOM_PAUSE = 100  # the pause is this many times what an attempt wasted, so that such attempts take 1 % of the time
 _MAX_PAUSE_S = 3_600.0  # an attempt can also be slow because the database was
 _RETRY_S = 1.0
+_MAX_RETRIED = 100  # tenants that are queued without a call; one that a call needs waits behind them
 _REPACK_PAUSE_S = 60.0  # after a merge has failed, or found no room
 _MIN_RECLAIMED_SHARE = 1 / 10  # of the budget; a reload that frees less is not worth it
 _MAX_NAMED_TYPES = 20  # in a warning
@@ -95,15 +97,20 @@ class Loader:
         self._builder = PartBuilder(store, heads, budget=budget, chores=chores, on_change=on_change)
         self._next_warning_at = -inf
         self._next_attempt_at: dict[str, float] = {}
+        self._interrupted: dict[str, None] = {}  # see ``note_interruption``
         self._wasted_s: dict[str, float] = {}  # in each tenant's last attempt
 
     def want(self, tenant: TenantHead) -> None:
         """Start loading what is missing of a tenant, unless that was tried recently, or it is placed elsewhere."""
         budget = self._budget
         name = tenant.name
+        # A load ends with a head read, so it cannot succeed without the writer.
+        if self._heads.outage.is_lost:
+            return
         if budget.max_bytes and name not in self.wanted and self._next_attempt_at.get(name, -inf) <= self._heads.now():
             # Every request for an incomplete tenant gets here, so look up its placement at most once a second.
             self._next_attempt_at[name] = self._heads.now() + _RETRY_S
+            self._interrupted.pop(name, None)
             if budget.is_placed_here(name) or (self._fills_room and budget.has_spare_room):
                 self.wanted.add(name)
                 self.loading.add(name, partial(self._load_shared, name))
@@ -112,10 +119,27 @@ class Loader:
         """Let the next attempt to load a tenant begin at once."""
         self._next_attempt_at.pop(name, None)
 
+    def note_interruption(self, name: str) -> None:
+        """Record that a tenant has lost rows in memory for another reason than room, so that it can be loaded again."""
+        self.end_pause(name)
+        self._interrupted[name] = None
+
+    def retry_interrupted(self) -> None:
+        """Start loading some of the interrupted tenants, without waiting for their next calls."""
+        room = max(0, _MAX_RETRIED - self.loading.jobs.qsize())
+        known = filter(None, map(self._heads.known, self._interrupted))
+        for tenant in [*islice(known, room)]:
+            if tenant.schema_version:
+                self.want(tenant)
+            else:
+                # It was deleted.
+                self.forget(tenant.name)
+
     def forget(self, name: str) -> None:
         """Forget the attempts to load a tenant."""
         self.end_pause(name)
         self._wasted_s.pop(name, None)
+        self._interrupted.pop(name, None)
 
     def queue_packing(self, loaded: LoadedTenant) -> None:
         """Queue the packing that a tenant needs after its changes."""
@@ -275,10 +299,14 @@ class Loader:
         # By default, as after an error, retry soon, but spend at most half of the time on failed attempts.
         pause_s = max(_RETRY_S, wasted_s)
         self.wanted.discard(name)
+        # The attempt has failed, or a failover has suspended the tenant.
+        if loaded is None:
+            self._interrupted[name] = None
         if error is not None:
             log.warning("a tenant could not be loaded into memory", tenant=name, reason=str(error))
         elif loaded is not None and loaded in self._budget and not loaded.missing:
             self.loads += 1
+            self._interrupted.pop(name, None)
             pause_s = 0.0
         elif loaded is not None and not loaded.types.has_outdated and not loaded.head.log.is_closed:
             # Take the faster of the last two attempts. A single slow one says little about the next: the database

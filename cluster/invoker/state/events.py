@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
+from ringward.model.snapshot import DatabaseId
 from ringward.storage.versions import Gap, Versions
 
 
@@ -19,10 +20,51 @@ class HeadStarted:
 
 
 @dataclass(frozen=True, slots=True)
-class HeadDropped:
-    """A tenant's head no longer follows the database."""
+class HeadSuspended:
+    """A tenant's head no longer follows the database. One of the next two events, or ``HeadStarted``, will follow."""
 
     tenant: TenantHead
+
+
+@dataclass(frozen=True, slots=True)
+class HeadResumed:
+    """A tenant has a new ``TenantHead``, and the rows of its suspended one are valid. Its changes since then follow."""
+
+    tenant: TenantHead
+
+
+@dataclass(frozen=True, slots=True)
+class HeadDropped:
+    """A suspended tenant is no longer tracked."""
+
+    tenant: TenantHead
+
+
+@dataclass(frozen=True, slots=True)
+class TenantBehind:
+    """A tenant may have changed, and keeps its reading until a head read asks for it."""
+
+    tenant: TenantHead
+
+
+@dataclass(frozen=True, slots=True)
+class AllBehind:
+    """As ``TenantBehind``, for every tenant."""
+
+
+@dataclass(frozen=True, slots=True)
+class DatabaseChanged:
+    """The first head of a timeline was read."""
+
+    database: DatabaseId
+
+
+@dataclass(frozen=True, slots=True)
+class SchemaChanged:
+    """A tenant has another latest schema version."""
+
+    tenant: TenantHead
+    former_version: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,4 +90,15 @@ class GapFound:
     before: HeadReading
 
 
-HeadEvent = HeadStarted | HeadDropped | RowsChanged | GapFound
+HeadEvent = (
+    HeadStarted
+    | HeadSuspended
+    | HeadResumed
+    | HeadDropped
+    | TenantBehind
+    | AllBehind
+    | DatabaseChanged
+    | SchemaChanged
+    | RowsChanged
+    | GapFound
+)

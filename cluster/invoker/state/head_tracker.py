@@ -3,10 +3,15 @@
 This *head read* is the node's only proof of freshness. An exact answer shows every write acknowledged before its call
 arrived, so it needs a head read that began after that.
 
-One read runs at a time, for all waiting calls of all tenants, and reports which tenants changed. The unchanged ones
-share one ``HeadReading`` and advance with it at no cost. A changed tenant keeps its old reading until a call asks for
-it. A read returns only a few changed rows, so it is always short. A larger change is reported as a *gap*, whose rows
-are fetched in the background (``../index/gaps.py``). The tracker publishes what it finds as events (``events.py``).
+One read runs at a time, for all waiting calls of all tenants, and reports which tenants changed. A tenant is in one of
+three states, and each change of state is published as an event (``events.py``):
+
+    current      it shares one ``HeadReading`` with all unchanged tenants, and advances with it at no cost
+    behind       it may have changed, and keeps its old reading until a call or the follower asks for it
+    suspended    its timeline has ended, so no call may use it; its rows may resume with a new head (``resumption.py``)
+
+A read returns only a few changed rows, so it is always short. A larger change is reported as a *gap*, whose rows are
+fetched in the background (``../index/gaps.py``).
 """
 
 from __future__ import annotations
@@ -21,26 +26,42 @@ from math import inf
 from typing import Protocol
 from weakref import WeakValueDictionary
 
-from ringward.cluster.invoker.state.events import GapFound, HeadDropped, HeadEvent, HeadStarted, RowsChanged
+import structlog
+
+from ringward.cluster.invoker.state.events import (
+    AllBehind,
+    DatabaseChanged,
+    GapFound,
+    HeadDropped,
+    HeadEvent,
+    HeadResumed,
+    HeadStarted,
+    HeadSuspended,
+    RowsChanged,
+    SchemaChanged,
+    TenantBehind,
+)
 from ringward.cluster.invoker.state.invalidation_log import InvalidationLog, LogBudget
 from ringward.cluster.invoker.state.outage import WriterOutage
+from ringward.cluster.invoker.state.resumption import has_lost_removal, surviving_reading
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.cluster.invoker.state.transitions import Transitions
 from ringward.model.current_call import waiting_for
 from ringward.model.errors import LimitExceeded, OutcomeUnknown, Unavailable
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.statement_batcher import StatementBatcher
-from ringward.storage.versions import Gap, StoreUpdate, TenantUpdate, VersionReader, Versions
+from ringward.storage.versions import Gap, StoreHead, StoreUpdate, TenantUpdate, VersionReader
 from ringward.telemetry.spans import SpanKind, child_span
 
-MAX_TENANTS = 50_000
-"""The number of tenants that a node follows.
+log = structlog.get_logger(__name__)
 
-Beyond it, the least recently used lose their index and their cached answers.
+MAX_TENANTS = 50_000
+"""The number of tenants that a node tracks beside those in its index.
+
+Beyond it, those without a schema are dropped first, and then the least recently used, with their cached answers.
 """
 
 _MAX_PAST_READINGS = 10_000  # for a replica that lags
-_BUSY_S = 0.2  # for this long after a change, a tenant is expected to change again
 _TRANSITION_S = 0.03  # checks wait for a start or end until it is this much overdue, to avoid reading the store
 
 # This clock counts suspended time, so that a machine that wakes up does not take its old heads for new.
@@ -68,6 +89,7 @@ class HeadTracker:
 
     Args:
         mark: The number that identifies the database.
+        is_held: Returns whether the index has a tenant, which then stays tracked.
         replica: Where data is read, if not from the writer.
         clock: Returns seconds that never go back. It is also available as ``now``.
 
@@ -80,6 +102,7 @@ class HeadTracker:
         store: VersionReader,
         *,
         mark: int,
+        is_held: Callable[[str], bool] = lambda _name: False,
         replica: Replica | None = None,
         clock: Callable[[], float] = _clock,
     ) -> None:
@@ -89,13 +112,16 @@ class HeadTracker:
         self.transitions = Transitions(lambda name: store.apply_due(name))  # noqa: PLW0108 - looked up when called
         self.store = store
         self._listeners: list[Callable[[HeadEvent], None]] = []
+        self._is_held = is_held
+        self._held = 0  # how many tenants were held when they were last counted
         self._replica = replica
         self._reading: HeadReading | None = None
         self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
         self._tenants: dict[str, TenantHead] = {}
+        self._suspended: dict[str, TenantHead] = {}
         self._log_budget = LogBudget()
         self._setbacks = 0  # how often a timeline may have lost commits without ending
-        self._written_at = -inf  # for tenants that were not known when they were written
+        self._written_at = -inf  # the last write to any tenant that is not tracked
         self._applying: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._batcher = StatementBatcher(self._read_for_all, at_once=1, max_size=MAX_TENANTS // 10)
 
@@ -107,6 +133,11 @@ class HeadTracker:
         """When the last successful read began."""
         return self._reading.read_at if self._reading else -inf
 
+    @property
+    def tenants(self) -> Sequence[TenantHead]:
+        """All tracked tenants, including the suspended ones."""
+        return [*self._tenants.values(), *self._suspended.values()]
+
     def subscribe(self, listener: Callable[[HeadEvent], None]) -> None:
         """Call a function with each event from now on."""
         self._listeners.append(listener)
@@ -117,12 +148,16 @@ class HeadTracker:
         return age_s if limit_s and age_s <= limit_s else None
 
     def known(self, name: str) -> TenantHead | None:
-        """Return a tenant however old its head is; None if it is not tracked."""
+        """Return a tenant however old its head is; None if it is suspended or not tracked."""
         return self._tenants.get(name)
+
+    def is_behind(self, name: str) -> bool:
+        """Return whether a tenant is tracked, but behind or suspended."""
+        return self._tracked(name) is not None and not self._is_current(name)
 
     def written_at(self, name: str) -> float:
         """Return a time at or after the commit of the tenant's last write that this node acknowledged."""
-        tenant = self._tenants.get(name)
+        tenant = self._tracked(name)
         return self._written_at if tenant is None else tenant.written_at
 
     async def read(self, names: Sequence[str]) -> Sequence[TenantHead]:
@@ -192,8 +227,9 @@ class HeadTracker:
 
     def record_write(self, name: str, committed_at: float) -> None:
         """Rule out the tenant's heads from before a write that this node is about to acknowledge."""
-        self._written_at = max(self._written_at, committed_at)
-        if (tenant := self._tenants.get(name)) is not None:
+        if (tenant := self._tracked(name)) is None:
+            self._written_at = max(self._written_at, committed_at)
+        else:
             tenant.written_at = max(tenant.written_at, committed_at)
 
     async def watch_writer(self) -> None:
@@ -204,130 +240,199 @@ class HeadTracker:
         """Read the heads for all waiting calls: in one statement, and a second if some tenants have changed."""
         tenants = self._tenants
         now = self.now()
-        if len(tenants) > MAX_TENANTS:
-            self._drop(sorted(tenants.values(), key=lambda tenant: tenant.used_at)[: MAX_TENANTS // 10])
+        if len(tenants) + len(self._suspended) > MAX_TENANTS + self._held:
+            self._drop_unused()
         # Most tenants are unchanged, and advance with the shared reading. So ask only for the changes of those that are
         # known to be behind, or that changed recently and would probably need the second statement.
-        await self._read_once([name for name in names if self._is_behind(name) or tenants[name].busy_until > now])
-        behind = [name for name in names if self._is_behind(name)]
+        asked = [name for name in names if not self._is_current(name) or tenants[name].busy_until > now]
+        await self._read_once(asked, is_first=True)
+        behind = [name for name in names if not self._is_current(name)]
         while behind:
-            await self._read_once(behind)
-            # That read may have found a new timeline, which drops the tenants that it did not ask about.
+            await self._read_once(behind, is_first=False)
+            # That read may have found a new timeline, which suspends the tenants that it did not ask about.
             behind = [name for name in names if name not in tenants]
         return [tenants[name] for name in names]
 
-    def _is_behind(self, name: str) -> bool:
-        """Return whether a tenant is unknown, or may have changed since its reading."""
-        return name not in self._tenants or self._tenants[name].reading is not self._reading
+    def _tracked(self, name: str) -> TenantHead | None:
+        return self._tenants.get(name) or self._suspended.get(name)
 
-    async def _read_once(self, names: Collection[str]) -> None:
+    def _is_current(self, name: str) -> bool:
+        return name in self._tenants and self._tenants[name].reading is self._reading
+
+    def _last_reading(self, name: str) -> HeadReading | None:
+        """Return the reading from which a tenant's changes are read; None if it must start from scratch."""
+        if name in self._tenants:
+            return self._tenants[name].reading
+        suspended = self._suspended.get(name)
+        if suspended is None or self._reading is None or suspended.setbacks != self._setbacks:
+            return None
+        return surviving_reading(suspended, self._reading.head)
+
+    async def _read_once(self, names: Collection[str], *, is_first: bool) -> None:
         tenants = self._tenants
-        since = {name: tenants[name].reading.head.snapshot if name in tenants else None for name in names}
+        previous = self._reading.head if self._reading else None
+        readings = {name: self._last_reading(name) for name in names}
+        since = {name: each.head.snapshot if each else None for name, each in readings.items()}
         due = {name: tenants[name].due_at for name in names if name in tenants and tenants[name].has_times}
         # Take the time before the statement: only writes acknowledged before then are certain to be in the head.
         began_at = self.now()
-        update = await self.store.read_head(self._reading.head if self._reading else None, since, due)
-        reading = self._advance(update, began_at)
+        update = await self.store.read_head(previous, since, due)
         took_s = self.now() - began_at
-        for name, of_tenant in update.tenants.items():
-            self._update(name, of_tenant, reading, since[name])
+        if previous is not None and _continues(update.head, previous):
+            reading = self._advance(update, began_at)
+            for name, of_tenant in update.tenants.items():
+                # A tracked tenant may have been detached since, and then has a copy of its reading.
+                before = tenants[name].reading if name in tenants else readings[name]
+                self._update(name, of_tenant, reading, before)
+        else:
+            reading = self._begin_timeline(update, began_at)
+            for name, of_tenant in update.tenants.items():
+                # Leave a tenant that can resume to the second statement. That one must end the read, or two servers
+                # that take turns would keep it going.
+                if not (is_first and self._last_reading(name)):
+                    self._update(name, of_tenant, reading, None)
         self.outage.record_read(took_s)
 
+    def _begin_timeline(self, update: StoreUpdate, began_at: float) -> HeadReading:
+        """Suspend all tenants: after a restart, failover or restore, transaction ids may mean other writes."""
+        timeline = update.head.timeline
+        if timeline == self.database.timeline:
+            # Epochs cannot reveal a loss within one timeline, so no tenant may resume across it.
+            self._setbacks += 1
+        self._reading = HeadReading(update.head, began_at, update.time)
+        self._past.clear()
+        self.database = self.database._replace(timeline=timeline)
+        for tenant in [*self._tenants.values()]:
+            self._suspend(tenant)
+        self._publish(AllBehind())
+        self._publish(DatabaseChanged(self.database))
+        return self._reading
+
     def _advance(self, update: StoreUpdate, began_at: float) -> HeadReading:
-        """Move the shared reading to a new head, and detach the tenants that may have changed."""
+        """Move the shared reading to a later head of its timeline, and detach the tenants that may have changed."""
         shared = self._reading
         head = update.head
+        assert shared is not None, "the first read begins a timeline"
         # The store returns the same head object if nothing was committed.
-        if shared is not None and head is not shared.head:
+        if head is not shared.head:
             # The shared reading is changed in place below, so detached tenants and the replica need a copy.
             before = replace(shared)
             self._past.append(before)
-            if not head.continues(before.head) or not head.snapshot.covers(before.head.snapshot):
-                # After a restart, failover or restore, transaction ids may mean other writes. Drop all that was known.
-                self._drop(list(self._tenants.values()))
-                self._past.clear()
-                if head.timeline == before.head.timeline:
-                    # Epochs cannot reveal a loss within one timeline, so no index may resume across it.
-                    self._setbacks += 1
-                shared = None
-            elif update.changed is None or head.horizon != before.head.horizon:
-                # Any tenant may have changed, or snapshots may have expired. A new shared reading detaches all tenants
-                # at once, since they keep the old object.
-                shared = None
+            if update.changed is None:
+                # A new shared reading detaches all tenants at once, since they keep the old object.
+                shared = self._reading = HeadReading(head, began_at)
+                self._publish(AllBehind())
             else:
                 for name in update.changed:
-                    # A tenant that is behind already must keep its older reading: its changes are read from there.
-                    if not self._is_behind(name):
-                        self._tenants[name].reading = before
-        if shared is None:
-            shared = self._reading = HeadReading(head, began_at)
-            self.database = self.database._replace(timeline=head.timeline)
+                    self._detach(name, before)
+                if head.horizon != before.head.horizon:
+                    self._follow_horizon(head.horizon, before)
         shared.head = head
         shared.read_at = began_at
         shared.time = update.time
         return shared
 
-    def _update(self, name: str, update: TenantUpdate, reading: HeadReading, since: Snapshot | None) -> None:
+    def _detach(self, name: str, before: HeadReading) -> None:
+        # A tenant that is behind already must keep its older reading: its changes are read from there.
+        if self._is_current(name):
+            self._tenants[name].reading = before
+            self._publish(TenantBehind(self._tenants[name]))
+
+    def _follow_horizon(self, horizon: Snapshot, before: HeadReading) -> None:
+        """Apply a garbage collection, which changes no tenant's data."""
+        revision = object()
+        for tenant in self._tenants.values():
+            # A token may have expired, which changes the answers at it.
+            tenant.revision = revision
+            # Its last timed relationships may have been collected, which only the store knows.
+            if tenant.timed_by and horizon.sees(tenant.timed_by):
+                self._detach(tenant.name, before)
+
+    def _update(self, name: str, update: TenantUpdate, reading: HeadReading, before: HeadReading | None) -> None:
         """Move a tenant to a new reading, and pass its changes to its log and to the listeners.
 
         Args:
-            since: The snapshot from which the changes were requested; None for a tenant that was unknown.
+            before: The reading from which the changes were requested; None if the tenant starts from scratch.
         """
         tenant = self._tenants.get(name)
-        changes = update.changes
-        head = reading.head
-        before = tenant.reading if tenant else reading
         # With neither changes nor a gap, the store cannot say what has changed, so nothing known still holds.
-        is_new = tenant is None or (changes is None and not update.has_gap)
-        if tenant is None or is_new:
-            tenant = self._replace(name, reading)
-            changes = Versions()
-        has_changed = changes is None or bool(changes.tuples or changes.attributes)
-        # An answer can change although no row did: by a new schema, or because its token has expired or is outdated.
-        old_inputs = tenant.schema_version, tenant.reading.head.horizon, tenant.timed_by, tenant.deleted_by
-        if has_changed or old_inputs != (update.schema_version, head.horizon, update.timed_by, update.deleted_by):
-            tenant.revision = object()
-        tenant.reading = reading
-        tenant.schema_version = update.schema_version
-        tenant.deleted_by = update.deleted_by
-        tenant.due_at = update.due_at
-        tenant.timed_by = update.timed_by
-        tenant.columns.follow(head, changes, has_times=tenant.has_times)
-        if has_changed:
-            tenant.changed_at = head.snapshot
-            tenant.busy_until = reading.read_at + _BUSY_S
-        if changes is None:
+        is_unknown = update.changes is None and not update.has_gap
+        lacks_rows = name in self._suspended and has_lost_removal(self._suspended[name], update, reading.head)
+        if before is None or is_unknown or lacks_rows:
+            self._publish(HeadStarted(self._new_head(name, update, reading)))
+            return
+        if tenant is None:
+            tenant = self._new_head(name, update, reading)
+            self._publish(HeadResumed(tenant))
+        else:
+            version = tenant.schema_version
+            tenant.move_to(reading, update)
+            if version != tenant.schema_version:
+                tenant.before_schema = before
+                tenant.former_version = version
+                self._publish(SchemaChanged(tenant, version))
+        if update.changes is None:
             # A gap. The log treats everything as changed until its rows have been read.
-            assert since is not None, "a gap begins at the snapshot that was given"
-            assert before.head.snapshot == since, "a changed tenant keeps its reading"
-            self._publish(GapFound(tenant, Gap(since, head), tenant.log.open_gap(), before))
-        elif has_changed:
-            tenant.log.advance(changes)
-            self._publish(RowsChanged(tenant, changes))
-        elif is_new:
-            self._publish(HeadStarted(tenant))
+            assert before is not reading, "a changed tenant keeps its reading"
+            tenant.record_change()
+            self._publish(GapFound(tenant, Gap(before.head.snapshot, reading.head), tenant.log.open_gap(), before))
+        elif update.changes.tuples or update.changes.attributes:
+            tenant.record_change()
+            tenant.log.advance(update.changes)
+            self._publish(RowsChanged(tenant, update.changes))
 
-    def _replace(self, name: str, reading: HeadReading) -> TenantHead:
-        """Track a tenant from scratch, since its changes may have been missed."""
-        old = self._tenants.get(name)
-        self._drop([old] if old else [])
+    def _new_head(self, name: str, update: TenantUpdate, reading: HeadReading) -> TenantHead:
+        """Track a tenant with a new head and a new log, so that none of its cached answers or schemas holds."""
+        if name in self._tenants:
+            self._suspend(self._tenants[name])
+        old = self._suspended.pop(name, None)
         tenant = self._tenants[name] = TenantHead(
-            name, self.database, reading, reading.head.snapshot, reading.read_at, log=InvalidationLog(self._log_budget)
+            name,
+            self.database,
+            reading,
+            changed_at=reading.head.snapshot,
+            used_at=old.used_at if old else reading.read_at,
+            log=InvalidationLog(self._log_budget),
+            written_at=old.written_at if old else self._written_at,
+            serves_stale=old is not None and old.serves_stale,
+            setbacks=self._setbacks,
         )
-        # The tenant may have been written while it was not tracked, so assume the node's last write to any tenant.
-        tenant.written_at = self._written_at
-        tenant.serves_stale = old is not None and old.serves_stale
-        tenant.lineage = reading.head.lineage, self._setbacks
+        tenant.move_to(reading, update)
         return tenant
 
-    def _drop(self, tenants: Collection[TenantHead]) -> None:
-        for tenant in tenants:
-            del self._tenants[tenant.name]
+    def _suspend(self, tenant: TenantHead) -> None:
+        self._suspended[tenant.name] = self._tenants.pop(tenant.name)
+        if tenant.reading is self._reading:
             # Requests in progress still use the tenant. With a copy, its head no longer advances with the shared one.
             tenant.reading = replace(tenant.reading)
-            tenant.log.close()
+        tenant.log.close()
+        self._publish(HeadSuspended(tenant))
+
+    def _drop_unused(self) -> None:
+        """Stop tracking enough tenants that are not held to leave room for a tenth of ``MAX_TENANTS``."""
+        tracked = self.tenants
+        others = [each for each in tracked if not (each.schema_version and self._is_held(each.name))]
+        self._held = len(tracked) - len(others)
+        others.sort(key=lambda each: (bool(each.schema_version), each.used_at), reverse=True)
+        dropped = others[MAX_TENANTS - MAX_TENANTS // 10 + 1 :]
+        if with_schema := sum(bool(each.schema_version) for each in dropped):
+            log.warning(
+                "too many tenants are outside the index, so the least recently used lose their cached answers",
+                dropped=with_schema,
+                limit=MAX_TENANTS,
+            )
+        for tenant in dropped:
+            if tenant.name in self._tenants:
+                self._suspend(tenant)
+            del self._suspended[tenant.name]
+            self._written_at = max(self._written_at, tenant.written_at)
             self._publish(HeadDropped(tenant))
 
     def _publish(self, event: HeadEvent) -> None:
         for listener in self._listeners:
             listener(event)
+
+
+def _continues(head: StoreHead, previous: StoreHead) -> bool:
+    """Return whether a head has all transactions of the previous one, under the same ids."""
+    return head is previous or (head.continues(previous) and head.snapshot.covers(previous.snapshot))

@@ -269,7 +269,20 @@ class SnapshotResolver:
         is_lost = heads.outage.is_lost
         age_s = tenant and replica_age_s(wanted, tenant, is_writer_lost=is_lost, is_in_memory=self.is_in_memory)
         earlier = self._earlier_reading(wanted, tenant, age_s) if tenant and age_s else None
+        if is_lost and tenant and not earlier:
+            earlier = self._before_missing_schema(wanted, tenant)
         return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, earlier)
+
+    def _before_missing_schema(self, wanted: StateRequest, tenant: TenantHead) -> HeadReading | None:
+        """Return the reading before the latest schema, if the writer was lost before that schema could be fetched."""
+        reading = tenant.before_schema
+        if reading is None or wanted.schema_version or wanted.use in ROW_USES:
+            return None
+        if self.catalog.has(tenant.name, tenant.schema_version, tenant.log):
+            return None
+        has_former = self.catalog.has(tenant.name, tenant.former_version, tenant.log)
+        limit_s = wanted.bound.limit_s(is_writer_lost=True)
+        return reading if has_former and tenant.accepts(reading, limit_s, self.heads.now()) else None
 
     def _earlier_reading(self, wanted: StateRequest, tenant: TenantHead, age_s: float) -> HeadReading | None:
         """Return an earlier reading, at most ``age_s`` old, at which memory or the replica can answer.

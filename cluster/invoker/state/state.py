@@ -338,11 +338,12 @@ def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = Fa
     is_lost = known.is_writer_lost
     if tenant is None or not (known.is_fresh or tenant.is_within(wanted.bound.limit_s(is_lost), known.now)):
         return _missing_head(wanted, known)
-    version = wanted.schema_version or tenant.schema_version
     if not known.is_fresh:
         reading = known.earlier or tenant.reading
+        version = wanted.schema_version or tenant.version_at(reading)
         age_s = known.now - reading.read_at
         return State(tenant.database, reading.head.snapshot, version, is_token_replaced, age_s, is_lost)
+    version = wanted.schema_version or tenant.schema_version
     snapshot = tenant.reading.head.snapshot
     if tenant.is_due:
         # Stored rows and the history show a start or an end only once it is applied.

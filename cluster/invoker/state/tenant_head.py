@@ -16,8 +16,9 @@ from math import inf
 from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
 from ringward.engine.lookup.columns import ColumnTracker
 from ringward.model.snapshot import DatabaseId, Snapshot
-from ringward.storage.versions import StoreHead
+from ringward.storage.versions import StoreHead, TenantUpdate
 
+_BUSY_S = 0.2  # for this long after a change, a tenant is expected to change again
 _CLOCK_DRIFT = 1.001  # how much faster than ours the clock of the database may run
 
 
@@ -51,8 +52,9 @@ class TenantHead:
         busy_until: The tenant changed recently, so until then a read asks for its changes in its first statement.
         due_at: See ``TenantUpdate``.
         timed_by: See ``TenantUpdate``.
-        lineage: The lineage of the ``StoreHead``, and how often a timeline may have gone back. An index can continue
-            with a new ``TenantHead`` only if this is unchanged.
+        setbacks: How often a timeline had lost commits without ending when this head was started.
+        before_schema: The last reading at which another schema version was the latest, if this head has seen one.
+        former_version: That version.
     """
 
     name: str
@@ -70,7 +72,9 @@ class TenantHead:
     due_at: float = inf
     timed_by: int = 0
     columns: ColumnTracker = field(default_factory=ColumnTracker)
-    lineage: tuple[str, int] = ("", 0)
+    setbacks: int = 0
+    before_schema: HeadReading | None = None
+    former_version: str = ""
 
     @property
     def is_due(self) -> bool:
@@ -81,6 +85,29 @@ class TenantHead:
     def has_times(self) -> bool:
         """Whether the tenant has timed relationships, or had them since the horizon."""
         return self.due_at < inf or self.timed_by > 0
+
+    def move_to(self, reading: HeadReading, update: TenantUpdate) -> None:
+        """Take the result of a head read."""
+        # An answer can change although no row did: by a new schema, or because its token has expired or is outdated.
+        old_inputs = self.schema_version, self.reading.head.horizon, self.timed_by, self.deleted_by
+        if old_inputs != (update.schema_version, reading.head.horizon, update.timed_by, update.deleted_by):
+            self.revision = object()
+        self.reading = reading
+        self.schema_version = update.schema_version
+        self.deleted_by = update.deleted_by
+        self.due_at = update.due_at
+        self.timed_by = update.timed_by
+        self.columns.follow(reading.head, update.changes, has_times=self.has_times)
+
+    def record_change(self) -> None:
+        """Record that the last head read has found changed rows."""
+        self.revision = object()
+        self.changed_at = self.reading.head.snapshot
+        self.busy_until = self.reading.read_at + _BUSY_S
+
+    def version_at(self, reading: HeadReading) -> str:
+        """Return the schema version for a stale answer at the tenant's reading, or at an earlier one."""
+        return self.former_version if reading is self.before_schema else self.schema_version
 
     def may_be_due(self, now: float) -> bool:
         """Return whether the next start or end may be due at ``now``, a time of this node's clock."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from ringward.cluster.invoker.cache import AnswerCache
 from ringward.cluster.invoker.evaluator import Evaluator
+from ringward.cluster.invoker.follower import Follower
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.invoker import Flights, Invoker
 from ringward.cluster.invoker.own_writes import OwnWrites
@@ -14,6 +15,7 @@ from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
 from ringward.engine.schema_catalog import SchemaCatalog
+from ringward.model.current_call import EXACT
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import replica_of
 from ringward.storage.base import Storage
@@ -32,6 +34,7 @@ class CheckStack:
     flights: Flights
     evaluator: Evaluator
     writes: OwnWrites
+    follower: Follower
 
     @classmethod
     def over(
@@ -48,10 +51,18 @@ class CheckStack:
             is_placed_here: Returns whether a tenant should be loaded on this node.
             is_traced: Whether to record reads of the store as spans.
         """
-        heads = HeadTracker(storage, mark=storage.mark, replica=replica_of(storage, settings.database))
+        heads = HeadTracker(
+            storage,
+            mark=storage.mark,
+            # The heads and the indexes need each other, so the lambda looks ``indexes`` up only when it is called.
+            is_held=lambda name: indexes.holds(name),  # noqa: PLW0108 - see above
+            replica=replica_of(storage, settings.database),
+        )
         # A node that answers cheap checks itself also benefits from tenants that are placed on other nodes.
         fills_room = settings.cluster is not None and not settings.cluster.forwards_all
-        indexes = Indexes(storage, heads, settings.index_bytes, is_placed_here=is_placed_here, fills_room=fills_room)
+        indexes: Indexes = Indexes(
+            storage, heads, settings.index_bytes, is_placed_here=is_placed_here, fills_room=fills_room
+        )
         catalog = SchemaCatalog(
             storage.schemas,
             settings.schema_cache_entries,
@@ -68,7 +79,10 @@ class CheckStack:
         )
         cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
         evaluator = Evaluator(TracedReads(storage) if is_traced else storage, indexes, cache)
-        return cls(heads, catalog, resolver, indexes, cache, Flights(), evaluator, OwnWrites(heads, indexes))
+        accepts_staleness = settings.staleness != EXACT
+        writes = OwnWrites(heads, catalog, indexes, reads_all_back=accepts_staleness)
+        follower = Follower(heads, catalog, indexes, follows_tenants=accepts_staleness)
+        return cls(heads, catalog, resolver, indexes, cache, Flights(), evaluator, writes, follower)
 
     def size_bytes(self) -> int:
         """Return the estimated memory of the index and the caches."""

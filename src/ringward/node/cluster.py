@@ -21,6 +21,7 @@ from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.handover import Handover, Holdings
 from ringward.cluster.invoker.routing.placement import Placement
 from ringward.cluster.invoker.routing.router import Router
+from ringward.cluster.invoker.state.events import DatabaseChanged, HeadEvent
 from ringward.cluster.invoker.warm_up import HotEntries, WarmUp
 from ringward.cluster.member import Member
 from ringward.cluster.membership.backends import membership_of
@@ -58,7 +59,6 @@ _PROBE_ADDRESSES = (
     ("2001:db8::1", socket.AF_INET6),
 )
 _MAX_TAKEN_OVER = 20_000  # hot questions, of all owners together
-_HEAD_AGE_S = 1.0  # once the head is older than this, the node reads it again, even if no call needs it
 _LEAVING_S = 1.0  # the timeout for notifying the other members of a leave
 _MAX_TENANTS = 2_000  # busy tenants that are considered for a joining node
 
@@ -127,6 +127,7 @@ class Cluster:
         self._peer_client = view.peer_client
         self.member_tracker = view.member_tracker
         self._heads = check_stack.heads
+        self._heads.subscribe(self._follow_database)
         self._indexes = check_stack.indexes
         self.peers = Peers(
             self._peer_client,
@@ -190,7 +191,9 @@ class Cluster:
         Raises:
             Unavailable: The peer port cannot be listened on.
         """
-        await self._follow_database()
+        # Peers compare this node's database from their first call on.
+        with suppress(AuthzError):
+            await self._heads.read_unless_lost([])
         await self._listener.listen(self._transport.address)
         try:
             async with (
@@ -200,7 +203,6 @@ class Cluster:
                     self.member_tracker.run,
                     self._drop_departed_peers,
                     self._track_own_share,
-                    self._poll_database,
                     partial(self.router.handover.run, self._peer_client.fetch_holdings),
                 ),
             ):
@@ -313,23 +315,11 @@ class Cluster:
             self.router.placement.count_received(name)
         return holdings
 
-    async def _poll_database(self) -> None:
-        while True:
-            await asyncio.sleep(_HEAD_AGE_S / 4)
-            await self._follow_database()
-
-    async def _follow_database(self) -> None:
-        """Read the head if it is old, and pass a change of the database on to the member tracker.
-
-        An idle node, or one that only answers peers from memory, would otherwise miss an outage or a new timeline.
-        """
-        heads = self._heads
-        if heads.age_within(_HEAD_AGE_S) is None:
-            with suppress(AuthzError):
-                await heads.read_unless_lost([])
-        if heads.database.timeline and heads.database != self._info.database:
-            self._info = replace(self._info, database=heads.database)
-            self.member_tracker.use_database(heads.database)
+    def _follow_database(self, event: HeadEvent) -> None:
+        """Pass a change of the database on to the member tracker."""
+        if isinstance(event, DatabaseChanged) and event.database != self._info.database:
+            self._info = replace(self._info, database=event.database)
+            self.member_tracker.use_database(event.database)
 
     async def _drop_departed_peers(self) -> None:
         """Drop the peers that are no longer members whenever the ring changes."""

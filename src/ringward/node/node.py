@@ -209,6 +209,9 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             *(some.follow_files for some in tls.values()),
         ]
         background.append(partial(check_stack.heads.transitions.run, storage.schedule))
+        # A member of a ring that only answers peers from memory would otherwise miss an outage or a new timeline.
+        if cluster or check_stack.follower.follows_tenants:
+            background.append(check_stack.follower.run)
         if cluster_limit is not None:
             background.append(cluster_limit.keep_filled)
         if retention_s := settings.database.history_retention_s:

@@ -29,7 +29,6 @@ from ringward.cluster.invoker.index import (
     estimates,
     former_holders,
     gaps,
-    indexes,
     loaded_tenant,
     loader,
     part,
@@ -112,7 +111,6 @@ def thresholds_for_small_data() -> Iterator[None]:
         patch.setattr(engine, "MIN_CACHED_COST", 1)
         patch.setattr(part, "ROWS_PER_TURN", 3)
         patch.setattr(loader, "_NO_ROOM_PAUSE", 0)
-        patch.setattr(indexes, "MIN_RESUMED_ROWS", 0)
         patch.setattr(gaps, "_RETRY_S", 0)
         patch.setattr(gaps, "_ATTEMPTS", 2)
         patch.setattr(versioned_records, "MAX_NARROW", 1)

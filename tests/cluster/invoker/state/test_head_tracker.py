@@ -107,7 +107,7 @@ async def test_a_large_write_is_a_gap_of_the_same_tenant():
     heads.subscribe(events.append)
     large_write(store)
     assert await heads.read(["t1"]) == [tenant]
-    assert [each.gap for each in events] == [(start, tenant.reading.head)]
+    assert [each.gap for each in events[1:]] == [(start, tenant.reading.head)]
     assert (tenant.revision is revision, tenant.changed_at, tenant.log.step) == (False, store.snapshot(), 1)
 
 
