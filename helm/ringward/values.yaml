@@ -34,7 +34,7 @@ autoscaling:
   enabled: false
   # Smallest number of nodes; at least the number of zones.
   minReplicas: 3
-  # Largest number of nodes. The database must allow this many times the connections of a node.
+  # Largest number of nodes. The database must allow [their connections](#database-connections).
   maxReplicas: 9
   # Target CPU use in percent of the request, averaged over all nodes. The chart lowers a target that is too close to a
   # node's capacity ([details](#autoscaling)).
@@ -439,6 +439,9 @@ sidecar:
   # Run nodes as sidecars in an application's pods. The chart then creates only the objects that they share, and no
   # Deployment ([details](#sidecar)).
   enabled: false
+  # Take the application's whole pod out of its Services while the sidecar is not ready. With false, the pod keeps its
+  # traffic, and the application must handle failed checks ([details](#readiness-of-a-sidecar)).
+  readinessProbe: true
 
 # Native sidecars for the pods of nodes and migrations (Container each; [details](#extra-containers)).
 extraSidecars: []

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.chart import Rendered, application_chart, container, helm, values_file
+from tests.support.chart import Rendered, application_chart, container, helm, notes_of, rendered, values_file
 
 pytestmark = pytest.mark.extended
 
@@ -37,3 +37,19 @@ def test_nodes_beside_applications_find_each_other(application: Rendered) -> Non
     config = yaml.safe_load(application.one("ConfigMap")["data"]["config.yaml"])
     assert config["distributed"]["address"] == f"kubernetes:///{service['metadata']['name']}.authz:5000"
     assert config["service"]["permission"]["cache"]["number_of_counters"] > 0
+
+
+@pytest.mark.parametrize("value", [True, False, None], ids=["on", "off", "missing-with-reuse-values"])
+def test_only_false_removes_the_readiness_probe(value: bool | None, application: Rendered, tmp_path: Path) -> None:
+    expected = application.node
+    assert expected["readinessProbe"]["httpGet"]["path"] == "/readyz"
+    if value is False:
+        del expected["readinessProbe"]
+    assert rendered(chart=tmp_path / "application", ringward__sidecar__readinessProbe=value).node == expected
+
+
+@pytest.mark.parametrize("file", ["gossip", "sidecar"])
+def test_notes_say_that_a_deployment_keeps_its_readiness_probe(file: str, tmp_path: Path) -> None:
+    assert rendered(file, sidecar__readinessProbe=False).text == rendered(file).text
+    notes = notes_of(file, tmp_path, sidecar__readinessProbe=False)
+    assert ("sidecar.readinessProbe, because sidecar.enabled is false" in notes) == (file == "gossip")

@@ -48,3 +48,12 @@ that over the file, and an empty variable counts as not set.
 {{- end -}}
 {{- set $found "isOn" (has $found.value (list "1" "t" "T" "true" "TRUE" "True")) | toJson -}}
 {{- end }}
+
+{{/* Like ringward.setting, with a whole number as the value. Any other text, such as 1$(NAME), is unknown and gives the default. */}}
+{{- define "ringward.integer" -}}
+{{- $found := include "ringward.setting" . | fromJson -}}
+{{- if not (regexMatch "^[+]?[0-9]+(_[0-9]+)*$" $found.value) -}}
+  {{- $found = dict "value" (last .) "place" $found.place "unknown" $found.place -}}
+{{- end -}}
+{{- set $found "value" ($found.value | replace "_" "" | atoi) | toJson -}}
+{{- end }}

@@ -5,6 +5,10 @@ stops after them.
 */}}
 {{- define "ringward.sidecar.container" -}}
 {{- $container := include "ringward.container" . | fromYaml -}}
+{{- /* The value is missing after an upgrade with --reuse-values, which must keep the probe. */ -}}
+{{- if eq (toJson .Values.sidecar.readinessProbe) "false" -}}
+  {{- $container = omit $container "readinessProbe" -}}
+{{- end -}}
 {{- $ready := dict "httpGet" (dict "path" "/readyz" "port" "rw-operations") "periodSeconds" 1 "failureThreshold" (.Values.startup.seconds | int) -}}
 {{- include "ringward.extra-init-containers" . -}}
 {{- list (mergeOverwrite (omit $container "startupProbe") (dict "restartPolicy" "Always" "startupProbe" $ready)) | toYaml -}}

@@ -26,6 +26,10 @@ earlier releases installed with them. A value counts as set if it is neither emp
     {{- end -}}
   {{- end -}}
 {{- end -}}
+{{- /* The rules above skip false, which is the only way to set this value. */ -}}
+{{- if and (eq (toJson .Values.sidecar.readinessProbe) "false") (not .Values.sidecar.enabled) -}}
+  {{- $lines = append $lines "sidecar.readinessProbe, because sidecar.enabled is false" -}}
+{{- end -}}
 {{- toJson $lines -}}
 {{- end }}
 

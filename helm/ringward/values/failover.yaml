@@ -1,0 +1,16 @@
+# Keeps checks going through a failover of PostgreSQL: for up to two minutes, nodes answer from memory. Give this file
+# after the one that names your database. For a sidecar, merge it into the application's values, below `ringward:`.
+#
+#   helm install ringward helm/ringward -f helm/ringward/values/three-az.yaml -f helm/ringward/values/failover.yaml
+#
+# What you give up: a node that is cut off from the database can miss revocations for those two minutes, and allow what
+# other nodes already deny. While the database responds within a second, answers stay exact.
+#
+# Writes still fail during a failover, and so do checks of data that is not in memory. Read README.md,
+# "Database failovers", first.
+config:
+  service: {max_outage_staleness: 2m}
+
+cluster:
+  # A node also loads other nodes' tenants while it has room, so it can answer if those nodes are lost with the database.
+  forward: costly
