@@ -37,6 +37,7 @@ Examples:
   ringward bench --writes --database-delay 0 -w import    an import into a local database
   ringward bench --large --keep /var/tmp/large            one tenant of 5 and 50 million relationships
   ringward bench --jobs --check                           checks beside imports, exports and large deletes
+  ringward bench --tenants 10000 --check                  the cost of a check with many tenants, and with one
   ringward bench compare before/ after/
   ringward bench load --address node1:3478 --rate 2000    load a running cluster
 
@@ -57,6 +58,11 @@ _MIN_CPU_LIMIT = 0.01  # the smallest quota of Linux, 1 ms
 _COMPANY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 7, "duration": 1.0, "warm_up": 0.2, "generators": 1}
 _LARGE_DEFAULTS = {"systems": ("ringward-postgres",), "tuples": (100_000, 5_000_000, 50_000_000), "runs": 5}
 _JOBS_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "tuples": (1_100_000,)}
+_TENANTS_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 5, "duration": 10.0, "warm_up": 2.0, "generators": 1}
+_NOT_WITH_TENANTS = (
+    *("large", "jobs", "writes", "company", "overload", "scale_out", "cpu_limit", "p99", "callers", "min_requests"),
+    *("generators", "workloads", "tuples", "depths", "members", "widths", "nodes"),
+)
 _WRITES_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "generators": 1}
 _OWN_SETTINGS = ("port", "listen_addresses", "synchronous_standby_names")
 
@@ -133,6 +139,12 @@ def bench() -> None:
 @click.option("--large", is_flag=True, help="Measure one tenant with UUIDs; by default 0.1, 5 and 50 million tuples.")
 @click.option(
     "--jobs", is_flag=True, help="Measure checks of one node and 3 beside large jobs; by default 1.1 million tuples."
+)
+@click.option(
+    "--tenants",
+    type=click.IntRange(2),
+    metavar="N",
+    help="Compare a node that holds N small tenants with a node that holds one; by default 5 runs of 10 s.",
 )
 @click.option(
     "--keep",
@@ -242,6 +254,8 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     """
     _refuse_conflicts(given)
     _refuse_bad_p99(given)
+    if given["tenants"]:
+        _refuse_unused_by_tenants(click.get_current_context())
     try:
         from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
         from ringward.bench.report import overload, scale_out  # noqa: PLC0415 - see above
@@ -255,13 +269,14 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         "writes": _WRITES_DEFAULTS,
         "large": _LARGE_DEFAULTS,
         "jobs": _JOBS_DEFAULTS,
+        "tenants": _TENANTS_DEFAULTS,
     }
     # A named benchmark has its own defaults. They replace only the options that the user did not give.
     defaults = next((each for name, each in benchmarks.items() if given[name]), {})
     source_of = click.get_current_context().get_parameter_source
     given |= {name: value for name, value in defaults.items() if source_of(name) is ParameterSource.DEFAULT}
-    # click gives () for a repeatable option that is absent. Leave it out, so that the default of BenchOptions applies.
-    options = BenchOptions(**{name: value for name, value in given.items() if value != ()})
+    # click gives None or () for an option that is absent. Leave it out, so that the default of BenchOptions applies.
+    options = BenchOptions(**{name: value for name, value in given.items() if value not in (None, ())})
     code = run_bench(options, output=output, targets_file=targets, is_check=check, is_list=is_list)
     raise click.exceptions.Exit(code)
 
@@ -396,6 +411,15 @@ def _refuse_bad_p99(given: Mapping[str, Any]) -> None:
     for name in ("rate", "cpu_limit", "large", "jobs", "writes", "company", "overload", "scale_out"):
         if given[name]:
             raise click.UsageError(f"--p99 excludes --{name.replace('_', '-')}")
+
+
+def _refuse_unused_by_tenants(context: click.Context) -> None:
+    """Raise UsageError if an option is given that ``--tenants`` would ignore."""
+    for option in context.command.params:
+        if option.name not in _NOT_WITH_TENANTS:
+            continue
+        if context.get_parameter_source(option.name) is not ParameterSource.DEFAULT:
+            raise click.UsageError(f"--tenants excludes {option.opts[-1]}")
 
 
 def _give_up_without(error: ModuleNotFoundError) -> NoReturn:

@@ -32,6 +32,7 @@ from ringward.bench.runner import Runner, schedule_of
 from ringward.bench.suites import application
 from ringward.bench.suites.beside_jobs import JobsRunner
 from ringward.bench.suites.large_tenant import LargeTenantRunner
+from ringward.bench.suites.many_tenants import ManyTenantsRunner
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.running_cluster import RunningCluster
 from ringward.bench.systems.system import BenchSystem, NotStarted
@@ -125,15 +126,17 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
     return _exit_code(problems, is_complete=is_complete)
 
 
-def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | None:
-    """Return the runner for --large or --jobs, or None for other benchmarks.
+def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | ManyTenantsRunner | None:
+    """Return the runner for --large, --jobs or --tenants, or None for other benchmarks.
 
-    These two take no workloads. They record single figures in ``BenchRun.measures``, and no ``BenchRun.rows``.
+    These take no workloads. They record single figures in ``BenchRun.measures``, and no ``BenchRun.rows``.
     """
     if options.large:
         return LargeTenantRunner(options)
     if options.jobs:
         return JobsRunner(options)
+    if options.tenants:
+        return ManyTenantsRunner(options)
     return None
 
 
