@@ -18,12 +18,20 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import TypeVar
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key
 from ringward.cluster.invoker.evaluator import Evaluator, results_of, scope_for
 from ringward.cluster.invoker.lookups import Lookups
 from ringward.cluster.invoker.own_writes import OwnWrites
-from ringward.cluster.invoker.results import REQUEST_ERRORS, Checked, CheckResults, PendingResult, completed
+from ringward.cluster.invoker.results import (
+    REQUEST_ERRORS,
+    Checked,
+    CheckResults,
+    PendingResult,
+    completed,
+    peer_answer,
+)
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, SnapshotResolver
@@ -35,6 +43,8 @@ from ringward.model.current_call import EXACT, StalenessBound, time_left_s, want
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.model.turns import as_check, give_way
 from ringward.telemetry.spans import current_span, set_attribute
+
+T = TypeVar("T")
 
 CHEAP_STEPS = 100
 """The number of search steps that cost about as much as forwarding a check to an owner that has it cached."""
@@ -77,7 +87,7 @@ class Invoker:
         self.resolver = resolver
         self.lookups = Lookups(evaluator, cache, mark=resolver.heads.database.mark, router=router)
         self.now = resolver.heads.now
-        self.writing = writes.writing
+        self.writing = partial(writes.writing, router=router)
         self.read_back = writes.read_back
         self.forget = resolver.catalog.forget
         self.refresh = resolver.refresh
@@ -110,7 +120,7 @@ class Invoker:
         wanted = StateRequest(request.tenant, request.snap_token, request.schema_version, bound, terms)
         at = self.resolver.resolve_now(wanted, arrived)
         if at is None:
-            return self._resolve_later(request, wanted, arrived)
+            return PendingResult(partial(self.rerouting, bound, partial(self._resolve_later, request, wanted, arrived)))
         results = self._route(request, wanted, at) if self._router else self._answer(request, at)
         if isinstance(results, CheckResults):
             return results
@@ -122,6 +132,8 @@ class Invoker:
         router = self._router
         if router is None:
             return self._answer(request, at)
+        if at.state.is_writer_lost and router.other_holders(request.tenant):
+            return self._route_in_outage(request, wanted, partial(self._answer, request, at))
         owner = router.other_owner(request)
         if owner is None:
             return self._answer(request, at)
@@ -184,15 +196,35 @@ class Invoker:
 
     # --- checks that must wait: for their state, a peer or the store ---
 
-    def _resolve_later(self, request: CheckRequest, wanted: StateRequest, arrived: float | None) -> Checked:
+    def _resolve_later(
+        self, request: CheckRequest, wanted: StateRequest, arrived: float | None
+    ) -> PendingResult[CheckResults]:
         """Return the pending result of a check whose state cannot be resolved without a read."""
         if self._router is None or not self.resolver.heads.outage.is_lost:
             return PendingResult(partial(self._retrying, wanted, arrived, partial(self._route, request, wanted)))
         # This node has lost the writer, but the owner may still reach it. So forward without a state, and resolve one
         # here only if the owner gives no answer.
         here = PendingResult(partial(self._retrying, wanted, arrived, partial(self._answer, request)))
+        return self._route_in_outage(request, wanted, lambda: here)
+
+    def _route_in_outage(
+        self, request: CheckRequest, wanted: StateRequest, here: Callable[[], Checked]
+    ) -> PendingResult[CheckResults]:
+        """Try the owner, then the tenant's other holders, and then this node; each peer chooses the state itself."""
+        assert self._router is not None, "only a node in a ring has peers"
         owner = self._router.other_owner(request)
-        return here if owner is None else self._forward(owner, request, wanted, None, lambda: here)
+        others = PendingResult(partial(self._ask_holders, request, wanted, owner, here))
+        return others if owner is None else self._forward(owner, request, wanted, None, lambda: others)
+
+    async def _ask_holders(
+        self, request: CheckRequest, wanted: StateRequest, tried: str | None, here: Callable[[], Checked]
+    ) -> CheckResults:
+        router = self._router
+        assert router is not None, "only a node in a ring has peers"
+        for holder in self.holders_in_outage(wanted, request.context, tried):
+            if results := await peer_answer(router.peers.check(holder, request, self.resolver.offer(wanted, None))):
+                return results
+        return await completed(here())
 
     def _resume(
         self,
@@ -313,7 +345,8 @@ class Invoker:
             holder = self.holder_of(request.tenant, request.subject, request.context)
         if holder:
             sent = replace(together, snap_token=request.snap_token, schema_version=request.schema_version)
-            results = await self._forward(holder, sent, wanted, at.state, here)
+            others = PendingResult(partial(self._ask_holders, sent, wanted, holder, here))
+            results = await self._forward(holder, sent, wanted, at.state, lambda: others)
             # In an outage the holder may use another schema version than the one that the questions came from.
             if results.state.schema_version == at.state.schema_version:
                 return together, results
@@ -324,6 +357,16 @@ class Invoker:
     def holder_of(self, tenant: str, about: SubjectRef | EntityRef, context: Context) -> str | None:
         """See ``Router.holder_of``."""
         return self._router.holder_of(tenant, about, context) if self._router else None
+
+    def holders_in_outage(self, wanted: StateRequest, context: Context, tried: str | None) -> Sequence[str]:
+        """See ``Router.holders_in_outage``; they are of no use to a call that needs an exact answer."""
+        if self._router is None or wanted.bound == EXACT:
+            return ()
+        return self._router.holders_in_outage(wanted.tenant, context, tried=tried)
+
+    def rerouting(self, bound: StalenessBound, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+        """Run work that routes and answers a call, and run it again if only peers may be able to answer by now."""
+        return self.resolver.heads.outage.retry_on_outage(work) if self._router and bound.outage_s else work()
 
 
 def checks_of_all(request: PermissionsRequest, plan: Plan) -> CheckRequest:

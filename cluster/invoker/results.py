@@ -83,14 +83,19 @@ class PendingResult(Generic[T]):
         return (self.here() if self.peer is None else self._ask(self.peer)).__await__()
 
     async def _ask(self, peer: PeerCall[T]) -> T:
-        has_ended = asyncio.Event()
-        peer.send(has_ended.set, time_left_s(), None)
-        try:
-            await has_ended.wait()
-        except BaseException:
-            peer.cancel()
-            raise
-        return await completed(self.after_peer())
+        return await peer_answer(peer) or await self.here()
+
+
+async def peer_answer(call: PeerCall[T]) -> T | None:
+    """Send a call, and return its result; None if the peer gives no answer."""
+    has_ended = asyncio.Event()
+    call.send(has_ended.set, time_left_s(), None)
+    try:
+        await has_ended.wait()
+    except BaseException:
+        call.cancel()
+        raise
+    return call.result()
 
 
 async def completed(result: T | PendingResult[T]) -> T:
@@ -109,6 +114,9 @@ class PeerChecks(Protocol):
 
         Without an offer, the call ends without an answer.
         """
+
+    def read_back(self, address: str, tenant: str, offer: Offer) -> PeerCall[State]:
+        """Create a call that makes a node read a tenant's latest changes into memory, if it holds the tenant."""
 
     def is_avoided(self, address: str) -> bool:
         """Return whether a node is too slow to be asked."""

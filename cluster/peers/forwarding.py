@@ -40,6 +40,12 @@ A longer time avoids duplicate work when owners are slow under load, and a short
 hangs. A lookup or an expansion may take longer, as long as its node keeps sending frames.
 """
 
+_OUTAGE_PATIENCE_S = 0.25
+"""The same if this node has lost the writer, and can answer from memory.
+
+The call may have waited a second for a silent writer already, and the owner may be about to do the same.
+"""
+
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 _LookupOrExpansion = FilterRequest | ExpandRequest | EntitiesRequest | SubjectsRequest
@@ -92,6 +98,11 @@ class Forwarder:
             lambda call, at: (response_type.FromString(call.response), at),
         )
 
+    def read_back(self, address: str, tenant: str, offer: Offer) -> PeerCall[State]:
+        """See ``PeerChecks``."""
+        request = pb.ReadBackRequest(tenant=tenant)
+        return _OutgoingCall(self, address, offer, pb.METHOD_READ_BACK, request, lambda it: it, lambda _, at: at)
+
 
 def common_fields(request: CheckRequest | _LookupOrExpansion) -> dict[str, Any]:
     """Return the fields that the messages of all requests have.
@@ -124,7 +135,7 @@ class _OutgoingCall(Ask, Generic[T]):
         address: str,
         offer: Offer | None,
         method: pb.Method,
-        request: CheckRequest | _LookupOrExpansion,
+        request: CheckRequest | _LookupOrExpansion | pb.ReadBackRequest,
         message_of: Callable[[Any], Message],
         parse: Callable[[_OutgoingCall[T], State], T],
     ) -> None:
@@ -138,7 +149,12 @@ class _OutgoingCall(Ask, Generic[T]):
         self.questions = len(request.questions) if isinstance(request, CheckRequest) else 0
 
     def send(self, on_end: Callable[[], object], left_s: float | None, message: bytes | None) -> None:
-        Ask.__init__(self, b"", on_end, timeout_s=_patience_s(left_s), is_patient=not self.questions)
+        is_patient = not self.questions and self._method != pb.METHOD_READ_BACK
+        is_optional = self._offer is not None and self._offer.has_fallback
+        timeout_s = _OUTAGE_PATIENCE_S if is_optional else PATIENCE_S
+        if left_s is not None:
+            timeout_s = min(timeout_s, left_s / 2)
+        Ask.__init__(self, b"", on_end, timeout_s=timeout_s, is_patient=is_patient, is_optional=is_optional)
         span = current_span()
         call = current_call()
         self._span = span = span and span.child("peer.ask", SpanKind.CLIENT)
@@ -232,10 +248,6 @@ def _check_results(call: _OutgoingCall[CheckResults], state: State) -> CheckResu
 
 def _nothing() -> None:
     """Do nothing, in place of the callback of a call that has ended."""
-
-
-def _patience_s(left_s: float | None) -> float:
-    return PATIENCE_S if left_s is None else min(PATIENCE_S, left_s / 2)
 
 
 @lru_cache(1_000)

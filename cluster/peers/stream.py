@@ -36,6 +36,7 @@ class Ask:
         on_end: Called once when the call has ended, unless it is cancelled.
         terms: A serialized ``Terms`` message.
         is_patient: Whether the timeout restarts with each frame from the peer.
+        is_optional: Whether the timeout is too short to say anything about a peer that is not silent.
 
     Attributes:
         failure: Why there is no answer. If it is empty, ``response`` and ``details`` are the answer.
@@ -45,7 +46,7 @@ class Ask:
     """
 
     __slots__ = (
-        *("request", "options", "terms", "timeout_s", "is_patient", "on_end"),
+        *("request", "options", "terms", "timeout_s", "is_patient", "is_optional", "on_end"),
         *("response", "details", "failure", "is_late", "id", "began_s", "until_s", "stream"),
     )
 
@@ -62,6 +63,7 @@ class Ask:
         options: pb.AskOptions | None = None,
         terms: bytes = b"",
         is_patient: bool = False,
+        is_optional: bool = False,
     ) -> None:
         self.request = request
         self.on_end = on_end
@@ -69,6 +71,7 @@ class Ask:
         self.options = options
         self.terms = terms
         self.is_patient = is_patient
+        self.is_optional = is_optional
         self.details: pb.AnswerDetails | None = None
         self.failure = ""
         self.is_late = False

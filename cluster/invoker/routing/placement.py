@@ -92,6 +92,11 @@ class Placement:
         self.count_unrouted(tenant)
         return holder
 
+    def usual_holders(self, tenant: str) -> Sequence[str]:
+        """Return the up to three nodes on which a tenant is placed however few requests it has."""
+        ring = self._rings.ring
+        return [*dict.fromkeys(self._owners(ring, tenant, 1))] or [member.address for member in ring.members]
+
     def count_unrouted(self, tenant: str) -> None:
         """Count a request that has no owner, such as a lookup, towards its tenant's share."""
         self._tenants.count(tenant, PLACEMENT_KEYS / len(self._rings.ring))

@@ -2,10 +2,12 @@
 
 Each question has an owner (``placement.py``), whose cache has the answer if it was asked before. While an owner loads a
 tenant, a node that holds it stands in (``handover.py``). Hot and cheap questions are answered where they arrive.
+Without the writer no tenant can be loaded, so a node that lacks one tries each peer that it is placed on.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ringward.cluster.invoker.index.indexes import Indexes
@@ -118,7 +120,25 @@ class Router:
         if _is_large(context) or (known is not None and self._indexes.is_complete(known)):
             return None
         holder = self.handover.node_for(self.placement.holder(tenant, about, me=self._me) or self._me, tenant, about)
-        return None if holder == self._me or self._avoids(holder) else holder
+        if holder == self._me:
+            return next(iter(self.holders_in_outage(tenant, context)), None)
+        return None if self._avoids(holder) else holder
+
+    def other_holders(self, tenant: str) -> Sequence[str]:
+        """Return the peers on which this node depends for a tenant in an outage; none if it holds the tenant itself."""
+        if self._indexes.holds(tenant):
+            return ()
+        return [each for each in self.placement.usual_holders(tenant) if each != self._me]
+
+    def holders_in_outage(self, tenant: str, context: Context, *, tried: str | None = None) -> Sequence[str]:
+        """Return the peers to try before answering a request here; none unless the writer is lost.
+
+        Args:
+            tried: A peer that has given no answer already.
+        """
+        if not self._heads.outage.is_lost or _is_large(context):
+            return ()
+        return [each for each in self.other_holders(tenant) if each != tried]
 
     def count_replayed(self, request: CheckRequest) -> None:
         """Count a request whose response was sent again without ``Invoker.submit``."""

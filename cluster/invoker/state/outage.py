@@ -45,7 +45,7 @@ class WriterOutage:
         self.is_lost = False
         self._slowness_s = 0.0  # added to timeouts, in proportion to the last successful read
         self._lost = asyncio.Event()  # wakes ``probe``
-        self._in_progress: dict[asyncio.Task[object] | None, asyncio.Timeout] = {}  # the work of ``retry_on_outage``
+        self._in_progress: dict[asyncio.Timeout, asyncio.Task[object] | None] = {}  # the work of ``retry_on_outage``
 
     async def read(self, read: Callable[[], Awaitable[T]], *, accepts_stale: bool) -> T | None:
         """Return the result of a head read; None if the writer is lost, or turns out to be.
@@ -93,7 +93,8 @@ class WriterOutage:
     async def retry_on_outage(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run work, and cancel it and run it once more if the writer is lost meanwhile.
 
-        It also runs once more if it raises Unavailable. So it must have no side effects.
+        It also runs once more if it raises Unavailable. So it must have no side effects. If calls are nested,
+        the outermost one retries after a cancellation.
         """
         # Work that starts during an outage knows about it from the start, so there is nothing to interrupt.
         if self.is_lost:
@@ -102,11 +103,11 @@ class WriterOutage:
         try:
             # A timeout without a deadline serves as a cancel scope: ``_mark_lost`` sets the deadline to now.
             async with asyncio.timeout(None) as scope:
-                self._in_progress[task] = scope
+                self._in_progress[scope] = task
                 try:
                     return await work()
                 finally:
-                    del self._in_progress[task]
+                    del self._in_progress[scope]
         except TimeoutError:
             # Unless the scope has expired, the timeout is the work's own.
             if not scope.expired():
@@ -137,7 +138,7 @@ class WriterOutage:
         log.warning("the writer cannot be reached, older answers are given to calls that accept them", reason=reason)
         present = asyncio.current_task()
         now_s = asyncio.get_running_loop().time()
-        for task, scope in self._in_progress.items():
+        for scope, task in self._in_progress.items():
             # The current task has found the outage itself, and goes on without the writer.
             if task is not present:
                 scope.reschedule(now_s)

@@ -142,11 +142,16 @@ class Offer(NamedTuple):
     Attributes:
         state: The state that this node has chosen; None if the owner chooses.
         max_age_s: The greatest age that this node accepts for a state that the owner chooses.
+        same_as: An older state is accepted too if it covers this one, with the same schema version. It then shows all
+            that this node knows of the tenant.
+        has_fallback: Whether this node has lost the writer but can answer from memory, and need not wait long.
     """
 
     terms: PeerTerms
     state: State | None
     max_age_s: float = 0.0
+    same_as: State | None = None
+    has_fallback: bool = False
 
 
 class BatchHead(Enum):
@@ -292,14 +297,25 @@ def offer_for(
     # must at least show this node's last write.
     own_age_s = state.age_s if state and state.database and tenant and is_in_memory(tenant) else None
     terms = PeerTerms(heads.database, None, "", wanted.bound, advances_tokens)
-    return Offer(terms, None, heads.now() - written_at if own_age_s is None else own_age_s)
+    if own_age_s is not None:
+        return Offer(terms, None, own_age_s, has_fallback=True)
+    # The owner measures its age later than this node does. So by age alone, a head that it has read just after this
+    # node's write would seem too old. A write of times may change no row, and is not found in ``changed_at``.
+    same_as = None
+    if tenant and tenant.reading.read_at >= written_at and not tenant.has_times:
+        same_as = State(tenant.database, tenant.changed_at, wanted.schema_version or tenant.schema_version)
+    return Offer(terms, None, heads.now() - written_at, same_as)
 
 
 def state_of_answer(offer: Offer, reported: State | None) -> State | None:
     """Return the state of an owner's answer, given the state that it reports; None if the offer doesn't accept it."""
     if offer.state is not None:
         return offer.state if reported is None else replace(offer.state, snapshot=reported.snapshot)
-    return reported if reported is not None and (reported.age_s or 0.0) <= offer.max_age_s else None
+    if reported is None or (reported.age_s or 0.0) <= offer.max_age_s:
+        return reported
+    own = offer.same_as
+    is_same = own and reported.snapshot.covers(own.snapshot) and reported.schema_version == own.schema_version
+    return reported if is_same else None
 
 
 def has_reached(tenant: TenantHead, terms: PeerTerms, snap_token: str) -> bool:

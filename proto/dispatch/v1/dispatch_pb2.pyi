@@ -19,6 +19,7 @@ class Method(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     METHOD_LOOKUP_SUBJECT: _ClassVar[Method]
     METHOD_SUBJECTS: _ClassVar[Method]
     METHOD_FILTER: _ClassVar[Method]
+    METHOD_READ_BACK: _ClassVar[Method]
 METHOD_CHECK: Method
 METHOD_BULK_CHECK: Method
 METHOD_EXPAND: Method
@@ -27,6 +28,7 @@ METHOD_LOOKUP_ENTITY_STREAM: Method
 METHOD_LOOKUP_SUBJECT: Method
 METHOD_SUBJECTS: Method
 METHOD_FILTER: Method
+METHOD_READ_BACK: Method
 
 class Asks(_message.Message):
     __slots__ = ("first_id", "requests", "options", "cancellations", "farewell", "terms", "terms_of_requests")
@@ -69,6 +71,12 @@ class Database(_message.Message):
     mark: int
     timeline: str
     def __init__(self, mark: _Optional[int] = ..., timeline: _Optional[str] = ...) -> None: ...
+
+class ReadBackRequest(_message.Message):
+    __slots__ = ("tenant",)
+    TENANT_FIELD_NUMBER: _ClassVar[int]
+    tenant: str
+    def __init__(self, tenant: _Optional[str] = ...) -> None: ...
 
 class AskOptions(_message.Message):
     __slots__ = ("id", "method", "request_id", "traceparent", "tracestate", "wants_reasons")

@@ -150,7 +150,12 @@ class Cluster:
         local = check_stack.invoker()
         count_received = view.placement.count_received
         calls = PeerCalls(
-            local, me=me.address, count_received=count_received, is_loading=self._indexes.is_loading, tracer=tracer
+            local,
+            me=me.address,
+            count_received=count_received,
+            is_loading=self._indexes.is_loading,
+            holds=self._indexes.holds,
+            tracer=tracer,
         )
         self.admin = NodeClusterAdmin(
             info=self._current_info,

@@ -138,7 +138,7 @@ async def test_in_an_outage_a_node_takes_no_older_answer_than_it_has_in_memory(s
     await write(storage, deleted=[GRANT])
     node.now_s += 1
     await node.local.heads.read(["t1"])
-    node.local.resolver.is_in_memory = bool
+    node.local.resolver.is_in_memory = node.local.indexes.holds = bool
     node.store.trouble = node.peer_store.trouble = "refuses"
     assert not await views(node, "check", IN_OUTAGE)
 

@@ -19,7 +19,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 import structlog
-from google.protobuf.message import Message
+from google.protobuf.message import DecodeError, Message
 
 from ringward.api.checks.batched_call import BatchedCall
 from ringward.api.checks.check_handler import CheckHandler
@@ -38,7 +38,7 @@ from ringward.model.current_call import (
     set_call,
     set_wants_reasons,
 )
-from ringward.model.errors import AuthzError, LimitExceeded, drop_tracebacks
+from ringward.model.errors import AuthzError, LimitExceeded, Unavailable, drop_tracebacks
 from ringward.model.lookup import PageOf
 from ringward.proto.base.v1 import service_pb2 as public
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
@@ -56,6 +56,8 @@ MAX_BACKLOG_S = 0.25
 Otherwise the called node would stop waiting and evaluate them itself, and each would be evaluated twice.
 """
 
+_READ_BACK_S = 0.5
+
 
 class PeerCalls:
     """The handlers and caches that all forwarded calls share.
@@ -65,6 +67,7 @@ class PeerCalls:
         me: This node's address.
         count_received: See ``Placement``.
         is_loading: See ``Indexes``.
+        holds: See ``Indexes``.
         tracer: Continues the traces of peers.
     """
 
@@ -75,6 +78,7 @@ class PeerCalls:
         me: str,
         count_received: Callable[[str], None],
         is_loading: Callable[[str], bool] = lambda _: False,
+        holds: Callable[[str], bool] = lambda _: False,
         tracer: Tracer | None = None,
     ) -> None:
         permission = PermissionService(invoker)
@@ -93,6 +97,8 @@ class PeerCalls:
         self.known = invoker.resolver.heads.known
         self.count_received = count_received
         self.is_loading = is_loading
+        self.holds = holds
+        self.read_back = invoker.read_back
         self.new_call = partial(_IncomingCall, self)
         self._me = me
         self._tracer = tracer
@@ -151,6 +157,9 @@ class _IncomingCall(BatchedCall):
         if options is not None:
             method = options.method
             self._apply(options)
+            if method == pb.METHOD_READ_BACK:
+                self._task = asyncio.get_running_loop().create_task(self._read_back(raw))
+                return
         try:
             self._terms = terms = decode_terms(raw_terms)
             self._bound = terms.bound
@@ -197,6 +206,19 @@ class _IncomingCall(BatchedCall):
         finally:
             self._task = None
 
+    async def _read_back(self, raw: bytes) -> None:
+        try:
+            tenant = pb.ReadBackRequest.FromString(raw).tenant
+            if self._calls.holds(tenant):
+                # End before the called node's timeout, or a large change would count against this node's breaker.
+                async with asyncio.timeout(_READ_BACK_S):
+                    await self._calls.read_back(tenant)
+            self._end(b"", None)
+        except (AuthzError, DecodeError, TimeoutError):
+            self._end(b"", pb.AnswerDetails(refusal="it could not read the write back"))
+        finally:
+            self._task = None
+
     def _reply(self, results: CheckResults, _arrived: float | None) -> None:
         for answer in results.answers:
             # Raise an item's error, which refuses the whole call: a bulk response has no field for it.
@@ -229,7 +251,10 @@ class _IncomingCall(BatchedCall):
             log.exception("a forwarded call failed", exc_info=error)
         refusal = error_text(error).encode(errors="replace").decode() or "an error"
         details = pb.AnswerDetails(refusal=refusal)
-        if not isinstance(error, LimitExceeded):
+        # If neither node reaches the writer, this one is not at fault. An open breaker would keep the called node from
+        # the tenants that this one can still answer for.
+        is_common_outage = isinstance(error, Unavailable) and self._terms is not None and not self._terms.schema_version
+        if not (isinstance(error, LimitExceeded) or is_common_outage):
             details.cause = details.CAUSE_REQUEST if isinstance(error, REQUEST_ERRORS) else details.CAUSE_FAILURE
         drop_tracebacks(error)
         self._end(b"", details)

@@ -13,7 +13,7 @@ from ringward.api.headers import note_state, staleness_bound
 from ringward.api.rpc.pages import PageCursor
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.lookups import Request
-from ringward.cluster.invoker.results import PeerCall, PendingResult
+from ringward.cluster.invoker.results import PeerCall, PendingResult, peer_answer
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.cluster.peers.forwarding import Forwarder, common_fields, fields_of
@@ -54,7 +54,7 @@ class ReadHandler(Generic[R, M]):
 
         Raises AuthzError.
         """
-        return await self.ask(self.holder_of(request), request)
+        return await self.invoker.rerouting(staleness_bound(), lambda: self.ask(self.holder_of(request), request))
 
     def holder_of(self, request: R) -> str | None:
         """See ``Invoker.holder_of``."""
@@ -82,19 +82,20 @@ class ReadHandler(Generic[R, M]):
         asked = request.of if isinstance(request, PageOf) else request
         message = partial(_message_of, request)
 
-        def call(state: State | None) -> PeerCall[tuple[M, State]]:
+        def call(peer: str, state: State | None) -> PeerCall[tuple[M, State]]:
             offer = resolver.offer(wanted, state)
             response_type = self.response_type
-            return forwarder.read(
-                holder, asked, offer, method=self.method, message=message, response_type=response_type
-            )
+            return forwarder.read(peer, asked, offer, method=self.method, message=message, response_type=response_type)
 
         await resolver.refresh([wanted.tenant], bound)
         if resolver.heads.outage.is_lost:
             # This node cannot read the head, so it offers no state and lets the peer choose one.
-            return await PendingResult(partial(self.answer, request, bound), call(None))
+            for peer in (holder, *self.invoker.holders_in_outage(wanted, asked.context, holder)):
+                if answer := await peer_answer(call(peer, None)):
+                    return answer
+            return await self.answer(request, bound)
         return await resolver.answer(
-            wanted, lambda at: PendingResult(partial(self._work, request, at), call(at.state)), arrived=arrived
+            wanted, lambda at: PendingResult(partial(self._work, request, at), call(holder, at.state)), arrived=arrived
         )
 
     async def _work(self, request: R, at: ResolvedRequest) -> tuple[M, State]:
