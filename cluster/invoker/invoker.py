@@ -90,6 +90,7 @@ class Invoker:
         self.writing = partial(writes.writing, router=router)
         self.read_back = writes.read_back
         self.forget = resolver.catalog.forget
+        self.head_needed = resolver.head_needed
         self.refresh = resolver.refresh
         self.plan = resolver.plan
         self.plan_for_write = resolver.plan_for_write

@@ -69,6 +69,9 @@ class FakePipeline:
     def now(self) -> float:
         return next(self._ticks)
 
+    def head_needed(self, tenant: str, _bound) -> bool:
+        return tenant == "unknown"
+
     async def refresh(self, tenants: Collection[str], bound) -> None:
         if bound.usual_s:
             return

@@ -96,24 +96,29 @@ class SnapshotResolver:
     reused: int = 0
     reused_in_outage: int = 0
 
-    async def refresh(self, names: Collection[str], bound: StalenessBound) -> None:
-        """Read the head once for the calls of a batch, unless they accept the known one.
-
-        Raises as ``HeadTracker.read``.
-
-        Args:
-            names: The tenants of the calls. With a bound other than EXACT there must be exactly one.
-        """
-        heads = self.heads
-        tenant = None if bound == EXACT else heads.known(*names)
+    def head_needed(self, name: str, bound: StalenessBound) -> BatchHead:
+        """Return which head a tenant's call with this bound needs now, and note if it accepts an older one."""
+        tenant = None if bound == EXACT else self.heads.known(name)
         if tenant is not None:
             # From now on, writes to this tenant are read back before they are acknowledged (../own_writes.py).
             tenant.serves_stale = True
-        needed = head_for_batch(bound, tenant, heads.now(), has_peers=self.has_peers)
-        if needed is BatchHead.FRESH:
-            await heads.read([*names])
-        elif needed is not BatchHead.KNOWN:
-            await heads.read_unless_lost([*names], accepts_stale=needed is BatchHead.FRESH_OR_KNOWN)
+        return head_for_batch(bound, tenant, self.heads.now(), has_peers=self.has_peers)
+
+    async def refresh(self, names: Collection[str], bound: StalenessBound) -> None:
+        """Read the head once for the calls of a batch, unless they accept the known one.
+
+        The tenants needed the same head when their calls joined the batch. If they no longer do, the batch waits no
+        longer than any of them must, and the calls of the others read the head themselves.
+
+        Raises as ``HeadTracker.read``.
+        """
+        needed = {self.head_needed(name, bound) for name in names}
+        if BatchHead.KNOWN in needed:
+            return
+        if needed == {BatchHead.FRESH}:
+            await self.heads.read([*names])
+        else:
+            await self.heads.read_unless_lost([*names], accepts_stale=BatchHead.FRESH_OR_KNOWN in needed)
 
     def resolve_now(self, wanted: StateRequest, arrived: float | None) -> ResolvedRequest | None:
         """Return the resolved request; None if resolving it needs a read or a schema that is not compiled yet.

@@ -23,7 +23,7 @@ from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.services import ParsedRequest
 from ringward.api.settings import LimitSettings
 from ringward.model.caller import ANONYMOUS
-from ringward.model.current_call import EXACT
+from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import Unavailable
 from ringward.transport.native import NativeTransport
 from tests.api.fake_pipeline import (
@@ -51,9 +51,10 @@ from tests.support import http2
 from tests.support.eventually import eventually
 
 
-async def test_calls_of_all_tenants_share_a_head_read_and_its_task() -> None:
+@pytest.mark.parametrize("bound", [EXACT, StalenessBound(outage_s=60)])
+async def test_calls_of_all_tenants_share_a_head_read_and_its_task(bound: StalenessBound) -> None:
     pipeline = FakePipeline()
-    async with serving(pipeline) as (wire, onlooker, admission):
+    async with serving(pipeline, AdmissionControl(limits=NO_LIMITS, staleness=bound)) as (wire, onlooker, admission):
         await wire.send(*(check(2 * n + 1, "new", tenant=f"t{n}", entity=n) for n in range(20)))
         assert [count_of(await wire.answer(2 * n + 1)) for n in range(20)] == list(range(20))
     assert sum(map(len, pipeline.readings)) == 20
@@ -402,3 +403,18 @@ async def test_a_stale_answer_does_not_wait_for_the_head_of_another_tenant() -> 
         await wire.send(check(1, "new", stale, tenant="unknown"), check(3, "new", stale))
         assert (await wire.answer(3)).code == OK
         assert admission.calls.taken == 1
+
+
+async def test_a_repeated_stale_call_does_not_wait_for_the_head_of_another_tenant() -> None:
+    class Outage(FakePipeline):
+        async def refresh(self, tenants: Collection[str], bound) -> None:
+            if "unknown" in tenants and bound.usual_s:
+                await asyncio.Event().wait()
+            await super().refresh(tenants, bound)
+
+    stale = (b"ringward-max-staleness", b"5")
+    async with serving(Outage(), onlooker=Counter()) as (wire, _, _):
+        await wire.send(check(1, "cached", tenant="unknown"), check(3, "cached"))
+        assert [(await wire.answer(stream)).code for stream in (1, 3)] == [OK, OK]
+        await wire.send(check(5, "cached", stale, tenant="unknown"), check(7, "cached", stale))
+        assert (await wire.answer(7)).code == OK

@@ -10,15 +10,15 @@ A batch runs for a few milliseconds. Each call that is left then goes into the b
 tenant, with tight deadlines or without. Later calls of that flow queue behind it. The tenants of the backlogs take
 turns, so a tenant with few calls never waits behind another's many.
 
-Calls that accept an older head are batched by bound and tenant: a tenant whose known head is recent enough must not
-wait for another tenant's read, which hangs in an outage. The invoker still combines their reads.
+Calls that accept an older head are batched by their bound, and by the head that they need: a tenant whose known head is
+recent enough must not wait for another tenant's read, which hangs in an outage. The invoker still combines the reads.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Hashable, Sequence
 from contextlib import suppress
 from contextvars import Context, copy_context
 from math import inf
@@ -38,10 +38,10 @@ log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
-_Lane = tuple[StalenessBound, str]
-"""A bound and a tenant, whose batches run one after the other."""
+_Lane = tuple[StalenessBound, Hashable]
+"""A bound and the head that is needed. The batches of a lane run one after the other."""
 
-_EXACT_LANE = (EXACT, "")
+_EXACT_LANE = (EXACT, None)
 
 
 class HeadRefresher(Protocol):
@@ -49,6 +49,9 @@ class HeadRefresher(Protocol):
 
     def now(self) -> float:
         """Return the current time on the clock that head reads use."""
+
+    def head_needed(self, tenant: str, bound: StalenessBound, /) -> Hashable:
+        """Return a value that is equal for the tenants whose calls wait for the head in the same way."""
 
     async def refresh(self, tenants: Collection[str], bound: StalenessBound, /) -> None:
         """Read the head, unless the bound accepts a known one."""
@@ -154,13 +157,17 @@ class CheckBatches:
         # For each flow: its waiting entries with their batches, oldest first, and the task that runs them.
         self._backlogs: dict[FlowKey, tuple[deque[tuple[Batch, BatchEntry]], asyncio.Task[None]]] = {}
 
+    def lane_of(self, tenant: str, bound: StalenessBound) -> _Lane:
+        """Return a value that is equal for the calls that may share a batch now."""
+        return _EXACT_LANE if bound == EXACT else (bound, self._heads.head_needed(tenant, bound))
+
     def join(self, entry: BatchEntry, tenants: tuple[str] | list[str], bound: StalenessBound) -> Batch:
         """Add an entry to the next batch of its lane, and return that batch.
 
         Args:
-            tenants: The tenants of the entry; exactly one, unless the bound is exact.
+            tenants: The tenants of the entry, which must have the same lane.
         """
-        lane = _EXACT_LANE if bound == EXACT else (bound, tenants[0])
+        lane = self.lane_of(tenants[0], bound)
         batch = self._gathering.get(lane)
         if batch is None:
             batch = self._gathering[lane] = Batch()

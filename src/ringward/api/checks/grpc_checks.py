@@ -9,7 +9,7 @@ Otherwise the group is split into ordinary calls.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from contextvars import Context
 from time import perf_counter
 from typing import TYPE_CHECKING
@@ -116,13 +116,19 @@ class GrpcChecks:
                 must_see_each = self.route.records.must_see_each(calls, count)
                 # Admit last: it takes slots and tokens, which the calls would take again one by one.
                 if not must_see_each and admission.admit_all(count):
-                    # Only exact calls share a batch across tenants; see batches.py.
-                    for group in [parts] if bound == EXACT else [[part] for part in parts]:
+                    for group in [parts] if bound == EXACT else self._by_lane(parts, bound):
                         self.transport.groups.add(_ReplayedCalls(self, group, bound=bound, caller=caller))
                     return
         for part in parts:
             for call, message in part.take():
                 self.handle(call, message)
+
+    def _by_lane(self, parts: Sequence[native.KnownCalls], bound: StalenessBound) -> Iterable[list[native.KnownCalls]]:
+        """Group the parts that may share a batch."""
+        lanes: dict[Hashable, list[native.KnownCalls]] = {}
+        for calls in parts:
+            lanes.setdefault(self.route.handler.batches.lane_of(calls.tenant, bound), []).append(calls)
+        return lanes.values()
 
     def _is_authorized(self, caller: Caller, parts: Sequence[native.KnownCalls]) -> bool:
         """Return whether the caller has the role for this RPC, and may use the tenants of all parts.
