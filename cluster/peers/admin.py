@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Protocol
 
 from google.protobuf.message import DecodeError
@@ -117,8 +118,13 @@ def rings_of(members: Iterable[Member], *, is_zonal: bool) -> tuple[Ring, ...]:
 def places_of(members: Iterable[Member], *, is_zonal: bool) -> tuple[MemberShare, ...]:
     """Return each member with its share of its ring, sorted by address.
 
-    This takes 1.5 times as long as ``Ring.of``.
+    This takes 1.5 times as long as ``Ring.of``. The last result is cached, since a console asks every few seconds.
     """
+    return _places_of(frozenset(members), is_zonal=is_zonal)
+
+
+@lru_cache(1)
+def _places_of(members: frozenset[Member], *, is_zonal: bool) -> tuple[MemberShare, ...]:
     rings = rings_of(members, is_zonal=is_zonal)
     shares = {address: share for ring in rings for address, share in ring.shares().items()}
     return tuple(

@@ -142,3 +142,9 @@ def test_shares_are_of_the_cluster_or_of_each_zone() -> None:
 def test_zones_that_share_keys_by_themselves_have_a_ring_each() -> None:
     assert [len(ring) for ring in rings_of(MEMBERS, is_zonal=True)] == [2, 1]
     assert [len(ring) for ring in rings_of(reversed(MEMBERS), is_zonal=False)] == [3]
+
+
+def test_shares_are_computed_again_only_for_other_members() -> None:
+    places = places_of(MEMBERS, is_zonal=False)
+    assert places_of(reversed(MEMBERS), is_zonal=False) is places
+    assert len(places_of(MEMBERS[1:], is_zonal=False)) == 2
