@@ -1,5 +1,6 @@
 """The load report, the metrics and ``cluster status`` name the entity types that a node holds."""
 
+import asyncio
 import json
 
 import pytest
@@ -35,8 +36,8 @@ async def complete(storage):
     return pipeline
 
 
-def report(pipeline, tenants=("*",)):
-    return LoadReporter(pipeline.stack, Health(), None).report(tenants)
+async def report(pipeline, tenants=("*",)):
+    return await LoadReporter(pipeline.stack, Health(), None).report(tenants)
 
 
 async def scrape(pipeline):
@@ -50,14 +51,14 @@ def status(monkeypatch, pipeline, *options):
     async def describe(_self, *, tenants=(), **_):
         info = NodeInfo("digest", PROTOCOLS, Member("a:1", "", 1, ""), NodeState.SERVING)
         counts = NodeCounts(CacheCounts(0, 0, 0, 0), RoutingCounts(0, 0, 0, 0), MembershipCounts(0, 0, 0), 0)
-        return [NodeReport(info, False, (), {}, counts, (), report(pipeline, tenants))]
+        return [NodeReport(info, False, (), {}, counts, (), await report(pipeline, tenants))]
 
     monkeypatch.setattr(RemoteClusterAdmin, "describe", describe)
     return CliRunner().invoke(main, ["cluster", "status", *options], catch_exceptions=False).stdout
 
 
-def test_partial_tenant_is_reported_separately_with_missing_types_first(partial):
-    load = report(partial)
+async def test_partial_tenant_is_reported_separately_with_missing_types_first(partial):
+    load = await report(partial)
     assert (list(load.tenants), load.tenant_count, load.partial_tenant_count) == ([], 0, 1)
     [tenant] = load.partial_tenants
     assert [(each.name, each.state, each.rows) for each in tenant.types] == [
@@ -68,9 +69,17 @@ def test_partial_tenant_is_reported_separately_with_missing_types_first(partial)
     assert load.index_needed_bytes > load.index_limit_bytes == 10_000
 
 
-def test_report_names_only_the_callers_tenants(partial):
-    load = report(partial, ["other"])
+async def test_report_names_only_the_callers_tenants(partial):
+    load = await report(partial, ["other"])
     assert (list(load.partial_tenants), load.partial_tenant_count) == ([], 0)
+
+
+async def test_checks_can_run_while_many_tenants_are_reported(complete, monkeypatch):
+    monkeypatch.setattr("ringward.node.load._TENANTS_PER_TURN", 1)
+    ran = asyncio.Event()
+    asyncio.get_running_loop().call_soon(ran.set)
+    assert (await report(complete)).tenant_count == 1
+    assert ran.is_set()
 
 
 async def test_metrics_name_types_but_no_tenants(partial):
@@ -85,7 +94,7 @@ async def test_types_are_limited_in_reports_and_metrics(storage):
     await write(storage, *(f"type{kind}:{number}#viewer@user:ann" for kind in range(120) for number in range(5)))
     pipeline = Pipeline(storage, index_bytes=10_000)
     await pipeline.load()
-    [tenant] = report(pipeline).partial_tenants
+    [tenant] = (await report(pipeline)).partial_tenants
     assert (len(tenant.types), tenant.type_count) == (50, 122)
     series = {name: value for name, value in (await scrape(pipeline)).items() if "type_bytes" in name}
     assert sum("(other)" not in name for name in series) == 100
@@ -107,5 +116,5 @@ def test_status_lists_held_and_missing_types(partial, monkeypatch):
 
 
 def test_status_prints_no_tenants_if_all_fit(complete, monkeypatch):
-    assert report(complete).tenant_count == 1
+    assert asyncio.run(report(complete)).tenant_count == 1
     assert "TENANT" not in status(monkeypatch, complete)

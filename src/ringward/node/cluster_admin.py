@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
 import structlog
@@ -52,7 +52,7 @@ class NodeClusterAdmin:
         *,
         info: Callable[[], NodeInfo],
         counts: Callable[[], NodeCounts],
-        load: Callable[[Sequence[str], str], NodeLoad],
+        load: Callable[[Sequence[str], str], Awaitable[NodeLoad]],
         member_tracker: MemberTracker,
         peers: Peers,
         placement: Placement,
@@ -144,7 +144,7 @@ class NodeClusterAdmin:
             refused=dict(self._member_tracker.refused),
             counts=self._counts(),
             peers=self._peers.states,
-            load=self._load(tenants, search),
+            load=await self._load(tenants, search),
         )
         return mine, [task.result() for task in asked]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import heapq
 import time
 from collections.abc import Callable, Sequence
@@ -20,11 +21,16 @@ from ringward.text.value_forms import usable_memory_bytes
 
 _MAX_TENANTS = 100
 _MAX_TYPES = 50
+_TENANTS_PER_TURN = 500  # some 2 ms
 
 
 def partial_tenants(indexes: Indexes) -> dict[str, LoadedTenant]:
     """Return the tenants that lack an entity type and are not being loaded, by id."""
-    return {name: loaded for name, loaded in indexes.loaded if loaded.missing and not indexes.is_loading(name)}
+    return {name: loaded for name, loaded in indexes.loaded if _is_partial(indexes, name, loaded)}
+
+
+def _is_partial(indexes: Indexes, name: str, loaded: LoadedTenant) -> bool:
+    return bool(loaded.missing and not indexes.is_loading(name))
 
 
 def _partial_to_proto(name: str, loaded: LoadedTenant) -> pb.PartialTenant:
@@ -62,7 +68,7 @@ class LoadReporter:
         self._memory_limit_bytes = usable_memory_bytes()
         self.activity = ActivityLog(self._read, calls.tenants if calls else None)
 
-    def report(self, tenants: Sequence[str], search: str = "") -> pb.NodeLoad:
+    async def report(self, tenants: Sequence[str], search: str = "") -> pb.NodeLoad:
         """Return the node's current load.
 
         Args:
@@ -72,15 +78,13 @@ class LoadReporter:
         scope = TenantScope(tenants)
         search = search.lower()
         indexes = self._checks.indexes
-        now = self._read()
 
         def is_wanted(tenant: str) -> bool:
             return tenant in scope and search in tenant.lower()
 
+        held, partial = await self._tenants(is_wanted)
+        now = self._read()
         steps = self.activity.tenant_steps()
-        named = {name: loaded for name, loaded in indexes.loaded if is_wanted(name)}
-        partial = {name: loaded for name, loaded in partial_tenants(indexes).items() if name in named}
-        held = [(name, loaded) for name, loaded in named.items() if name not in partial]
         listed = heapq.nlargest(_MAX_TENANTS, partial.items(), key=lambda each: each[1].missing_bytes)
         load = pb.NodeLoad(
             health=self._health.describe(self._health.last_seen),
@@ -102,12 +106,30 @@ class LoadReporter:
             warning=self._health.warning,
             unacknowledged_commits=self._unacknowledged_commits(),
         )
-        for name, loaded in heapq.nlargest(_MAX_TENANTS, held, key=lambda each: each[1].size_bytes):
+        for _, name, loaded in heapq.nlargest(_MAX_TENANTS, held, key=lambda each: each[0]):
             is_loading = indexes.is_loading(name)
             load.tenants.add(
                 tenant_id=name, relationships=loaded.relationships, size_bytes=loaded.size_bytes, loading=is_loading
             )
         return load
+
+    async def _tenants(
+        self, is_wanted: Callable[[str], bool]
+    ) -> tuple[list[tuple[int, str, LoadedTenant]], dict[str, LoadedTenant]]:
+        """Return the wanted tenants that are complete or loading, each after its size and id, and the partial ones."""
+        indexes = self._checks.indexes
+        held = []
+        partial = {}
+        for number, (name, loaded) in enumerate(indexes.loaded, 1):
+            if is_wanted(name):
+                if _is_partial(indexes, name, loaded):
+                    partial[name] = loaded
+                else:
+                    held.append((loaded.size_bytes, name, loaded))
+            if number % _TENANTS_PER_TURN == 0:
+                # Not give_way(): an overloaded node must still report promptly.
+                await asyncio.sleep(0)
+        return held, partial
 
     def _latest_calls(self, now_s: float, *, with_causes: bool) -> list[pb.LatestCall]:
         latest = self._calls.outcomes.latest if self._calls else {}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from ringward.cluster.peers.admin import NodeReport, UnreachableNode
 from ringward.cluster.peers.node_info import NodeState
@@ -15,7 +15,7 @@ from ringward.version import installed_version
 
 
 async def describe_single_node(
-    load: Callable[[Sequence[str], str], NodeLoad], tenants: Sequence[str], search: str
+    load: Callable[[Sequence[str], str], Awaitable[NodeLoad]], tenants: Sequence[str], search: str
 ) -> DescribeClusterResponse:
     """Describe a node without a cluster; see ``LoadReporter.report`` for the arguments."""
     node = ClusterNode(
@@ -23,7 +23,7 @@ async def describe_single_node(
         release=installed_version(),
         share=1.0,
         state=NodeState.SERVING.value,
-        load=load(tenants, search),
+        load=await load(tenants, search),
     )
     response = DescribeClusterResponse(nodes=[node])
     _sum_up(response, tenants)
