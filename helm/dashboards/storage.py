@@ -221,7 +221,15 @@ _CACHE = PanelRow(
                     "sum by (instance) (increase(ringward_schema_compilations_total{<nodes>}[$__rate_interval]))",
                     "compiled: {{instance}}",
                 ),
+                PanelQuery("ringward_follower_missing_schemas{<nodes>}", "missing for an outage: {{instance}}"),
             ),
+        ),
+        Panel(
+            "Age of the oldest tenant",
+            "Under 2 s on nodes that accept staleness, and 0 on the others.",
+            "It rises during an outage of the writer. Otherwise the node cannot keep up with the database.",
+            (PanelQuery("ringward_follower_lag_seconds{<nodes>}", "{{instance}}"),),
+            Unit.SECONDS,
         ),
     ),
 )

@@ -5,7 +5,8 @@ A tenant in use is never evicted for another one. If it grows and no idle one ca
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from math import inf
 from typing import NamedTuple
 
 from ringward.cluster.invoker.index.hot_entities import HotEntities
@@ -15,6 +16,8 @@ _INDEX_SHARE = 0.9  # of the budget; hot entities have the rest, except while ch
 _SPARE_SHARE = 0.8  # of the index's share; a fuller index takes no tenant that is placed elsewhere
 _ROOMY_SHARE = 1 / 3  # of the budget; with no more in use, even the largest type has room for its merge
 _UNMERGED_SHARE = 1 / 32  # of the budget; up to _ROOMY_SHARE in use, a part's changes may take this much unmerged
+_TENANTS_PER_S = 10_000  # among so many tenants, the search for evictable ones takes 10 ms and is reused for a second
+_MIN_REUSED = 100  # among fewer tenants, it is always repeated
 _HEADROOM = 1.1  # the margin in the budget that is recommended to operators
 
 
@@ -24,10 +27,12 @@ class _Size(NamedTuple):
     Attributes:
         used_bytes: All of it, including journals, unread changes, and what is reserved for packing.
         index_bytes: That of its indexes alone.
+        relationships: How many it has in memory.
     """
 
     used_bytes: int = 0
     index_bytes: int = 0
+    relationships: int = 0
 
 
 class IndexBudget:
@@ -40,6 +45,7 @@ class IndexBudget:
         tenants: The loaded tenants by id.
         hot: Recently used entities of the types that are not loaded.
         used_bytes: The memory of the loaded tenants, without the hot entities.
+        relationships: Those of all loaded tenants.
         evictions: How often a tenant was dropped, or ceased to be complete, for lack of room.
     """
 
@@ -50,15 +56,19 @@ class IndexBudget:
         is_placed_here: Callable[[str], bool],
         is_idle: Callable[[LoadedTenant], bool],
         on_drop: Callable[[str], None],
+        clock: Callable[[], float],
     ) -> None:
         self.tenants: dict[str, LoadedTenant] = {}
         self.hot = HotEntities()
         self.max_bytes = max_bytes
         self.is_placed_here = is_placed_here
-        self.used_bytes = self.evictions = self._index_bytes = 0
+        self.used_bytes = self.relationships = self.evictions = self._index_bytes = 0
         self._sizes: dict[LoadedTenant, _Size] = {}
         self._is_idle = is_idle
         self._on_drop = on_drop
+        self._clock = clock
+        self._found: dict[LoadedTenant, int] = {}  # see ``_evictable``
+        self._found_at = -inf
 
     def __contains__(self, loaded: LoadedTenant) -> bool:
         return loaded in self._sizes
@@ -90,7 +100,7 @@ class IndexBudget:
             free_bytes = min(free_bytes, self._free_index_bytes)
         if free_bytes >= wanted_bytes:
             return free_bytes
-        return free_bytes + sum(self._sizes[one].index_bytes for one in self._evictable_for(name))
+        return free_bytes + self._evictable_bytes(name)
 
     def add(self, loaded: LoadedTenant) -> None:
         """Add a tenant that is still empty."""
@@ -100,7 +110,7 @@ class IndexBudget:
     def update(self, loaded: LoadedTenant) -> bool:
         """Account for a tenant's current size, drop types of it until it fits, and return whether it is still held."""
         while loaded in self._sizes:
-            self._count(loaded, _Size(loaded.size_bytes, sum([part.index.size_bytes for part in loaded.parts])))
+            self._count(loaded, _Size(loaded.size_bytes, loaded.index_bytes, loaded.relationships))
             if self.make_room(0, loaded.head.name):
                 break
             # Losing further types of an incomplete tenant is not another eviction.
@@ -120,20 +130,25 @@ class IndexBudget:
         """
         if (excess_bytes := self._excess_bytes(size_bytes)) <= 0:
             return True
-        idle = self._evictable_for(name)
-        if sum(self._sizes[one].index_bytes for one in idle) < excess_bytes:
+        if self._evictable_bytes(name) < excess_bytes:
             return False
-        for loaded in sorted(idle, key=lambda one: one.head.used_at):
-            if self._excess_bytes(size_bytes) > 0:
+        for loaded in [*self._found]:
+            if not self._is_evictable(loaded):
+                # It was used since the search.
+                del self._found[loaded]
+            elif loaded.head.name != name:
                 self.evictions += 1
                 self.drop(loaded)
-        return True
+                if self._excess_bytes(size_bytes) <= 0:
+                    return True
+        return False
 
     def drop(self, loaded: LoadedTenant) -> None:
         """Remove a tenant, if it is held."""
         if loaded in self._sizes:
             self._count(loaded, _Size())
             del self._sizes[loaded], self.tenants[loaded.head.name]
+            self._found.pop(loaded, None)
             loaded.free()
             self._on_drop(loaded.head.name)
 
@@ -157,10 +172,27 @@ class IndexBudget:
         self._sizes[loaded] = size
         self.used_bytes += size.used_bytes - before.used_bytes
         self._index_bytes += size.index_bytes - before.index_bytes
+        self.relationships += size.relationships - before.relationships
 
-    def _evictable_for(self, name: str) -> list[LoadedTenant]:
-        """Return the tenants that may be evicted for this one; none unless it is placed on this node."""
-        return [one for one in self._evictable() if one.head.name != name] if self.is_placed_here(name) else []
+    def _evictable_bytes(self, name: str) -> int:
+        """Return the memory of the tenants that may be evicted for this one; 0 unless it is placed on this node."""
+        if not self.is_placed_here(name):
+            return 0
+        evictable = self._evictable()
+        own_bytes = evictable.get(self.tenants[name], 0) if name in self.tenants else 0
+        return sum(evictable.values()) - own_bytes
 
-    def _evictable(self) -> list[LoadedTenant]:
-        return [one for one in self._sizes if self._is_idle(one) or not self.is_placed_here(one.head.name)]
+    def _evictable(self) -> Mapping[LoadedTenant, int]:
+        """Return the evictable tenants with the memory of their indexes, the least recently used first.
+
+        A full index asks for each load and each write, so the result is reused for a time that grows with its cost.
+        """
+        now = self._clock()
+        if len(self._sizes) < _MIN_REUSED or now - self._found_at > len(self._sizes) / _TENANTS_PER_S:
+            found = sorted(filter(self._is_evictable, self._sizes), key=lambda one: one.head.used_at)
+            self._found = {one: self._sizes[one].index_bytes for one in found}
+            self._found_at = now
+        return self._found
+
+    def _is_evictable(self, loaded: LoadedTenant) -> bool:
+        return self._is_idle(loaded) or not self.is_placed_here(loaded.head.name)

@@ -72,7 +72,7 @@ class Indexes:
         self._heads = heads
         self._chores = chores = Chores()
         self._budget = budget = IndexBudget(
-            max_bytes, is_placed_here=is_placed_here, is_idle=self._is_idle, on_drop=self._on_drop
+            max_bytes, is_placed_here=is_placed_here, is_idle=self._is_idle, on_drop=self._on_drop, clock=heads.now
         )
         self._loader = loader = Loader(
             store, heads, budget=budget, chores=chores, fills_room=fills_room, on_change=self._update
@@ -101,7 +101,9 @@ class Indexes:
     @property
     def needed_bytes(self) -> int:
         """The approximate budget that would hold all loaded tenants in use completely; 0 if none lacks a type."""
-        missing_bytes = sum(one.missing_bytes for one in self._loaded.values() if not self._is_idle(one))
+        missing_bytes = sum(
+            one.missing_bytes for one in self._loaded.values() if one.missing and not self._is_idle(one)
+        )
         return round(self._budget.needed_for(missing_bytes)) if missing_bytes else 0
 
     @property
@@ -122,7 +124,7 @@ class Indexes:
     @property
     def relationships(self) -> int:
         """The relationships in memory, of all tenants that are loaded or loading."""
-        return sum(loaded.relationships for loaded in self._loaded.values())
+        return self._budget.relationships
 
     @property
     def tenants(self) -> dict[str, int]:
@@ -130,10 +132,11 @@ class Indexes:
 
         A partial tenant lacks some types, or has nothing in memory but hot entities.
         """
-        names = self._wanted.union(self._loaded)
         # Hot entities know their tenant only by its invalidation log.
-        logs = {head.log for head in map(self._heads.known, names) if head}
-        only_hot = sum(not (one.is_closed or one in logs) for one in self.hot.tenants)
+        logs = {log for log in self.hot.tenants if not log.is_closed}
+        logs.difference_update(loaded.head.log for loaded in self._loaded.values())
+        logs.difference_update(head.log for head in map(self._heads.known, self._wanted) if head)
+        only_hot = len(logs)
         lacking = [bool(loaded.missing) for name, loaded in self._loaded.items() if name not in self._wanted]
         return {"loading": len(self._wanted), "complete": lacking.count(False), "partial": sum(lacking) + only_hot}
 

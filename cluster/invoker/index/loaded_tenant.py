@@ -32,6 +32,9 @@ from ringward.storage.versions import Gap, VersionPage, Versions
 MIN_PACKED_ROWS = 200_000
 """Smaller tenants keep a record for each entity, which is faster to read and needs no NumPy."""
 
+TENANT_BYTES = 4_000
+"""The memory of a loaded tenant without rows, including its head."""
+
 SHARED_SHARE = 1 / 10
 """The smallest types of a large tenant stay in records, up to this share of MIN_PACKED_ROWS.
 
@@ -100,7 +103,13 @@ class LoadedTenant:
     @property
     def size_bytes(self) -> int:
         """About how much memory is used or reserved."""
-        return sum([each.size_bytes for each in self.parts]) + (self.unread.size_bytes if self.unread else 0)
+        unread_bytes = self.unread.size_bytes if self.unread else 0
+        return TENANT_BYTES + sum([each.size_bytes for each in self.parts]) + unread_bytes
+
+    @property
+    def index_bytes(self) -> int:
+        """The same without pending changes and reservations."""
+        return TENANT_BYTES + sum([each.index.size_bytes for each in self.parts])
 
     @property
     def rows(self) -> int:

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from math import ceil, inf
+from operator import attrgetter
 
 import structlog
 
@@ -205,7 +206,8 @@ class Loader:
             budget.drop(loaded)
         rows = sum(counts.values())
         form = PACKED if rows >= loaded_tenant.MIN_PACKED_ROWS else RECORDS
-        room_bytes = budget.room_bytes(name, rows * form.min_bytes, is_lasting=True)
+        fixed_bytes = loaded_tenant.TENANT_BYTES
+        room_bytes = budget.room_bytes(name, fixed_bytes + rows * form.min_bytes, is_lasting=True) - fixed_bytes
         shared_bytes: float = room_bytes
         if form is PACKED:
             # Records take much more memory than packed rows, so a large tenant has only its smallest types in them.
@@ -315,7 +317,7 @@ class Loader:
             pause_s = max(NO_ROOM_S, _NO_ROOM_PAUSE * usually_wasted_s)
             self._warn_of_size(loaded)
             # Unmerged changes of any tenant may be taking up the room.
-            for other in self._budget.tenants.values():
+            for other in filter(attrgetter("packed"), self._budget.tenants.values()):
                 self.queue_packing(other)
         if self._heads.known(name) is not None:
             self._next_attempt_at[name] = now + min(pause_s, _MAX_PAUSE_S)
@@ -327,7 +329,7 @@ class Loader:
         name = loaded.head.name
         if not (loaded.missing and budget.is_placed_here(name)) or self._heads.now() < self._next_warning_at:
             return
-        if (needed_bytes := budget.needed_for(loaded.missing_bytes)) > budget.max_bytes:
+        if (needed_bytes := budget.needed_for(loaded_tenant.TENANT_BYTES + loaded.missing_bytes)) > budget.max_bytes:
             self._next_warning_at = self._heads.now() + _WARNING_INTERVAL_S
             types = loaded.report()
             log.warning(

@@ -13,7 +13,6 @@ from math import inf
 from typing import TypeVar
 
 import structlog
-from cachetools import FIFOCache
 
 from ringward.api.atomic_change import (
     admit_filter,
@@ -80,7 +79,6 @@ T = TypeVar("T")
 _ITEMS_PER_TURN = 100
 _MAX_FILTERS = 10_000
 _MAX_SMALL_WRITE = 100
-_MAX_REMEMBERED_VERSIONS = 10_000  # one for each tenant, about 300 bytes
 
 
 class DataService:
@@ -94,7 +92,6 @@ class DataService:
         self._storage = storage
         self._invoker = invoker
         self._max_data_per_write = max_data_per_write
-        self._latest_versions: FIFOCache[str, str] = FIFOCache(_MAX_REMEMBERED_VERSIONS)
 
     async def write(self, request: DataWriteRequest) -> DataWriteResponse:
         """Write tuples and attributes in one transaction; nothing is written unless the schema admits everything.
@@ -292,7 +289,9 @@ class DataService:
         The first attempt reads no head: it assumes that the schema is unchanged, and the transaction verifies that. A
         rejection may come from an outdated schema, so only that of the second attempt counts.
         """
-        if assumed := version or self._latest_versions.get(tenant):
+        heads = self._invoker.resolver.heads
+        known = heads.known(tenant)
+        if assumed := version or (known.schema_version if known else ""):
             # Nothing was written after these errors, so the second attempt is safe.
             with suppress(InvalidRequest, NotFound):
                 plan = await self._invoker.plan(tenant, assumed)
@@ -302,15 +301,10 @@ class DataService:
         else:
             # This version was the latest at some time after the call arrived. That is enough, so the transaction does
             # not require it to be the latest still.
-            version = await self._read_latest_version(tenant)
+            (head,) = await heads.read([tenant])
+            version = latest_version(tenant, head)
             plan = await self._invoker.plan(tenant, version)
         return await commit(plan.schema, RequiredSchema(version))
-
-    async def _read_latest_version(self, tenant: str) -> str:
-        head = await self._storage.head(tenant)
-        self._latest_versions.pop(tenant, None)  # stays unset if the tenant has no schema
-        version = self._latest_versions[tenant] = latest_version(tenant, head)
-        return version
 
     def _ensure_within_limit(self, items: int, kinds: str = "tuples and attributes") -> None:
         if items > self._max_data_per_write:

@@ -108,6 +108,7 @@ def declare_checks(metrics: Metrics, check_stack: CheckStack) -> None:
     _declare_index(metrics, check_stack)
     _declare_cache(metrics, check_stack)
     _declare_sharing(metrics, check_stack)
+    _declare_follower(metrics, check_stack)
 
 
 def _declare_evaluations(metrics: Metrics, check_stack: CheckStack) -> None:
@@ -211,3 +212,17 @@ def _declare_sharing(metrics: Metrics, check_stack: CheckStack) -> None:
     metrics.gauge("ringward_schema_cache_entries", "Compiled schema versions held.", lambda: len(catalog))
     metrics.gauge("ringward_schema_cache_bytes", "Estimated memory of compiled schemas.", lambda: catalog.size_bytes)
     metrics.counter("ringward_schema_compilations_total", "Schema versions compiled.", lambda: catalog.compiled)
+
+
+def _declare_follower(metrics: Metrics, check_stack: CheckStack) -> None:
+    follower = check_stack.follower
+    metrics.gauge(
+        "ringward_follower_lag_seconds",
+        "The age of the oldest tenant that is kept current for outages; 0 unless the node accepts staleness.",
+        lambda: follower.lag_s,
+    )
+    metrics.gauge(
+        "ringward_follower_missing_schemas",
+        "Tenants that are kept current for outages, but whose latest schema is not cached.",
+        lambda: follower.missing_schemas,
+    )
