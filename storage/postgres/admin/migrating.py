@@ -4,6 +4,9 @@ All steps of one call run in one transaction, which holds an advisory lock from 
 start at once, one migrates, and the others wait and find it done. A step that fails leaves everything as it was before
 the first one. And behind pgbouncer in transaction mode the lock stays with the connection that does the work.
 
+Only step 11 shares no transaction with the steps before it. It waits for all readers of the table of schemas, and
+some of those would be waiting for the locks of the other steps. Earlier releases run with and without it.
+
 Alembic stores the current version; ``ringward.migrations`` also stores when each step was applied. Between
 calls, Alembic's version leaves out the newest steps if earlier releases can run on them (``COMPATIBLE_STEPS``).
 """
@@ -15,6 +18,7 @@ import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -32,21 +36,14 @@ from ringward.storage.postgres.admin import readiness
 from ringward.storage.postgres.admin.readiness import NEWER_TABLES, ensure_server_supported
 from ringward.storage.postgres.errors import translated
 from ringward.storage.postgres.pool.sessions import MAINTENANCE
-from ringward.storage.postgres.truncation import RETRY_WHILE_LOCKED
 
 Connect = Callable[[], Awaitable[asyncpg.Connection]]
 """Opens a connection to the writer; raises our errors."""
 
 LATEST = 0
 
-LOCK_SCHEMAS = RETRY_WHILE_LOCKED.format(
-    "LOCK TABLE ringward.schemas IN SHARE UPDATE EXCLUSIVE MODE;"  # waits until autovacuum has given way
-    " SET LOCAL lock_timeout = '200ms'; LOCK TABLE ringward.schemas IN ACCESS EXCLUSIVE MODE"
-)
-"""SQL: locks the table of schemas against all access. Head reads queue behind each attempt, so those are short."""
-
 _SCHEDULE_STEP = 5
-_SCHEMA_WRITES_STEP = 11
+_SEPARATE_STEP = 11
 
 _LOCK = 0x72696E6777617264  # "ringward" in bytes; the key space of advisory locks is shared by the whole database
 
@@ -85,14 +82,22 @@ class Migrations:
         Raises InvalidRequest for an unknown number, StorageFailed if the database is newer than this version or a step
         fails, Unavailable if the database cannot be reached or another node takes too long.
         """
-        return await self._run(lambda connection: self._upgrade(connection, target))
+        upgrade = partial(self._upgrade, target=target)
+        applied = [*await self._run(upgrade)]
+        if applied and applied[-1].number == _SEPARATE_STEP - 1:
+            applied += await self._run(upgrade)
+        return applied
 
     async def down(self, target: int = 0) -> Sequence[MigrationStep]:
         """Revert the steps above a number, 0 meaning the newest one; return those reverted, newest first.
 
         What the steps had created is deleted with its data. Raises as ``up`` does.
         """
-        return await self._run(lambda connection: self._downgrade(connection, target))
+        downgrade = partial(self._downgrade, target=target)
+        removed = [*await self._run(downgrade)]
+        if target and removed and removed[-1].number == _SEPARATE_STEP:
+            removed += await self._run(downgrade)
+        return removed
 
     async def reset(self) -> Sequence[MigrationStep]:
         """Revert all steps, which deletes all data; return those reverted, newest first.
@@ -173,8 +178,9 @@ class Migrations:
         if goal <= before:
             return ()
         _ensure_ledger(connection)
-        if 0 < before < _SCHEMA_WRITES_STEP <= goal:
-            _wait_for_dumps(connection)
+        # New tables have no users yet, and are created in one transaction.
+        if 0 < before < _SEPARATE_STEP - 1:
+            goal = min(goal, _SEPARATE_STEP - 1)
         with _exact_version(connection, before, goal):
             command.upgrade(self._config(connection), readiness.revision_of(goal))
         return [step for step in self._steps(connection) if before < step.number <= goal]
@@ -186,7 +192,13 @@ class Migrations:
         self._ensure_known(target)
         if target > before:
             raise InvalidRequest(f"the database is at {before}, so it cannot go down to {target}")
-        return self._downgrade_to(connection, before, target)
+        if not target < _SEPARATE_STEP <= before:
+            return self._downgrade_to(connection, before, target)
+        removed = self._downgrade_to(connection, before, _SEPARATE_STEP - 1)
+        # Refuse now what the second transaction would refuse, so that nothing is changed.
+        if target < _SCHEDULE_STEP:
+            _ensure_no_times(connection)
+        return removed
 
     def _downgrade_all(self, connection: Connection) -> Sequence[MigrationStep]:
         return self._downgrade_to(connection, self._current(connection), 0)
@@ -246,16 +258,6 @@ def _exact_version(connection: Connection, before: int, after: int) -> Iterator[
     while after in readiness.COMPATIBLE_STEPS and after != required:
         after -= 1
         connection.execute(update, {"version": readiness.revision_of(after)})
-
-
-def _wait_for_dumps(connection: Connection) -> None:
-    """Wait until the table of schemas can be locked, without keeping the lock.
-
-    Step 11 would wait for a dump too, but with the locks of the steps before it, which block all writes.
-    """
-    savepoint = connection.begin_nested()
-    connection.execute(text(LOCK_SCHEMAS))
-    savepoint.rollback()
 
 
 def _ensure_no_times(connection: Connection) -> None:

@@ -14,7 +14,7 @@ from importlib import import_module
 
 from alembic import op
 
-from ringward.storage.postgres.admin.migrating import LOCK_SCHEMAS
+from ringward.storage.postgres.truncation import RETRY_WHILE_LOCKED
 
 revision = "0011"
 down_revision = "0010"
@@ -29,6 +29,12 @@ IF TG_NAME = 'written_by' THEN
 END IF;
 {_RECORD}
 """
+# The first lock waits until autovacuum has given way. Head reads queue behind the second, so that wait is short.
+_LOCK = RETRY_WHILE_LOCKED.format("""
+LOCK TABLE ringward.schemas IN SHARE UPDATE EXCLUSIVE MODE;
+SET LOCAL lock_timeout = '200ms';
+LOCK TABLE ringward.schemas IN ACCESS EXCLUSIVE MODE
+""")
 _DROP_TRIGGER = "DROP TRIGGER IF EXISTS written_by ON ringward.schemas"
 # An earlier release that reverts its own steps leaves some of this behind.
 _UP = f"""
@@ -43,7 +49,7 @@ ALTER TABLE ringward.schemas ENABLE ALWAYS TRIGGER written_by
 
 def upgrade() -> None:
     """Add the column, its index and the trigger; calls wait while the table is read once, and no row is rewritten."""
-    op.execute(LOCK_SCHEMAS)
+    op.execute(_LOCK)
     _replace_body(_STAMP_OR_RECORD)
     for statement in _UP.split(";\n"):
         op.execute(statement)
@@ -51,7 +57,7 @@ def upgrade() -> None:
 
 def downgrade() -> None:
     """Remove the trigger and the column, and restore the function."""
-    op.execute(LOCK_SCHEMAS)
+    op.execute(_LOCK)
     op.execute(_DROP_TRIGGER)
     op.execute("ALTER TABLE ringward.schemas DROP written_by")
     _replace_body(_RECORD)

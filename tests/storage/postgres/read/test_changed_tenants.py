@@ -126,7 +126,8 @@ async def test_earlier_tables_work_with_a_warning_until_they_are_migrated(store,
 
 
 @pytest.mark.extended
-async def test_writes_go_on_while_the_migration_waits_for_a_dump(store, connection, migrations):
+async def test_writes_go_on_while_the_migration_waits_for_a_reader_of_schemas(store, connection, migrations):
+    """The reader is a dump, or a node that is about to write a schema."""
     await migrations.down(8)
     is_waiting = "SELECT count(*) FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid))"
     async with asyncio.TaskGroup() as group, connection.transaction():
@@ -134,6 +135,7 @@ async def test_writes_go_on_while_the_migration_waits_for_a_dump(store, connecti
         group.create_task(migrations.up())
         await eventually(partial(connection.fetchval, is_waiting))
         await write_to(store, "t1", [])
+        await connection.execute(_WRITE_SCHEMAS, 1)
 
 
 @pytest.mark.extended
