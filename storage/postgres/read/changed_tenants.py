@@ -19,10 +19,9 @@ from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from ringward.storage.postgres.position import Position
+from ringward.storage.postgres.read.unseen import NEXT_ID, unseen_rows
 from ringward.storage.postgres.snapshots import text_of, trimmed
 from ringward.storage.versions import MAX_WRITES_BETWEEN, StoreHead
-
-_NEXT_ID = "pg_snapshot_xmax(pg_current_snapshot())"
 
 # A running node meets a table without the column if the dump of an earlier release is restored. The name ``written_by``
 # then resolves to the outer null, so the statement finds nothing and does not fail.
@@ -38,35 +37,16 @@ SCHEMA_TRIGGER = """(
 """SQL: the version of the trigger's row; null unless the trigger fires for all writes."""
 
 NEWEST_SCHEMA_WRITE = f"""(
-    SELECT CASE WHEN stored_by = id::xid THEN id END FROM {_SCHEMA_WRITES} WHERE id < {_NEXT_ID} ORDER BY id DESC LIMIT 1
+    SELECT CASE WHEN stored_by = id::xid THEN id END FROM {_SCHEMA_WRITES} WHERE id < {NEXT_ID} ORDER BY id DESC LIMIT 1
 )"""
 """SQL: the newest transaction that wrote a schema; null if there is none, or if it ran on another server."""
-
-
-def unseen_writes(*, since: str, limit: int | str, where: str = "true", table: str = "ringward.transactions") -> str:
-    """Return a subquery for the tenants and ids of the rows that a snapshot does not see; all arguments are SQL.
-
-    Rows may be missing if it has ``limit`` rows or more.
-    """
-    # Ids that were in progress are looked up one by one, so that a transaction of hours causes no scan over hours.
-    # With "id = late", a plan that is made while the table is small would scan it.
-    # The range has an upper end, since without one the planner expects a third of the table.
-    # The subquery hides the limit from the planner, which would sort the range if it expected fewer rows than that.
-    select = f"SELECT tenant, id FROM {table} WHERE {where}"
-    in_order = f"ORDER BY id LIMIT (SELECT {limit})"
-    return f"""(
-        ({select} AND id >= pg_snapshot_xmax({since}) AND id < {_NEXT_ID} {in_order})
-        UNION ALL SELECT found.* FROM pg_snapshot_xip({since}) AS late
-        CROSS JOIN LATERAL ({select} AND id BETWEEN late AND late {in_order}) AS found
-    ) AS unseen"""
-
 
 _SEEN = "$1::text::pg_snapshot"
 _LIMIT = MAX_WRITES_BETWEEN + 1
 WRITES_BY_TENANT = f"""(
     SELECT tenant, count(*) AS writes FROM (
-        SELECT tenant FROM {unseen_writes(since=_SEEN, limit=_LIMIT)}
-        UNION ALL SELECT tenant FROM {unseen_writes(since=_SEEN, limit=_LIMIT, table=_SCHEMA_WRITES)}
+        SELECT tenant FROM {unseen_rows("ringward.transactions", since=_SEEN, limit=_LIMIT)}
+        UNION ALL SELECT tenant FROM {unseen_rows(_SCHEMA_WRITES, since=_SEEN, limit=_LIMIT)}
         LIMIT (SELECT {_LIMIT})
     ) AS written GROUP BY tenant
 ) AS counted"""

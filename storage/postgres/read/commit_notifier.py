@@ -30,6 +30,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.read.unseen import unseen_transactions
 from ringward.storage.postgres.snapshots import snapshot_of, wire_of
 
 log = structlog.get_logger(__name__)
@@ -39,13 +40,13 @@ CHANNEL = "ringward_changes"
 _NOTIFY = f"SELECT pg_notify('{CHANNEL}', digest) FROM unnest($1::text[]) AS changed (digest)"  # noqa: S608 - a constant
 _HAVE_COMMITS = f"""
 SELECT {TIMELINE} AS timeline, (SELECT snapshot FROM {HORIZON}) AS horizon, EXISTS (
-    SELECT FROM ringward.transactions
-    WHERE tenant = waiting.tenant AND id >= pg_snapshot_xmin(since) AND NOT pg_visible_in_snapshot(id, since)
+    SELECT FROM {unseen_transactions("waiting.tenant", since="since", limit=1)}
 ) AS has_come
 FROM unnest($1::text[], $2::pg_snapshot[]) WITH ORDINALITY AS waiting (tenant, since, place) ORDER BY place
 """  # noqa: S608 - names are constants
 _NOTIFY_INTERVAL_S = 0.02
 _POLL_S = 1.0
+_WAITERS_PER_POLL = 500  # in one statement; the event loop takes about 2 ms for these
 _HEARTBEAT_S = 5.0  # on the connection for notifications; the answer may take twice as long
 _MAX_PAUSE_S = 30.0
 
@@ -179,21 +180,25 @@ class PostgresCommitNotifier:
     async def _poll_once(self) -> None:
         """Wake the waiters whose commit exists, and those behind the horizon, whose next read is rejected."""
         waiters = [waiter for waiting in self._waiting.values() for waiter in waiting if not waiter.woken.is_set()]
-        if not waiters:
-            return
-        tenants = [waiter.tenant for waiter in waiters]
-        try:
-            rows = await self._pool.fetch(_HAVE_COMMITS, tenants, [wire_of(waiter.since) for waiter in waiters])
-        except AuthzError as error:
-            log.warning("waiting for changes goes on without the database", reason=str(error))
-            return
-        before = self._timeline
-        self._timeline = rows[0]["timeline"]
-        # A server that has taken over may not know the waiters' snapshots, so all of them must read again.
-        has_changed = before not in {"", self._timeline}
-        for waiter, (_, horizon, has_commit) in zip(waiters, rows, strict=True):
-            if has_changed or has_commit or not waiter.since.covers(snapshot_of(horizon)):
-                waiter.woken.set()
+        for start in range(0, len(waiters), _WAITERS_PER_POLL):
+            some = waiters[start : start + _WAITERS_PER_POLL]
+            tenants = [waiter.tenant for waiter in some]
+            try:
+                rows = await self._pool.fetch(_HAVE_COMMITS, tenants, [wire_of(waiter.since) for waiter in some])
+            except AuthzError as error:
+                log.warning("waiting for changes goes on without the database", reason=str(error))
+                return
+            before = self._timeline
+            self._timeline = rows[0]["timeline"]
+            # A server that has taken over may not know the waiters' snapshots, so all of them must read again.
+            if before not in {"", self._timeline}:
+                for digest in self._waiting:
+                    self._wake(digest)
+                return
+            horizon = snapshot_of(rows[0]["horizon"])
+            for waiter, row in zip(some, rows, strict=True):
+                if row["has_come"] or not waiter.since.covers(horizon):
+                    waiter.woken.set()
 
     async def _listen(self) -> None:
         """Keep a connection for notifications open while there are waiters."""

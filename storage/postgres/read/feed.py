@@ -37,6 +37,7 @@ from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.commit_notifier import PostgresCommitNotifier
 from ringward.storage.postgres.read.heads import HeadReader
+from ringward.storage.postgres.read.unseen import unseen_transactions
 from ringward.storage.postgres.sequences import Fetch
 from ringward.storage.postgres.snapshots import LIVE, ensure_readable, raised, snapshot_of, wire_of
 from ringward.storage.tables import ATTRIBUTES, TUPLES
@@ -72,10 +73,8 @@ SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizo
     (SELECT id_offset FROM {HORIZON}) AS id_offset, {TIMELINE} AS timeline,
     (SELECT id FROM ringward.deletions_of_tenants
         WHERE tenant = $1 AND NOT pg_visible_in_snapshot(id, $2::pg_snapshot) ORDER BY id DESC LIMIT 1) AS deletion,
-    ARRAY(SELECT id FROM ringward.transactions
-        WHERE tenant = $1 AND id >= pg_snapshot_xmin($2::pg_snapshot)
-            AND NOT pg_visible_in_snapshot(id, $2::pg_snapshot)
-        ORDER BY id LIMIT $3) AS numbers
+    ARRAY(SELECT id FROM {unseen_transactions("$1", since="$2::pg_snapshot", limit="$3::bigint")} ORDER BY id LIMIT $3)
+        AS numbers
 """
 _SIZES = f"""
 SELECT {", ".join(map(_size_of, Section))}

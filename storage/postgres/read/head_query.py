@@ -36,9 +36,9 @@ from ringward.storage.postgres.read.changed_tenants import (
     WRITES_BY_TENANT,
     HeadCursor,
     changed_tenants,
-    unseen_writes,
 )
 from ringward.storage.postgres.read.snapshot_query import is_searchable
+from ringward.storage.postgres.read.unseen import unseen_transactions
 from ringward.storage.postgres.snapshots import (
     LIVE,
     is_possible,
@@ -81,7 +81,7 @@ _MORE_ROWS_PER_TENANT = 5
 _HEAD, _SCHEMAS, _CHANGED, _TENANT, _TUPLE, _ATTRIBUTE = range(6)
 _kind_and_place = itemgetter(8, 9)
 
-_UNSEEN_OF_TENANT = unseen_writes(where="tenant = given.tenant", since="since::pg_snapshot", limit=MAX_CHANGED_ROWS + 1)
+_UNSEEN_OF_TENANT = unseen_transactions("given.tenant", since="since::pg_snapshot", limit=MAX_CHANGED_ROWS + 1)
 
 # Parameters: $1 the previous cursor, $2 the tenants, $3 the snapshot of each, $4 its next transition then, or 0.
 _HEAD_ROWS = f"""
@@ -159,7 +159,7 @@ _WITH_CHANGES = f"""WITH {_ASKED} {_HEAD_ROWS} UNION ALL {_CHANGED_TENANTS} UNIO
 {_TENANT_ROWS.format(transactions="cardinality(xids)", next_due=_NEXT_DUE_SINCE, asked="asked")}
 UNION ALL {_CHANGED_ROWS}"""
 
-_ALL_UNSEEN = unseen_writes(where="tenant = asked.tenant", since="asked.since", limit="NULL::bigint")
+_ALL_UNSEEN = unseen_transactions("asked.tenant", since="asked.since", limit="NULL::bigint")
 ALL_CHANGES = f"""
 SELECT found.* FROM (SELECT $1::text AS tenant, $2::pg_snapshot AS since) AS asked
 CROSS JOIN LATERAL unnest(ARRAY(SELECT id FROM {_ALL_UNSEEN} WHERE pg_visible_in_snapshot(id, $3))) AS xid

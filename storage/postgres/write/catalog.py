@@ -31,9 +31,8 @@ from ringward.storage.tokens import bad_token, lower_bound_of, page_of
 
 _LATEST = "SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1"
 _IS_LATEST = """
-SELECT NOT EXISTS (
-    SELECT FROM ringward.schemas WHERE tenant = $1 AND version <> $2
-        AND sequence >= (SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version = $2)
+SELECT (SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version = $2) > ALL (
+    SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version <> $2 ORDER BY sequence DESC LIMIT 1
 )
 """
 _INSERT_SCHEMA = "INSERT INTO ringward.schemas (tenant, version, text, created_at) VALUES ($1, $2, $3, $4)"

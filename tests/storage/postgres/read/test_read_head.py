@@ -221,7 +221,7 @@ async def test_transactions_and_rows_are_found_by_index(
             if node.get("Relation Name") in ("tuples", "attributes"):
                 assert node["Index Name"].endswith(("_by_creation", "_by_expiry"))
             if node.get("Relation Name") == "transactions" and node["Scan Direction"] == "Forward":  # not the newest
-                assert "(id >= " in node["Index Cond"] or "(id = " in node["Index Cond"]
+                assert "(id >= " in node["Index Cond"] or "ROW(tenant, id) >= " in node["Index Cond"]
 
 
 @pytest.mark.slow
