@@ -14,7 +14,7 @@ from ringward.model.errors import InvalidRequest, StorageFailed, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset, Head
 from ringward.storage.postgres.pool.pools import Pool
-from ringward.storage.postgres.read.head_query import _HEAD, _TENANT
+from ringward.storage.postgres.read.head_query import _HEAD, _SCHEMAS, _TENANT
 from ringward.storage.postgres.read.heads import HeadReader
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
@@ -41,7 +41,8 @@ class SlowDatabase:
         await end
         newest = seen if self.newest is None else self.newest
         head = (self.timeline, f"{seen + 1}:{seen + 1}:  f", "1:1:", "0", "0", None, newest, None, _HEAD, 0)
-        return [head, *((None, "0", *[None] * 6, _TENANT, place) for place in range(1, len(tenants) + 1))]
+        schemas = ("1", *[None] * 7, _SCHEMAS, 0)
+        return [head, schemas, *((None, "0", *[None] * 6, _TENANT, place) for place in range(1, len(tenants) + 1))]
 
     def mark_read_only(self) -> None:
         self.is_read_only = True
