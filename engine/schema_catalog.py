@@ -10,6 +10,7 @@ import sys
 import time
 from collections import Counter, OrderedDict
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
@@ -22,7 +23,7 @@ from cachetools import TTLCache
 
 from ringward.engine.plan import Plan
 from ringward.engine.thread_jobs import ThreadJobs
-from ringward.model.errors import ErrorCode, NotFound
+from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded, NotFound
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.source import MAX_SCHEMA_BYTES, require_size
@@ -120,22 +121,23 @@ class SchemaCatalog:
             raise NotFound(f"tenant {tenant!r} has no schema version {version!r}", ErrorCode.SCHEMA_NOT_FOUND)
         return await self._compile((tenant, version), record.text, incarnation)
 
-    async def prefetch(self, versions: Sequence[WantedVersion]) -> Sequence[WantedVersion]:
-        """Cache the versions whose texts are compiled already, with one read for all; return those that need ``plan``.
+    async def prefetch(self, versions: Sequence[WantedVersion]) -> None:
+        """Cache some versions, with one read for all of them and one for each text that is not compiled yet.
 
-        Versions that the store no longer has are skipped.
+        Versions that the store no longer has, or that do not compile, are skipped.
         """
         missing = [each for each in versions if not self.has(*each)]
         if not missing:
-            return ()
+            return
         digests = await self._store.digests([(each.tenant, each.version) for each in missing])
-        uncompiled = []
         for wanted, digest in zip(missing, digests, strict=True):
+            key = wanted.tenant, wanted.version
             if digest in self._by_digest:
-                self._keep((wanted.tenant, wanted.version), wanted.incarnation, digest, self._by_digest[digest])
-            elif digest is not None:
-                uncompiled.append(wanted)
-        return uncompiled
+                self._keep(key, wanted.incarnation, digest, self._by_digest[digest])
+            elif record := await self._store.read(*key):
+                # The calls that need such a version report its error.
+                with suppress(InvalidSchema, LimitExceeded):
+                    await self._compile(key, record.text, wanted.incarnation)
 
     async def draft(self, text: str) -> Plan:
         """Return the plan of a schema that is not stored.

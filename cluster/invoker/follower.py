@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
 from itertools import islice
 
 import structlog
@@ -32,7 +31,7 @@ from ringward.cluster.invoker.state.events import (
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.tenant_head import TenantHead
 from ringward.engine.schema_catalog import SchemaCatalog, WantedVersion
-from ringward.model.errors import AuthzError, InvalidRequest, NotFound
+from ringward.model.errors import AuthzError
 
 log = structlog.get_logger(__name__)
 
@@ -112,8 +111,10 @@ class Follower:
             # Remove them first, so that a schema that changes during the reads queues its tenant again.
             for name in names:
                 del self._uncompiled[name]
+            tenants = [each for each in map(self._heads.known, names) if each and each.schema_version]
+            latest = [WantedVersion(each.name, each.schema_version, each.log) for each in tenants]
             try:
-                await self._compile([*filter(None, map(self._heads.known, names))])
+                await self._catalog.prefetch(latest)
             except AuthzError:
                 self._uncompiled.update(dict.fromkeys(names))
                 raise
@@ -153,16 +154,11 @@ class Follower:
     async def _keep_compiling(self) -> None:
         while await self._has_read.wait():
             self._has_read.clear()
-            with suppress(AuthzError):
-                await self.compile_schemas()
-
-    async def _compile(self, tenants: Sequence[TenantHead]) -> None:
-        latest = [WantedVersion(each.name, each.schema_version, each.log) for each in tenants if each.schema_version]
-        for wanted in await self._catalog.prefetch(latest):
             try:
-                await self._catalog.plan(*wanted)
-            except NotFound:
-                # The tenant was deleted meanwhile.
+                await self.compile_schemas()
+            except AuthzError:
+                # The store has failed. The next round tries again.
                 continue
-            except InvalidRequest as error:
-                log.warning("a stored schema cannot be compiled", tenant=wanted.tenant, reason=str(error))
+            except Exception:
+                # A bug that one tenant's schema triggers must not stop the node.
+                log.exception("schemas could not be compiled in the background")

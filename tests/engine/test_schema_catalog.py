@@ -4,7 +4,7 @@ import gc
 import sys
 import tracemalloc
 import weakref
-from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 from structlog.testing import capture_logs
@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from ringward.engine.lookup.reverse_expand import reverse_expand
 from ringward.engine.overlay import NO_OVERLAY
 from ringward.engine.plan import Plan
-from ringward.engine.schema_catalog import ENTRY_BYTES, SchemaCatalog, WantedVersion
+from ringward.engine.schema_catalog import ENTRY_BYTES, SchemaCatalog, WantedVersion, text_digest
 from ringward.insight.explain.dependents import reverse_schema
 from ringward.insight.replay.masked_rules import masked_plan
 from ringward.model.tuples import SubjectRef
@@ -103,14 +103,16 @@ async def test_a_limit_that_evicts_versions_of_one_text_warns(store, entries, ma
     assert (len(catalog), [line["event"].rpartition(".")[2] for line in logs]) == (cached, settings)
 
 
-async def test_a_prefetch_caches_known_texts_and_returns_the_others(store, catalog):
-    known, other = [WantedVersion("t1", await store.write("t1", schema(name)), "first") for name in "ab"]
-    gone = known._replace(tenant="t2")
-    plan = await catalog.draft(schema("a"))
-    assert await catalog.prefetch([known, other, gone]) == [other]
-    assert [catalog.peek(*each) for each in (known, other, gone)] == [plan, None, None]
-    await store.restore("t2", [replace(await store.read("t1", known.version), text=schema("c"))])
-    assert await catalog.prefetch([known, gone]) == [gone]
+async def test_a_prefetch_skips_bad_versions_and_trusts_none_of_another_incarnation(store, catalog):
+    bad, good = [WantedVersion("t1", await store.write("t1", text), "first") for text in ("entity", schema("a"))]
+    gone = good._replace(tenant="t2")
+    await catalog.prefetch([bad, gone, good])
+    assert [catalog.has(*each) for each in (bad, gone, good)] == [False, False, True]
+    again = good._replace(incarnation="second")
+    other = await catalog.draft(schema("b"))
+    with patch.object(store, "digests", return_value=[text_digest(schema("b"))]):
+        await catalog.prefetch([again])
+    assert catalog.peek(*again) is other
 
 
 @pytest.mark.parametrize(

@@ -47,7 +47,8 @@ class ConcurrentStore:
         self.max_changes = max_changes
         self._rows: list[ItemVersion] = []
         self._next = 1
-        self.epoch = 0  # if set, heads claim that a new timeline has lost nothing
+        self.epoch = 0  # if set, heads show what a new timeline has lost
+        self._ends: dict[int, int] = {}  # the last surviving id of each earlier epoch
         self._running: set[int] = set()
         self._schemas: list[str] = []
         self._first_schema = 0  # earlier ones were deleted with the tenant
@@ -92,6 +93,10 @@ class ConcurrentStore:
             if row.expired is not None and row.expired >= first_lost:
                 row.expired = None
         self._next = first_lost
+        if self.epoch:
+            self._ends = {epoch: min(end, first_lost - 1) for epoch, end in self._ends.items()}
+            self._ends[self.epoch] = first_lost - 1
+            self.epoch += 1
         self.timelines += 1
 
     def collect(self, horizon: Snapshot) -> None:
@@ -138,9 +143,9 @@ class ConcurrentStore:
         await self._pause()
         snapshot = self.snapshot()
         position = str((snapshot, self.horizon, len(self._schemas)))
-        head = StoreHead(
-            str(self.timelines), snapshot._replace(epoch=self.epoch), self.horizon, position, Epochs(self.epoch)
-        )
+        epoch = next((each for each, end in self._ends.items() if snapshot.xmax - 1 <= end), self.epoch)
+        epochs = Epochs(self.epoch, {each: Snapshot.at_commit(end) for each, end in self._ends.items()})
+        head = StoreHead(str(self.timelines), snapshot._replace(epoch=epoch), self.horizon, position, epochs)
         version = str(len(self._schemas) - 1) if len(self._schemas) > self._first_schema else ""
         updates = {name: self._update(version, since) for name, since in tenants.items()}
         await self._pause()

@@ -45,7 +45,10 @@ class RecordingStore:
         self.calls = []
         self.locks = defaultdict(asyncio.Lock)
         self._store = store
-        self.schemas = SimpleNamespace(read=self._recorded("read_schema", store.schemas.read))
+        self.schemas = SimpleNamespace(
+            read=self._recorded("read_schema", store.schemas.read),
+            digests=self._recorded("digests", store.schemas.digests),
+        )
 
     def __getattr__(self, name):
         return self._recorded(name, getattr(self._store, name))

@@ -55,12 +55,12 @@ class TwoStacks:
     asked, sent: the address and the call for each forward. fails: what asking the peer raises.
     """
 
-    def __init__(self, storage: SqliteStorage, *, forwards_all: bool = True) -> None:
+    def __init__(self, storage: SqliteStorage, *, forwards_all: bool = True, **settings: Any) -> None:
         self.ring = Ring.of([Member(ME), Member(PEER)])
         self.now_s = 0.0
         self.traces = KeptTraces()
         self.store, self.peer_store = Heads(storage), Heads(storage)
-        self.local = CheckStack.over(self.store, NodeSettings())
+        self.local = CheckStack.over(self.store, NodeSettings(**settings))
         self.peer = CheckStack.over(self.peer_store, NodeSettings())
         self.local.heads.now = self.peer.heads.now = self._now
         self.local.resolver.has_peers = self.peer.resolver.has_peers = True
@@ -78,7 +78,13 @@ class TwoStacks:
         self.invoker = self.local.invoker(self.routed)
         self.permission = PermissionService(self.invoker, None, forwarder)
         self.lookup = LookupService(self.invoker, forwarder)
-        self.calls = PeerCalls(self.peer.invoker(), me=PEER, count_received=lambda _: None, tracer=self.traces.tracer)
+        self.calls = PeerCalls(
+            self.peer.invoker(),
+            me=PEER,
+            count_received=lambda _: None,
+            holds=self.peer.indexes.holds,
+            tracer=self.traces.tracer,
+        )
         self.asked, self.sent = [], []
         self.fails: Exception | None = None
         self.avoids_slow_peer = False

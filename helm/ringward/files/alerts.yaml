@@ -502,6 +502,18 @@ groups:
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }}: the database is {{ $labels.standing }}."
           runbook_url: docs/reference/alerts.md#ringwardstoreunreachable
 
+      - alert: RingwardNotReadyForOutage
+        expr: |
+          (ringward_follower_lag_seconds > 10 or ringward_follower_missing_schemas > 0)
+          unless ignoring (standing) ringward_standing{standing="serving"} == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A Ringward node could not answer for all its tenants in a database outage
+          description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} is behind on some tenants, or lacks their schemas."
+          runbook_url: docs/reference/alerts.md#ringwardnotreadyforoutage
+
       - alert: RingwardStoreSlow
         expr: |
           max by (namespace, job, instance) (ringward_store_ping_seconds) > 0.25

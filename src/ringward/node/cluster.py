@@ -342,6 +342,9 @@ class Cluster:
             ring = await self.member_tracker.changed(ring)
 
     def _current_info(self) -> NodeInfo:
+        # A node that has started during an outage holds nothing, and must not take keys from those that do.
+        if self._state is NodeState.SERVING and self._info.database is None:
+            return replace(self._info, state=NodeState.JOINING)
         return replace(self._info, state=self._state)
 
     def counts(self) -> NodeCounts:

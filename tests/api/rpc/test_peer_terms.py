@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -9,17 +10,20 @@ from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker.results import completed
 from ringward.cluster.invoker.state import outage
 from ringward.cluster.invoker.state.state import PeerTerms
+from ringward.cluster.peers.breaker import BreakerSettings
+from ringward.cluster.task_group import kept_running
 from ringward.model.check import PermissionsRequest, Verdict
 from ringward.model.current_call import EXACT, StalenessBound
-from ringward.model.errors import Unavailable
+from ringward.model.errors import OutcomeUnknown, Unavailable
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.patience import NEVER_S
 from tests.support.pipeline import Pipeline, request, write
-from tests.support.two_stacks import PEER, TwoStacks
+from tests.support.two_stacks import ME, PEER, TwoStacks
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  relation editor @user  permission view = viewer }"
 GRANT, ANN, DOC = "doc:1#viewer@user:ann", SubjectRef("user", "ann"), EntityRef("doc", "1")
@@ -175,3 +179,68 @@ async def test_calls_that_share_an_evaluation_keep_their_own_state(storage):
         checks = asyncio.gather(*(node.invoker.submit(request("ann", snap_token=each), 0) for each in ("", foreign)))
         await node.store.called("read")
     assert ([each.state.is_token_replaced for each in await checks], node.evaluations) == ([False, True], 1)
+
+
+@pytest.fixture
+async def lacking(storage, monkeypatch):
+    """A node that owns every check, but only its peer holds the tenant."""
+    monkeypatch.setattr("ringward.api.rpc.peer_calls._READ_BACK_S", NEVER_S)
+    async with TwoStacks(storage, staleness=IN_OUTAGE).connected() as node:
+        node.routed.placement.place = lambda *_: ME
+        await node.peer.invoker().check(request("eve"))
+        async with kept_running(node.peer.indexes.run):
+            await node.peer.indexes.settled()
+        await node.local.heads.read([])
+        yield node
+
+
+async def lose_writer(node):
+    node.store.trouble = node.peer_store.trouble = "refuses"
+    node.store.read = node.store.read_versions = node.store.list_ids = AsyncMock(side_effect=Unavailable("no writer"))
+    await node.local.heads.read_unless_lost([])
+
+
+async def test_in_an_outage_any_holder_answers_for_a_tenant_that_the_node_lacks(lacking, method):
+    if method == "subject_permission":  # the called node lists the permissions, so it needs the schema
+        await lacking.invoker.plan("t1", "")
+    await lose_writer(lacking)
+    assert await views(lacking, method, IN_OUTAGE)
+
+
+async def test_a_holder_shows_the_last_write_before_an_outage(storage, lacking, method):
+    async with lacking.invoker.writing("t1"):
+        await write(storage, deleted=[GRANT])
+    await lose_writer(lacking)
+    # The holder measures its age later than the called node does.
+    lacking.peer.heads.now = lambda: lacking.now_s + 1
+    assert not await views(lacking, method, IN_OUTAGE)
+
+
+async def test_a_holder_that_has_missed_a_write_is_not_believed(storage, lacking, method):
+    lacking.peer_store.trouble = "refuses"
+    async with lacking.invoker.writing("t1"):
+        await write(storage, deleted=[GRANT])
+    await lose_writer(lacking)
+    with pytest.raises(Unavailable):
+        await views(lacking, method, IN_OUTAGE)
+
+
+async def test_a_write_is_not_acknowledged_if_the_writer_goes_before_the_holder_has_it(storage, lacking):
+    async def read_head(*_):
+        lacking.store.trouble = "refuses"
+        raise Unavailable("no writer")
+
+    lacking.peer_store.read_head = read_head
+    with pytest.raises(OutcomeUnknown):
+        async with lacking.invoker.writing("t1"):
+            await write(storage, deleted=[GRANT])
+    assert await views(lacking, "check", IN_OUTAGE)
+
+
+async def test_refusals_in_a_common_outage_do_not_cut_off_a_holder(lacking):
+    await lose_writer(lacking)
+    for _ in range(2 * BreakerSettings().strikes):
+        with pytest.raises(Unavailable):
+            await views(lacking, "check", IN_OUTAGE, tenant="unknown")
+    assert set(failures(lacking)) == {"it cannot reach the writer"}
+    assert await views(lacking, "check", IN_OUTAGE)

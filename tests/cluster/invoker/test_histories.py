@@ -25,6 +25,7 @@ from hypothesis import strategies as st
 from ringward.api.rpc.reads import state_request
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import cache
+from ringward.cluster.invoker.follower import Follower
 from ringward.cluster.invoker.index import (
     estimates,
     former_holders,
@@ -44,7 +45,8 @@ from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.invoker.routing.placement import Placement
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.routing.subject_spread import SubjectSpread
-from ringward.cluster.invoker.state import invalidation_log
+from ringward.cluster.invoker.state import head_tracker, invalidation_log, outage
+from ringward.cluster.invoker.state.resumption import surviving_reading
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import Offer, State
 from ringward.cluster.member import Member
@@ -74,7 +76,7 @@ from tests.support.extended import if_extended
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
 from tests.support.packing import force_packing
-from tests.support.patience import PATIENCE_S
+from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.seeds import seeded
 from tests.support.width import is_wide
 
@@ -598,6 +600,54 @@ def test_histories_notice_a_type_that(runner: asyncio.Runner, monkeypatch, fault
     monkeypatch.setattr(gaps, "_PAGES_PER_TURN", 1)
     with pytest.raises((AssertionError, ExceptionGroup)) as caught:
         [runner.run(GapHistory(seed).run()) for seed in range(100)]
+    assert caught.type is AssertionError or caught.group_contains(AssertionError)
+
+
+class FailoverHistory(FolderHistory):
+    """Failovers lose the last writes, of this tenant or only of others, while nodes follow in the background."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        self.store.epoch = 1
+        self.nodes = self.nodes[:2]
+        self.followers = []
+        for stack in (node.stack for node in self.nodes):
+            stack.indexes._budget.max_bytes = 2**30
+            stack.heads.subscribe(lambda event: self.seen.update([type(event).__name__]))
+            self.followers.append(Follower(stack.heads, stack.catalog, stack.indexes, follows_tenants=True))
+
+    async def _keep_writing(self) -> None:
+        for _ in range(12):
+            await self.chance.choice(self.followers).read_round()
+            if self.chance.random() < 0.2 and self.store.is_quiet:
+                self.store.lose_past()
+                self.acknowledged.clear()
+            elif self.chance.random() < 0.5:
+                for _ in range(2):
+                    self._write([])
+            else:
+                await self._transact()
+
+
+@pytest.mark.slow
+def test_answers_are_exact_while_tenants_resume(runner: asyncio.Runner, rounds, monkeypatch) -> None:
+    monkeypatch.setattr(outage, "PATIENCE_S", NEVER_S)
+    seen: Counter[str] = Counter()
+    for seed in rounds(100):
+        history = FailoverHistory(seed)
+        runner.run(history.run())
+        seen += history.seen
+    assert min(seen["HeadResumed"], seen["from memory"]) > 5, seen
+
+
+@pytest.mark.slow
+def test_histories_notice_a_tenant_that_resumes_with_a_lost_write(runner: asyncio.Runner, monkeypatch) -> None:
+    def ignoring_changes(tenant, new):
+        return surviving_reading(replace(tenant, changed_at=Snapshot.at_commit(0)), new)
+
+    monkeypatch.setattr(head_tracker, "surviving_reading", ignoring_changes)
+    with pytest.raises((AssertionError, ExceptionGroup)) as caught:
+        [runner.run(FailoverHistory(seed).run()) for seed in range(100)]
     assert caught.type is AssertionError or caught.group_contains(AssertionError)
 
 

@@ -152,6 +152,21 @@ STORE = (
         },
         "130m",
     ),
+    *(
+        Story(
+            "RingwardNotReadyForOutage",
+            title,
+            {**nodes(f"ringward_follower_{gauge}", values), 'ringward_standing{<a>, standing="serving"}': serving},
+            "20m",
+            firing,
+        )
+        for title, gauge, values, serving, firing in (
+            ("schemas are evicted", "missing_schemas", "9x30", "1x30", ('instance="a:9464"',)),
+            ("it cannot keep up", "lag_seconds", "60x30", "1x30", ('instance="a:9464"',)),
+            ("it keeps up", "lag_seconds", "2x30", "1x30", ()),
+            ("the outage has begun", "lag_seconds", "60x30", "0x30", ()),
+        )
+    ),
     Story(
         "RingwardWatchTailLag",
         "it is a minute behind",

@@ -6,6 +6,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from ringward.api.headers import CallStaleness
+from ringward.cluster.invoker.index import budget, loaded_tenant
 from ringward.cluster.invoker.index.indexes import IDLE_S
 from ringward.cluster.invoker.index.part import ROWS_PER_TURN
 from ringward.cluster.task_group import kept_running
@@ -174,3 +175,18 @@ async def test_a_tenant_that_is_placed_elsewhere_is_not_reported(storage):
     with capture_logs() as logs:
         assert await pipeline.load() is None
     assert logs == []
+
+
+async def test_empty_tenants_fill_the_budget_and_a_reused_search_evicts_none_in_use(storage, monkeypatch):
+    monkeypatch.setattr(loaded_tenant, "TENANT_BYTES", 100_000)
+    monkeypatch.setattr(budget, "_MIN_REUSED", 0)
+    monkeypatch.setattr(budget, "_TENANTS_PER_S", 1e-9)
+    pipeline = Pipeline(storage, index_bytes=400_000)
+    for name in "abcde":
+        await storage.schemas.write(name, SCHEMA)
+    for name in "abc":
+        await pipeline.load(name)
+    pipeline.skipped_s += IDLE_S
+    for name in "dbe":
+        await pipeline.load(name)
+    assert [name for name, _ in pipeline.indexes.loaded] == ["b", "d", "e"]

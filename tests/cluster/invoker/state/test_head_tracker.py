@@ -5,6 +5,7 @@ import random
 from unittest.mock import AsyncMock, patch
 
 import pytest
+from structlog.testing import capture_logs
 
 from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker.state import head_tracker
@@ -118,6 +119,21 @@ async def test_the_least_recently_used_tenants_are_dropped(pipeline, monkeypatch
         await pipeline.heads.read([str(number)])
     await pipeline.heads.read([])
     assert [name for name in ("t1", "0", "1") if pipeline.heads.known(name)] == ["t1", "1"]
+
+
+@pytest.mark.parametrize("has_schema", [False, True])
+async def test_no_other_tenant_pushes_out_an_idle_one_that_is_held(storage, pipeline, monkeypatch, has_schema):
+    monkeypatch.setattr(head_tracker, "MAX_TENANTS", 10)
+    await pipeline.load()
+    await storage.schemas.write("not held", SCHEMA)
+    with capture_logs() as logs:
+        for name in ("not held", *map(str, range(30))):
+            if has_schema:
+                await storage.schemas.write(name, SCHEMA)
+            await pipeline.heads.read([name])
+    assert pipeline.indexes.is_complete(pipeline.heads.known("t1"))
+    assert len(pipeline.heads.tenants) <= 12
+    assert (pipeline.heads.known("not held") is None, bool(logs)) == (has_schema, has_schema)
 
 
 async def test_a_head_from_before_an_own_write_is_not_accepted(storage, pipeline):
