@@ -44,8 +44,9 @@ async def run(uri, statement):
 
 
 async def until_copied(blue, green):
-    tables = ("transactions", "schemas", "tuples", "schedule", "moments", "history", "horizon")
-    state = "SELECT " + " || ".join(f"ARRAY(SELECT x::text FROM ringward.{table} x ORDER BY 1)" for table in tables)
+    tables = [f"ringward.{name}" for name in ("transactions", "tuples", "schedule", "moments", "history", "horizon")]
+    tables.append("(SELECT sequence, tenant, version, text, created_at FROM ringward.schemas)")  # written_by differs
+    state = "SELECT " + " || ".join(f"ARRAY(SELECT x::text FROM {table} x ORDER BY 1)" for table in tables)
 
     async def is_equal():
         return await run(green.uri(), state) == await run(blue.uri(), state)
@@ -72,6 +73,7 @@ async def test_a_switch_keeps_times_and_takes_new_schemas_and_writes(tmp_path):
             for _ in range(3):
                 await store.schemas.write("t1", OPEN)
             await until_copied(blue, green)
+            await store.schemas.write("t1", OPEN)  # arrives after the first copy
             blue.execute("TRUNCATE ringward.tuples")  # the subscriber must not record a reset of its own
             blue.execute(f"SET session_replication_role = replica; {RESET}")
             await write(store, ANN, "doc:1#banned@user:ann")
