@@ -23,11 +23,13 @@ from cachetools import TTLCache
 
 from ringward.engine.plan import Plan
 from ringward.engine.thread_jobs import ThreadJobs
+from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded, NotFound
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.source import MAX_SCHEMA_BYTES, require_size
 from ringward.storage.base import SchemaStore
+from ringward.storage.statement_batcher import StatementBatcher
 from ringward.text.value_forms import print_size
 
 log = structlog.get_logger(__name__)
@@ -36,6 +38,7 @@ ENTRY_BYTES = 400
 """The memory of a cached version without its plan: its key, its entry, and its place in the table."""
 
 _RECENT_S = 60.0
+_MAX_DIGESTS = 500  # in one statement
 _MAX_EVICTED = 10_000  # recently evicted keys that are remembered for the warnings
 _WARNING_INTERVAL_S = 600.0
 
@@ -83,6 +86,7 @@ class SchemaCatalog:
         self.size_bytes = 0
         self._store = store
         self._plans: OrderedDict[_Key, _CachedPlan] = OrderedDict()
+        self._stored_digests = StatementBatcher(self._read_digests, at_once=1, max_size=_MAX_DIGESTS)
         self._entries = entries
         self._max_text_bytes = max_text_bytes
         self._by_digest: dict[str, Plan] = {}
@@ -115,6 +119,12 @@ class SchemaCatalog:
         """
         if plan := self.peek(tenant, version, incarnation):
             return plan
+        # After a failover, each tenant's cached version must be validated, so concurrent calls share a statement.
+        # Only the writer has digests, while a replica may have the text.
+        if (tenant, version) in self._plans and not is_writer_lost():
+            await self.prefetch([WantedVersion(tenant, version, incarnation)])
+            if plan := self.peek(tenant, version, incarnation):
+                return plan
         record = await self._store.read(tenant, version)
         if record is None:
             self._remove((tenant, version))
@@ -129,7 +139,7 @@ class SchemaCatalog:
         missing = [each for each in versions if not self.has(*each)]
         if not missing:
             return
-        digests = await self._store.digests([(each.tenant, each.version) for each in missing])
+        digests = await self._stored_digests.ask([(each.tenant, each.version) for each in missing]) or ()
         for wanted, digest in zip(missing, digests, strict=True):
             key = wanted.tenant, wanted.version
             if digest in self._by_digest:
@@ -178,6 +188,9 @@ class SchemaCatalog:
         """Drop the plans of a deleted tenant."""
         for key in [key for key in self._plans if key[0] == tenant]:
             self._remove(key)
+
+    async def _read_digests(self, versions: Sequence[tuple[str, str]]) -> Sequence[str | None]:
+        return await self._store.digests(versions)
 
     async def _compile(self, key: _Key, text: str, incarnation: object) -> Plan:
         digest = text_digest(text)

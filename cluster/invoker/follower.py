@@ -41,7 +41,8 @@ ROUND_S = 0.9
 TENANTS_PER_SLICE = 100
 """The most tenants in one statement; reading and applying them takes a few milliseconds."""
 
-_SLICE_PAUSE_S = 0.01
+_PAUSE_FACTOR = 2  # the pause after a slice is this many times its duration, so that a busy database gets fewer
+_MAX_PAUSE_S = 0.2
 _RECENT_S = 0.05  # a head read of a call that began this recently replaces that of a round
 
 
@@ -93,11 +94,13 @@ class Follower:
             self._behind.update(dict.fromkeys(tenant.name for tenant in heads.tenants))
         # A copy: tenants that fall behind during the round wait for the next, or steady writes would never end it.
         names = [*self._behind]
+        took_s = 0.0
         for start in range(0, len(names) or 1, TENANTS_PER_SLICE):
-            if start:
-                await asyncio.sleep(_SLICE_PAUSE_S)
+            await asyncio.sleep(min(_PAUSE_FACTOR * took_s, _MAX_PAUSE_S))
+            began_at = heads.now()
             if not await self._read_slice(names[start : start + TENANTS_PER_SLICE]):
                 return
+            took_s = heads.now() - began_at
             self._has_read.set()
         if self.follows_tenants:
             self._indexes.retry_interrupted()

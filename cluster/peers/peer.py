@@ -222,9 +222,8 @@ class Peer:
         if ask.cause == pb.AnswerDetails.CAUSE_OVERLOAD:
             self._was_slow(ask.failure)
         # A very short timeout counts only if the peer is silent too; see _MIN_TIMEOUT_S.
-        is_short = ask.is_optional or ask.timeout_s < _MIN_TIMEOUT_S
-        had_time = not is_short or stream.silent_s >= self._settings.breaker.silence_s
-        if not (has_failed or (ask.is_late and had_time)):
+        had_time = ask.timeout_s >= _MIN_TIMEOUT_S or stream.silent_s >= self._settings.breaker.silence_s
+        if not (has_failed or (ask.is_late and had_time and not ask.is_optional)):
             self._breaker.release()
         elif self._breaker.failed(silent_s=stream.silent_s):
             self._abandon_stream(f"{self._address} fails: {ask.failure}")

@@ -36,7 +36,7 @@ class Ask:
         on_end: Called once when the call has ended, unless it is cancelled.
         terms: A serialized ``Terms`` message.
         is_patient: Whether the timeout restarts with each frame from the peer.
-        is_optional: Whether the timeout is too short to say anything about a peer that is not silent.
+        is_optional: Whether a timeout must not open the breaker, since other calls may have only this peer left.
 
     Attributes:
         failure: Why there is no answer. If it is empty, ``response`` and ``details`` are the answer.

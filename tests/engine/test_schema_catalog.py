@@ -1,5 +1,6 @@
 """Compiled schemas, and all that is derived from them, stay within one memory budget."""
 
+import asyncio
 import gc
 import sys
 import tracemalloc
@@ -101,6 +102,14 @@ async def test_a_limit_that_evicts_versions_of_one_text_warns(store, entries, ma
         for each in versions * 2:
             await catalog.plan(*each)
     assert (len(catalog), [line["event"].rpartition(".")[2] for line in logs]) == (cached, settings)
+
+
+async def test_concurrent_calls_validate_their_cached_versions_with_one_read(store, catalog):
+    versions = [(tenant, await store.write(tenant, schema("a"))) for tenant in "abc"]
+    plans = [await catalog.plan(*each, "first") for each in versions]
+    with patch.object(store, "digests", wraps=store.digests) as digests:
+        assert await asyncio.gather(*(catalog.plan(*each, "second") for each in versions)) == plans
+    digests.assert_called_once_with(versions)
 
 
 async def test_a_prefetch_skips_bad_versions_and_trusts_none_of_another_incarnation(store, catalog):

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
+from ringward.engine.schema_catalog import text_digest
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import Epochs, Snapshot
@@ -53,7 +54,7 @@ class ConcurrentStore:
         self._schemas: list[str] = []
         self._first_schema = 0  # earlier ones were deleted with the tenant
         self.horizon = Snapshot(1, 1)
-        self.schemas = SimpleNamespace(read=self._read_schema)
+        self.schemas = SimpleNamespace(read=self._read_schema, digests=self._digests)
         self.timelines = self.deleted_by = self.reads = 0
 
     # --- writing: the items a running transaction is about are nobody else's meanwhile, as locks see to in earnest ---
@@ -211,6 +212,10 @@ class ConcurrentStore:
     async def _read_schema(self, _tenant, version):
         await self._pause()
         return SchemaRecord(version, self._schemas[int(version)], _NOW) if self.has_schema(version) else None
+
+    async def _digests(self, versions):
+        records = [await self._read_schema(*each) for each in versions]
+        return [record and text_digest(record.text) for record in records]
 
     async def _reader(self, snapshot):
         self.reads += 1

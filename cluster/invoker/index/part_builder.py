@@ -122,12 +122,16 @@ class PartBuilder:
         journal.make_room(packed.rows)
         packed.build_bytes = 0
         changes = journal.pages
+        horizon = loaded.head.reading.head.horizon
+        # A failover that loses a garbage collection moves the horizon back, but the part's rows don't come back.
+        if packed.horizon is not None and not horizon.covers(packed.horizon):
+            horizon = packed.horizon
         try:
             if self._reserve(loaded, packed, building.merge_bytes(old, journal.page_bytes)):
-                index = await building.merged(old, changes, horizon=loaded.head.reading.head.horizon.xmin)
+                index = await building.merged(old, changes, horizon=horizon.xmin)
                 if self.holds(loaded, packed):
                     packed.index = index
-                    packed.horizon = loaded.head.reading.head.horizon
+                    packed.horizon = horizon
                     journal.rebase(len(changes))
                     self._chores.free(old)
                     loaded.divide_cache()

@@ -23,9 +23,6 @@ def surviving_reading(tenant: TenantHead, new: StoreHead) -> HeadReading | None:
     # A repair or a dump may have rewritten rows. And without an epoch, nothing proves what has survived.
     if new.lineage != old.lineage or not old.snapshot.epoch:
         return None
-    # A garbage collection was lost, so tokens are valid again whose rows memory may lack.
-    if not new.horizon.covers(old.horizon):
-        return None
     if new.includes(old.snapshot):
         return tenant.reading
     survived = new.epochs.survivors.get(old.snapshot.epoch)

@@ -15,8 +15,10 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from collections.abc import Collection
 from contextlib import suppress
 from time import monotonic
+from types import SimpleNamespace
 from typing import Any
 
 import asyncpg
@@ -33,6 +35,9 @@ _NO_LIMIT_S = 1e8  # in effect no timeout; None would mean the default, at which
 _BYTE_COUNTS = slice(120, 136)  # tcpi_bytes_acked and tcpi_bytes_received in Linux's struct tcp_info
 _PROBES = 3
 _PROBES_APART_S = 5
+_MAX_FIXED_OID = 9_999  # types up to this OID are built in, and the same on every server
+
+_fixed_types: dict[frozenset[int], Any] = {}  # the driver's descriptions of such types, for all connections
 
 
 class PooledConnection(asyncpg.Connection):
@@ -146,6 +151,20 @@ class PooledConnection(asyncpg.Connection):
         if is_wrapped:
             await self.execute("COMMIT")
         return result
+
+    async def _introspect_types(self, oids: Collection[int], timeout_s: float | None) -> tuple[Any, Any]:
+        """Describe the types that the driver has no codec for, such as ``bigint[]``, from the cache if possible.
+
+        The driver would ask on each new connection, which is the new primary's costliest statement after a failover.
+        """
+        key = frozenset(oids)
+        if key in _fixed_types:
+            # The driver only tests the statement's name, since an unnamed one would have replaced the caller's.
+            return _fixed_types[key], SimpleNamespace(name="cached")
+        types, statement = await super()._introspect_types(oids, timeout_s)  # type: ignore[misc]  # private
+        if max(key) <= _MAX_FIXED_OID:
+            _fixed_types[key] = types
+        return types, statement
 
 
 def keepalive_settings(silent_s: int) -> dict[str, str]:

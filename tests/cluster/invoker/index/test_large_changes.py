@@ -178,6 +178,15 @@ async def test_a_change_that_was_collected_drops_the_index(storage, pipeline, is
     assert (await pipeline.can("ann"), pipeline.indexes.loads) == ([False], 2)
 
 
+async def test_a_merge_after_a_lost_garbage_collection_claims_no_collected_rows(storage, pipeline):
+    await write(storage, *viewers(300))
+    part = (await pipeline.load()).part_of("doc")
+    part.horizon = lost_horizon = (await pipeline.resolve()).snapshot
+    await write(storage, *viewers(140, "new"))
+    await pipeline.load()
+    assert (pipeline.indexes.merges, part.horizon) == (1, lost_horizon)
+
+
 async def test_a_failed_merge_leaves_the_index_in_use(storage, pipeline, monkeypatch):
     await write(storage, *viewers(300))
     await pipeline.load()

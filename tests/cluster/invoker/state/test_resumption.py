@@ -26,7 +26,7 @@ def tenant(old=OLD, **fields):
         ({"epochs": Epochs(2, {1: at(89)})}, None),
         ({"epochs": Epochs(2, {1: Snapshot(88, 99, frozenset({88}))})}, None),
         ({"epochs": Epochs(2)}, None),
-        ({"horizon": at(9)}, None),
+        ({"horizon": at(9)}, (OLD.snapshot, 7.0)),
         ({"lineage": "restored from a dump"}, None),
     ],
 )
