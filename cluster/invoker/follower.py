@@ -22,6 +22,7 @@ import structlog
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.state.events import (
     AllBehind,
+    DatabaseChanged,
     HeadEvent,
     HeadResumed,
     HeadStarted,
@@ -43,6 +44,7 @@ TENANTS_PER_SLICE = 100
 
 _PAUSE_FACTOR = 2  # the pause after a slice is this many times its duration, so that a busy database gets fewer
 _MAX_PAUSE_S = 0.2
+_NEW_PRIMARY_S = 3.0  # the pause before many tenants are read from a new primary
 _RECENT_S = 0.05  # a head read of a call that began this recently replaces that of a round
 
 
@@ -61,6 +63,7 @@ class Follower:
         self._behind: dict[str, None] = {}  # oldest first
         self._are_all_behind = False
         self._uncompiled: dict[str, None] = {}  # the tenants whose latest schema may not be cached
+        self._has_new_primary = False
         self._has_read = asyncio.Event()
         if follows_tenants:
             heads.subscribe(self._on_event)
@@ -85,6 +88,10 @@ class Follower:
                 next_round = group.create_task(asyncio.sleep(ROUND_S))
                 await self.read_round()
                 await next_round
+                if self._has_new_primary:
+                    self._has_new_primary = False
+                    # All nodes are reconnecting, and each connection plans its statements anew. Checks come first.
+                    await asyncio.sleep(_NEW_PRIMARY_S)
 
     async def read_round(self) -> None:
         """Bring the tenants that are known to be behind to a new head; after a failure, the next round goes on."""
@@ -128,6 +135,8 @@ class Follower:
                 self._behind[event.tenant.name] = None
             case AllBehind():
                 self._are_all_behind = True
+            case DatabaseChanged():
+                self._has_new_primary = len(self._heads.tenants) > TENANTS_PER_SLICE
             case HeadStarted() | HeadResumed() if event.tenant.schema_version:
                 self._uncompiled[event.tenant.name] = None
             case SchemaChanged():
