@@ -12,6 +12,7 @@ from grpc import StatusCode
 
 from ringward.bench.node_metrics import read_metric
 from ringward.bench.workloads.small_tenants import ADD_PAST
+from ringward.cluster.peers.node_info import NodeState
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
 from ringward.proto.base.v1.service_pb2 import DataDeleteRequest
 from tests.support.client import Client, check_request
@@ -194,6 +195,23 @@ async def test_each_node_of_a_ring_answers_for_tenants_that_one_node_was_asked_a
             assert await site.clients[node].can("doc:1#view@user:ann", tenant=tenant)
         await site.wait_until_loaded()
         await check_through_failover(site, fault=fault, nodes=RING, expected=ONLY_ANN)
+
+
+async def test_a_node_that_starts_in_an_outage_joins_the_ring_only_after_it(tmp_path):
+    with postgres_server() as primary:
+        migrate(primary.uri())
+        with (
+            replica_of(primary) as standby,
+            fleet_of([ClusterNode(name, tmp_path, f"--database-uri={standby.uri()}") for name in "ab"]) as ring,
+        ):
+            for node in ring.nodes:
+                node.start()
+            for node in ring.nodes:
+                await node.serves()
+                assert ((await node.report()).info.state, node.members) == (NodeState.JOINING, 1)
+            await asyncio.to_thread(standby.execute, "SELECT pg_promote()")
+            for node in ring.nodes:
+                await node.serves(members=2)
 
 
 @pytest.mark.parametrize("options", [(), (ACCEPTS_STALENESS,)], ids=["exact", "accepts staleness"])
