@@ -15,6 +15,7 @@ from typing import Any, Generic, TypeVar
 from google.protobuf.message import DecodeError, Message
 
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall
+from ringward.cluster.invoker.state import outage
 from ringward.cluster.invoker.state.state import Offer, State, state_of_answer
 from ringward.cluster.peers.peer import Peer
 from ringward.cluster.peers.peers import Peers
@@ -151,7 +152,7 @@ class _OutgoingCall(Ask, Generic[T]):
     def send(self, on_end: Callable[[], object], left_s: float | None, message: bytes | None) -> None:
         is_patient = not self.questions and self._method != pb.METHOD_READ_BACK
         is_optional = self._offer is not None and self._offer.has_fallback
-        timeout_s = _OUTAGE_PATIENCE_S if is_optional else PATIENCE_S
+        timeout_s = _patience_s(self._offer)
         if left_s is not None:
             timeout_s = min(timeout_s, left_s / 2)
         Ask.__init__(self, b"", on_end, timeout_s=timeout_s, is_patient=is_patient, is_optional=is_optional)
@@ -248,6 +249,15 @@ def _check_results(call: _OutgoingCall[CheckResults], state: State) -> CheckResu
 
 def _nothing() -> None:
     """Do nothing, in place of the callback of a call that has ended."""
+
+
+def _patience_s(offer: Offer | None) -> float:
+    if offer is None or offer.state is not None:
+        return PATIENCE_S
+    if offer.has_fallback:
+        return _OUTAGE_PATIENCE_S
+    # Only a peer can give a stale answer, and it may first have to find out that the writer is silent.
+    return PATIENCE_S + (outage.PATIENCE_S if offer.terms.bound.outage_s else 0.0)
 
 
 @lru_cache(1_000)

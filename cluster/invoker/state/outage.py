@@ -45,7 +45,7 @@ class WriterOutage:
         self.is_lost = False
         self._slowness_s = 0.0  # added to timeouts, in proportion to the last successful read
         self._lost = asyncio.Event()  # wakes ``probe``
-        self._in_progress: dict[asyncio.Timeout, asyncio.Task[object] | None] = {}  # the work of ``retry_on_outage``
+        self._in_progress: dict[asyncio.Timeout, asyncio.Task[object] | None] = {}  # what an outage interrupts
 
     async def read(self, read: Callable[[], Awaitable[T]], *, accepts_stale: bool) -> T | None:
         """Return the result of a head read; None if the writer is lost, or turns out to be.
@@ -56,14 +56,21 @@ class WriterOutage:
         # Give a slow writer more time unless an older head will do. It is as slow for the peers, and cancelling a read
         # may cost its connection.
         patience_s = PATIENCE_S + (0.0 if accepts_stale else self._slowness_s)
+        # While the writer is lost, don't wait for it again: ``probe`` notices when it is back.
+        if self.is_lost:
+            return None
+        scope = asyncio.timeout(patience_s)
+        self._in_progress[scope] = asyncio.current_task()
         try:
-            async with asyncio.timeout(patience_s):
-                # While the writer is lost, don't wait for it again: ``probe`` notices when it is back.
-                return None if self.is_lost else await read()
+            async with scope:
+                return await read()
         except (TimeoutError, Unavailable) as error:
             # A TimeoutError has no message.
             self._mark_lost(str(error) or f"the newest state could not be read within {patience_s:.2g} s")
             return None
+        finally:
+            # See ``retry_on_outage`` for why the local is deleted.
+            del self._in_progress[scope], scope
 
     async def probe(
         self, read: Callable[[], Awaitable[object]], refresh_replica: Callable[[], Awaitable[None]] | None
@@ -140,7 +147,7 @@ class WriterOutage:
         now_s = asyncio.get_running_loop().time()
         for scope, task in self._in_progress.items():
             # The current task has found the outage itself, and goes on without the writer.
-            if task is not present:
+            if task is not present and not scope.expired():
                 scope.reschedule(now_s)
 
     def __repr__(self) -> str:

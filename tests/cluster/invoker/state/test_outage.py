@@ -6,8 +6,11 @@ import asyncio
 import gc
 import weakref
 from typing import Any
+from unittest.mock import AsyncMock
 
 from ringward.cluster.invoker.state.outage import WriterOutage
+from ringward.model.errors import Unavailable
+from tests.support.patience import NEVER_S
 
 
 async def test_a_cancelled_call_is_freed_without_the_garbage_collector() -> None:
@@ -23,3 +26,12 @@ async def test_a_cancelled_call_is_freed_without_the_garbage_collector() -> None
         assert task() is None
     finally:
         gc.enable()
+
+
+async def test_a_call_stops_waiting_for_the_head_when_another_finds_the_writer_lost(monkeypatch):
+    monkeypatch.setattr("ringward.cluster.invoker.state.outage.PATIENCE_S", NEVER_S)
+    writer = WriterOutage()
+    waiting = asyncio.create_task(writer.read(asyncio.Event().wait, accepts_stale=True))
+    await asyncio.sleep(0)
+    await writer.read(AsyncMock(side_effect=Unavailable("no writer")), accepts_stale=True)
+    assert await waiting is None
