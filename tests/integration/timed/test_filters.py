@@ -98,7 +98,7 @@ async def test_a_newer_filter_hides_no_second_subject_from_an_older_one(store, n
     await write(store, deleted=[BAN])
     assert selects(await condition_for(node), viewer="ann", banned="ben")
     if case == "dropped":
-        node.heads._drop([node.heads.known("t1")])
+        node.heads._suspend(node.heads.known("t1"))
     assert not selects(await finish(), viewer="ann", banned="ben")
 
 
