@@ -30,8 +30,8 @@ from ringward.cluster.invoker.results import (
     CheckResults,
     PendingResult,
     completed,
-    peer_answer,
 )
+from ringward.cluster.invoker.routing.holders import newest_answer
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, SnapshotResolver
@@ -211,21 +211,25 @@ class Invoker:
     def _route_in_outage(
         self, request: CheckRequest, wanted: StateRequest, here: Callable[[], Checked]
     ) -> PendingResult[CheckResults]:
-        """Try the owner, then the tenant's other holders, and then this node; each peer chooses the state itself."""
         assert self._router is not None, "only a node in a ring has peers"
-        owner = self._router.other_owner(request)
-        others = PendingResult(partial(self._ask_holders, request, wanted, owner, here))
-        return others if owner is None else self._forward(owner, request, wanted, None, lambda: others)
+        return PendingResult(partial(self._ask_holders, self._router.other_owner(request), request, wanted, here))
 
     async def _ask_holders(
-        self, request: CheckRequest, wanted: StateRequest, tried: str | None, here: Callable[[], Checked]
+        self, owner: str | None, request: CheckRequest, wanted: StateRequest, here: Callable[[], Checked]
     ) -> CheckResults:
+        """Try the owner, then the tenant's other holders, and then this node; each peer chooses the state itself."""
         router = self._router
         assert router is not None, "only a node in a ring has peers"
-        for holder in self.holders_in_outage(wanted, request.context, tried):
-            if results := await peer_answer(router.peers.check(holder, request, self.resolver.offer(wanted, None))):
-                return results
-        return await completed(here())
+        if owner is not None:
+            router.counts.passed_on += 1
+        peers = self.peers_in_outage(owner, wanted, request.context)
+        calls = (router.peers.check(each, request, self.resolver.offer(wanted, None)) for each in peers)
+        if results := await newest_answer(calls, self.resolver.heads, state_of=lambda each: each.state):
+            return results
+        results = await completed(here())
+        if owner is not None:
+            router.counts.unanswered += 1
+        return results
 
     def _resume(
         self,
@@ -261,7 +265,7 @@ class Invoker:
             return await self.resolver.answer(wanted, lambda at: completed(attempt(at)), arrived=arrived, first=first)
 
     def _forward(
-        self, owner: str, request: CheckRequest, wanted: StateRequest, state: State | None, here: Callable[[], Checked]
+        self, owner: str, request: CheckRequest, wanted: StateRequest, state: State, here: Callable[[], Checked]
     ) -> PendingResult[CheckResults]:
         """Prepare the call to an owner, with ``here`` as the fallback if the owner gives no answer."""
         router = self._router
@@ -346,8 +350,10 @@ class Invoker:
             holder = self.holder_of(request.tenant, request.subject, request.context)
         if holder:
             sent = replace(together, snap_token=request.snap_token, schema_version=request.schema_version)
-            others = PendingResult(partial(self._ask_holders, sent, wanted, holder, here))
-            results = await self._forward(holder, sent, wanted, at.state, lambda: others)
+            if at.state.is_writer_lost:
+                results = await self._ask_holders(holder, sent, wanted, here)
+            else:
+                results = await self._forward(holder, sent, wanted, at.state, here)
             # In an outage the holder may use another schema version than the one that the questions came from.
             if results.state.schema_version == at.state.schema_version:
                 return together, results
@@ -359,11 +365,12 @@ class Invoker:
         """See ``Router.holder_of``."""
         return self._router.holder_of(tenant, about, context) if self._router else None
 
-    def holders_in_outage(self, wanted: StateRequest, context: Context, tried: str | None) -> Sequence[str]:
-        """See ``Router.holders_in_outage``; they are of no use to a call that needs an exact answer."""
-        if self._router is None or wanted.bound == EXACT:
-            return ()
-        return self._router.holders_in_outage(wanted.tenant, context, tried=tried)
+    def peers_in_outage(self, owner: str | None, wanted: StateRequest, context: Context) -> Sequence[str]:
+        """Return the owner, if that is a peer, and then ``Router.holders_in_outage`` if a stale answer will do."""
+        peers = [owner] if owner else []
+        if self._router is not None and wanted.bound != EXACT:
+            peers += [each for each in self._router.holders_in_outage(wanted.tenant, context) if each != owner]
+        return peers
 
     def rerouting(self, bound: StalenessBound, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Run work that routes and answers a call, and run it again if only peers may be able to answer by now."""

@@ -8,4 +8,5 @@ Start at router.py.
     subject_spread.py  divides busy subjects and tenants among several owners
     recent_counts.py   counts keys among the most recent requests
     handover.py        finds a substitute for an owner that is still loading a tenant
+    holders.py         finds a node that can answer for a tenant while the writer is lost
 """

@@ -130,15 +130,11 @@ class Router:
             return ()
         return [each for each in self.placement.usual_holders(tenant) if each != self._me]
 
-    def holders_in_outage(self, tenant: str, context: Context, *, tried: str | None = None) -> Sequence[str]:
-        """Return the peers to try before answering a request here; none unless the writer is lost.
-
-        Args:
-            tried: A peer that has given no answer already.
-        """
+    def holders_in_outage(self, tenant: str, context: Context) -> Sequence[str]:
+        """Return the peers to try before answering a request here; none unless the writer is lost."""
         if not self._heads.outage.is_lost or _is_large(context):
             return ()
-        return [each for each in self.other_holders(tenant) if each != tried]
+        return self.other_holders(tenant)
 
     def count_replayed(self, request: CheckRequest) -> None:
         """Count a request whose response was sent again without ``Invoker.submit``."""

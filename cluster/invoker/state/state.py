@@ -299,6 +299,9 @@ def offer_for(
     terms = PeerTerms(heads.database, None, "", wanted.bound, advances_tokens)
     if own_age_s is not None:
         return Offer(terms, None, own_age_s, has_fallback=True)
+    # The tenant has no schema, as after its deletion. An owner that is behind must not answer from before that.
+    if tenant and not tenant.schema_version:
+        return Offer(terms, None, heads.now() - max(written_at, tenant.reading.read_at))
     # The owner measures its age later than this node does. So by age alone, a head that it has read just after this
     # node's write would seem too old. A write of times may change no row, and is not found in ``changed_at``.
     same_as = None

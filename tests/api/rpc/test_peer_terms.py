@@ -244,3 +244,30 @@ async def test_refusals_in_a_common_outage_do_not_cut_off_a_holder(lacking):
             await views(lacking, "check", IN_OUTAGE, tenant="unknown")
     assert set(failures(lacking)) == {"it cannot reach the writer"}
     assert await views(lacking, "check", IN_OUTAGE)
+
+
+async def test_a_holder_that_has_missed_the_deletion_of_its_tenant_is_not_believed(storage, lacking, method):
+    await storage.tenants.delete("t1")
+    lacking.now_s += 1
+    await lacking.local.heads.read(["t1"])
+    await lose_writer(lacking)
+    with pytest.raises(Unavailable):
+        await views(lacking, method, IN_OUTAGE)
+
+
+@pytest.mark.parametrize("is_other_current", [False, True])
+async def test_a_holder_that_is_far_behind_answers_only_if_none_is_current(storage, lacking, method, is_other_current):
+    current = TwoStacks(storage)
+    current.peer.heads.now = lacking.local.heads.now
+    await write(storage, deleted=[GRANT])
+    lacking.now_s += 20
+    await lacking.invoker.plan("t1", "")
+    if is_other_current:
+        await current.peer.resolver.plan("t1", "")
+    async with current.connected():
+        lacking.routed.placement.usual_holders = lambda _: [PEER, "other"]
+        lacking.at = {PEER: lacking, "other": current}.get
+        current.peer_store.trouble = "refuses"
+        await current.peer.heads.read_unless_lost([])
+        await lose_writer(lacking)
+        assert await views(lacking, method, IN_OUTAGE) is not is_other_current

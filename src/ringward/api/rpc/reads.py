@@ -13,7 +13,8 @@ from ringward.api.headers import note_state, staleness_bound
 from ringward.api.rpc.pages import PageCursor
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.lookups import Request
-from ringward.cluster.invoker.results import PeerCall, PendingResult, peer_answer
+from ringward.cluster.invoker.results import PeerCall, PendingResult
+from ringward.cluster.invoker.routing.holders import newest_answer
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.cluster.peers.forwarding import Forwarder, common_fields, fields_of
@@ -90,10 +91,9 @@ class ReadHandler(Generic[R, M]):
         await resolver.refresh([wanted.tenant], bound)
         if resolver.heads.outage.is_lost:
             # This node cannot read the head, so it offers no state and lets the peer choose one.
-            for peer in (holder, *self.invoker.holders_in_outage(wanted, asked.context, holder)):
-                if answer := await peer_answer(call(peer, None)):
-                    return answer
-            return await self.answer(request, bound)
+            calls = (call(each, None) for each in self.invoker.peers_in_outage(holder, wanted, asked.context))
+            answer = await newest_answer(calls, resolver.heads, state_of=lambda each: each[1])
+            return answer or await self.answer(request, bound)
         return await resolver.answer(
             wanted, lambda at: PendingResult(partial(self._work, request, at), call(holder, at.state)), arrived=arrived
         )
