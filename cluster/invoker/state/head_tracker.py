@@ -363,13 +363,14 @@ class HeadTracker:
             return
         if tenant is None:
             tenant = self._new_head(name, update, reading)
+            # Epochs do not cover schema writes.
+            tenant.versions_known_after = before.read_at
             self._publish(HeadResumed(tenant))
         else:
             version = tenant.schema_version
             tenant.move_to(reading, update)
             if version != tenant.schema_version:
-                tenant.before_schema = before
-                tenant.former_version = version
+                tenant.record_schema_change(version, before)
                 self._publish(SchemaChanged(tenant, version))
         if update.changes is None:
             # A gap. The log treats everything as changed until its rows have been read.

@@ -55,6 +55,7 @@ class TenantHead:
         setbacks: How often a timeline had lost commits without ending when this head was started.
         before_schema: The last reading at which another schema version was the latest, if this head has seen one.
         former_version: That version.
+        versions_known_after: The schema version of a reading up to this time is unknown.
     """
 
     name: str
@@ -75,6 +76,7 @@ class TenantHead:
     setbacks: int = 0
     before_schema: HeadReading | None = None
     former_version: str = ""
+    versions_known_after: float = -inf
 
     @property
     def is_due(self) -> bool:
@@ -105,9 +107,18 @@ class TenantHead:
         self.changed_at = self.reading.head.snapshot
         self.busy_until = self.reading.read_at + _BUSY_S
 
+    def record_schema_change(self, former_version: str, before: HeadReading) -> None:
+        """Record that the last head read has found a new schema version."""
+        if self.before_schema is not None:
+            self.versions_known_after = self.before_schema.read_at
+        self.before_schema = before
+        self.former_version = former_version
+
     def version_at(self, reading: HeadReading) -> str:
         """Return the schema version for a stale answer at the tenant's reading, or at an earlier one."""
-        return self.former_version if reading is self.before_schema else self.schema_version
+        # Earlier rows with a later schema could allow what no state ever did.
+        is_before = self.before_schema is not None and reading.read_at <= self.before_schema.read_at
+        return self.former_version if is_before and reading is not self.reading else self.schema_version
 
     def may_be_due(self, now: float) -> bool:
         """Return whether the next start or end may be due at ``now``, a time of this node's clock."""
@@ -130,6 +141,8 @@ class TenantHead:
 
     def accepts(self, reading: HeadReading, limit_s: float, now: float) -> bool:
         """Return whether an earlier reading is within the age ``limit_s``, and neither expired nor outdated."""
+        if reading.read_at <= self.versions_known_after:
+            return False
         snapshot = reading.head.snapshot
         return self.is_within(limit_s, now, reading) and not self.expiry_of(snapshot) and not self.is_outdated(snapshot)
 

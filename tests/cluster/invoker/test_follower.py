@@ -1,7 +1,7 @@
 """A node that accepts staleness keeps its tenants ready for an outage without any call."""
 
 import asyncio
-from contextlib import AsyncExitStack, contextmanager
+from contextlib import AsyncExitStack, contextmanager, nullcontext
 from unittest.mock import AsyncMock, patch
 
 import pytest
@@ -100,6 +100,20 @@ async def test_an_outage_before_a_schema_is_fetched_leaves_the_state_before_it(s
     await node.heads.read([])
     await follow(node)
     assert (node.stack.follower.missing_schemas, await viewed_in_outage(node)) == (0, [*NAMES[1:]])
+
+
+@pytest.mark.parametrize("schema_writes", [1, 2])
+async def test_the_rows_before_an_unread_change_are_not_used_with_a_later_schema(storage, node, schema_writes):
+    await storage.schemas.write("a", DENYING)
+    await follow(node)
+    await write(storage, *(f"doc:{n}#viewer@user:eve" for n in range(101)), deleted=[MEMBERSHIP], tenant="a")
+    await node.resolve("a")
+    for _ in range(schema_writes):
+        await storage.schemas.write("a", SCHEMA)
+        await node.resolve("a")
+    # Ann was removed before viewers got their permission back. A node remembers only one former version.
+    with pytest.raises(Unavailable) if schema_writes > 1 else nullcontext():
+        assert await viewed_in_outage(node) == [*NAMES[1:]]
 
 
 async def test_own_writes_show_in_an_outage_that_follows_at_once(storage, node):
