@@ -141,6 +141,8 @@ class SchemaCatalog:
             return
         digests = await self._stored_digests.ask([(each.tenant, each.version) for each in missing]) or ()
         for wanted, digest in zip(missing, digests, strict=True):
+            if digest is None:
+                continue
             key = wanted.tenant, wanted.version
             if digest in self._by_digest:
                 self._keep(key, wanted.incarnation, digest, self._by_digest[digest])

@@ -227,7 +227,7 @@ class Invoker:
         if results := await newest_answer(calls, self.resolver.heads, state_of=lambda each: each.state):
             return results
         results = await completed(here())
-        if owner is not None:
+        if owner is not None and not _is_bad_request(results):
             router.counts.unanswered += 1
         return results
 
@@ -276,8 +276,7 @@ class Invoker:
             # When a peer fails, all calls to it end at once. Yield, so that they don't block the event loop together.
             await give_way()
             results = await completed(here())
-            # A bad request fails on any node, so it does not count against the owner.
-            if not any(isinstance(each.outcome, REQUEST_ERRORS) for each in results.answers):
+            if not _is_bad_request(results):
                 router.counts.unanswered += 1
                 if left_s is not None and left_s < _RUSHED_S:
                     router.unanswered_rushed += 1
@@ -384,3 +383,8 @@ def checks_of_all(request: PermissionsRequest, plan: Plan) -> CheckRequest:
     questions = tuple(Question(request.entity, name, request.subject) for name in names)
     # In this RPC, the API's contract does not count the questions themselves as a level of depth.
     return CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)
+
+
+def _is_bad_request(results: CheckResults) -> bool:
+    """Return whether a request fails on any node, so that it does not count against its owner."""
+    return any(isinstance(each.outcome, REQUEST_ERRORS) for each in results.answers)
