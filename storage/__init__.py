@@ -8,7 +8,8 @@ later. The *head* is the newest snapshot, and the *horizon* the oldest that can 
 of a database, which a restart, failover or restore ends; an *epoch* is the number of a timeline. The *times* of a
 relationship are its optional start and end, and it is *pending* until its start is applied.
 
-    the interface   base.py, reads.py (reads at a snapshot), versions.py (row versions, for the tenant index)
+    the interface   base.py, reads.py (reads at a snapshot), versions.py (row versions, for the tenant index),
+                    lease.py (the read lease)
     the stores      postgres/ (shared by any number of nodes), sqlite/ (owned by one process)
 
 The other modules are what both stores share:

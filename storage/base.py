@@ -32,6 +32,7 @@ from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.undo import RowUndo, Undo
 from ringward.storage.atomic import Precondition
 from ringward.storage.key_scans import KeyScanner
+from ringward.storage.lease import LeaseStore
 from ringward.storage.reads import DataFilter, Page, PageRequest, SnapshotReader, TupleFilter
 from ringward.storage.versions import VersionReader
 
@@ -595,6 +596,9 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
     tenants: TenantStore
     bundles: BundleStore
     history: HistoryStore
+
+    lease: LeaseStore | None
+    """None if the store belongs to one process, which needs no read lease."""
 
     locks_stripes: bool
     """Whether writes of different stripes run side by side; see ``stripes.py``."""

@@ -12,6 +12,7 @@ from ringward.model.attributes import AttributeValue
 from ringward.model.snapshot import Epochs, Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.storage.encoding import decode_value, encode_value
+from ringward.storage.lease import NO_LEASE, ReadLease
 from ringward.storage.reads import GraphReader, TimedPair, TypedRelation
 
 TupleVersion = tuple[str, str, str, str, str, str, int, int]
@@ -200,6 +201,7 @@ class StoreHead(NamedTuple):
     lineage: str = ""
     losses: int = 0
     cursor: tuple[str, ...] = ()
+    lease: ReadLease = NO_LEASE
 
     def continues(self, previous: StoreHead) -> bool:
         """Return whether transaction ids mean the same as at the previous head."""

@@ -11,7 +11,8 @@ snapshot, and errors are never cached. Start at invoker.py, which has the steps 
     index/                       holds the data of tenants in memory
     results.py                   the results of checks, and the port to other nodes
     lookups.py, lookup_cache.py  lookups, list filters and Expand
-    follower.py                  keeps tenants current without calls, for outages of the writer
+    follower.py                  keeps tenants current without calls, for outages of the writer, and renews leased heads
+    commit_wait.py               delays acknowledgements until the read lease has run out
     own_writes.py                makes stale answers show the writes of this node
     warm_up.py                   fills the index and the cache of a node that joins
 """

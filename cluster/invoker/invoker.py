@@ -21,6 +21,7 @@ from functools import partial
 from typing import TypeVar
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key
+from ringward.cluster.invoker.commit_wait import CommitWait
 from ringward.cluster.invoker.evaluator import Evaluator, results_of, scope_for
 from ringward.cluster.invoker.lookups import Lookups
 from ringward.cluster.invoker.own_writes import OwnWrites
@@ -83,11 +84,13 @@ class Invoker:
         flights: Flights,
         evaluator: Evaluator,
         writes: OwnWrites,
+        commit_wait: CommitWait,
     ) -> None:
         self.resolver = resolver
         self.lookups = Lookups(evaluator, cache, mark=resolver.heads.database.mark, router=router)
         self.now = resolver.heads.now
         self.writing = partial(writes.writing, router=router)
+        self.commit_wait = commit_wait
         self.read_back = writes.read_back
         self.forget = resolver.catalog.forget
         self.head_needed = resolver.head_needed

@@ -28,6 +28,7 @@ from ringward.storage.base import (
 from ringward.storage.encoding import attribute_of
 from ringward.storage.history.erasure import SubjectEraser
 from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
+from ringward.storage.lease import LeaseStore
 from ringward.storage.postgres.admin.readiness import ensure_ready, open_connection
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.connection import PooledConnection
@@ -91,6 +92,7 @@ class PostgresStorage:
     """
 
     mark = 0
+    lease: LeaseStore | None = None
     locks_stripes = True
 
     def __init__(self, pools: Pools, settings: PostgresSettings, clock: Callable[[], float]) -> None:

@@ -30,6 +30,7 @@ from ringward.storage.base import (
 from ringward.storage.encoding import attribute_of
 from ringward.storage.history.erasure import SubjectEraser
 from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
+from ringward.storage.lease import LeaseStore
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, IdRange, Listing, Page, PageRequest, TupleFilter
 from ringward.storage.sqlite import changes, pages
 from ringward.storage.sqlite.catalog import SqliteBundles, SqliteSchemas, SqliteTenants
@@ -59,6 +60,7 @@ class SqliteStorage:
     Used from one event loop.
     """
 
+    lease: LeaseStore | None = None
     locks_stripes = False
 
     def __init__(

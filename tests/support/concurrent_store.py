@@ -42,6 +42,7 @@ class ConcurrentStore:
     """
 
     mark = 0
+    lease = None
 
     def __init__(self, chance: random.Random, *, max_changes: int = 1000) -> None:
         self._chance = chance

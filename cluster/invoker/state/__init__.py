@@ -9,6 +9,7 @@ database, and the *writer* is the database server that takes writes, unlike a re
     head_tracker.py       reads the head, once for all waiting calls, and follows each tenant's changes
     tenant_head.py        what the tracker knows about one tenant
     events.py             what it publishes to the index and other listeners
+    lease.py              how long a head stays exact under the read lease
     resumption.py         decides which tenants have survived a failover
     invalidation_log.py   records which entities those changes touched, for the caches
     outage.py             detects a lost writer, and probes it until it is back

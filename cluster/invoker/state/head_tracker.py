@@ -1,7 +1,7 @@
 """Reads the newest snapshot and applies the changes since the last read.
 
 This *head read* is the node's only proof of freshness. An exact answer shows every write acknowledged before its call
-arrived, so it needs a head read that began after that.
+arrived, so it needs a head read that began after that, or less than a read lease before it (``lease.py``).
 
 One read runs at a time, for all waiting calls of all tenants, and reports which tenants changed. A tenant is in one of
 three states, and each change of state is published as an event (``events.py``):
@@ -42,6 +42,7 @@ from ringward.cluster.invoker.state.events import (
     TenantBehind,
 )
 from ringward.cluster.invoker.state.invalidation_log import InvalidationLog, LogBudget
+from ringward.cluster.invoker.state.lease import LeaseTracker
 from ringward.cluster.invoker.state.outage import WriterOutage
 from ringward.cluster.invoker.state.resumption import has_lost_removal, surviving_reading
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
@@ -108,6 +109,7 @@ class HeadTracker:
     ) -> None:
         self.now = clock
         self.database = DatabaseId(mark, "")
+        self.lease = LeaseTracker()
         self.outage = WriterOutage()
         self.transitions = Transitions(lambda name: store.apply_due(name))  # noqa: PLW0108 - looked up when called
         self.store = store
@@ -277,8 +279,10 @@ class HeadTracker:
         # Take the time before the statement: only writes acknowledged before then are certain to be in the head.
         began_at = self.now()
         update = await self.store.read_head(previous, since, due)
-        took_s = self.now() - began_at
-        if previous is not None and _continues(update.head, previous):
+        ended_at = self.now()
+        is_continued = previous is not None and _continues(update.head, previous)
+        self.lease.record_read(update.head.lease, began_at=began_at, ended_at=ended_at, is_same_timeline=is_continued)
+        if is_continued:
             reading = self._advance(update, began_at)
             for name, of_tenant in update.tenants.items():
                 # A tracked tenant may have been detached since, and then has a copy of its reading.
@@ -291,7 +295,7 @@ class HeadTracker:
                 # that take turns would keep it going.
                 if not (is_first and self._last_reading(name)):
                     self._update(name, of_tenant, reading, None)
-        self.outage.record_read(took_s)
+        self.outage.record_read(ended_at - began_at)
 
     def _begin_timeline(self, update: StoreUpdate, began_at: float) -> HeadReading:
         """Suspend all tenants: after a restart, failover or restore, transaction ids may mean other writes."""
@@ -330,6 +334,7 @@ class HeadTracker:
         shared.head = head
         shared.read_at = began_at
         shared.time = update.time
+        shared.leased_until = began_at + self.lease.usable_s if self.lease.usable_s else -inf
         return shared
 
     def _detach(self, name: str, before: HeadReading) -> None:

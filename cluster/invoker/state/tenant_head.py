@@ -29,11 +29,13 @@ class HeadReading:
     Attributes:
         read_at: When that read began, by this node's clock.
         time: The database's Unix time during that read.
+        leased_until: The head shows every write that is acknowledged before then (``lease.py``).
     """
 
     head: StoreHead
     read_at: float
     time: float = 0.0
+    leased_until: float = -inf
 
 
 @dataclass(slots=True, eq=False)

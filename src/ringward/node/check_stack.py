@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from ringward.cluster.invoker.cache import AnswerCache
+from ringward.cluster.invoker.commit_wait import CommitWait
 from ringward.cluster.invoker.evaluator import Evaluator
 from ringward.cluster.invoker.follower import Follower
 from ringward.cluster.invoker.index.indexes import Indexes
@@ -35,6 +36,7 @@ class CheckStack:
     evaluator: Evaluator
     writes: OwnWrites
     follower: Follower
+    commit_wait: CommitWait
 
     @classmethod
     def over(
@@ -82,7 +84,8 @@ class CheckStack:
         accepts_staleness = settings.staleness != EXACT
         writes = OwnWrites(heads, catalog, indexes, reads_all_back=accepts_staleness)
         follower = Follower(heads, catalog, indexes, follows_tenants=accepts_staleness)
-        return cls(heads, catalog, resolver, indexes, cache, Flights(), evaluator, writes, follower)
+        commit_wait = CommitWait(heads, is_needed=storage.lease is not None)
+        return cls(heads, catalog, resolver, indexes, cache, Flights(), evaluator, writes, follower, commit_wait)
 
     def size_bytes(self) -> int:
         """Return the estimated memory of the index and the caches."""
@@ -101,4 +104,5 @@ class CheckStack:
             flights=self.flights,
             evaluator=self.evaluator,
             writes=self.writes,
+            commit_wait=self.commit_wait,
         )

@@ -1,0 +1,50 @@
+"""Delays an acknowledgement until no node can answer from a head that lacks the change (docs/adr/0036)."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.model.errors import AuthzError
+from ringward.storage.lease import MAX_LEASE_MS, outlast
+
+_MAX_WAIT_S = MAX_LEASE_MS / 1000
+
+
+class CommitWait:
+    """Waits out the read lease.
+
+    Args:
+        is_needed: False for a store that cannot have a lease.
+
+    Attributes:
+        now: The clock for ``wait``.
+    """
+
+    def __init__(self, heads: HeadTracker, *, is_needed: bool) -> None:
+        self.now = heads.now
+        self._heads = heads
+        self._is_needed = is_needed
+
+    async def wait(self, committed_by: float) -> None:
+        """Return once every exact answer, of any node, shows all that was committed up to a time.
+
+        It never fails, and returns at the latest when the longest possible lease has run out.
+
+        Args:
+            committed_by: A time, by ``now``, after the commit or the read that showed the change has returned.
+        """
+        if not self._is_needed:
+            return
+        lease = self._heads.lease
+        if lease.wait_s(committed_by) is None:
+            await self._read_wait(within_s=committed_by + _MAX_WAIT_S - self.now())
+        wait_s = lease.wait_s(committed_by)
+        await outlast(_MAX_WAIT_S if wait_s is None else wait_s, since=committed_by, clock=self.now)
+
+    async def _read_wait(self, *, within_s: float) -> None:
+        # The change is committed, so a failure here must not fail the call.
+        with suppress(AuthzError, TimeoutError):
+            async with asyncio.timeout(within_s):
+                await self._heads.read([])
