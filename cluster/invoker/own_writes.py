@@ -14,7 +14,8 @@ from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.results import REQUEST_ERRORS, peer_answer
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
-from ringward.cluster.invoker.state.state import Offer, PeerTerms, State
+from ringward.cluster.invoker.state.offers import Offer
+from ringward.cluster.invoker.state.state import PeerTerms, State
 from ringward.cluster.invoker.state.tenant_head import TenantHead
 from ringward.cluster.task_group import all_results
 from ringward.engine.schema_catalog import SchemaCatalog

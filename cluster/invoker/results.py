@@ -6,7 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Generator, Sequence
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
-from ringward.cluster.invoker.state.state import Offer, State
+from ringward.cluster.invoker.state.offers import Offer
+from ringward.cluster.invoker.state.state import State
 from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision, Reason
 from ringward.model.check import CheckAnswer, CheckRequest

@@ -5,6 +5,7 @@ through a snap token or a staleness bound (docs/design/consistency.md). The *hea
 database, and the *writer* is the database server that takes writes, unlike a replica. Start at state.py.
 
     state.py              the rules, as functions without I/O
+    offers.py             the terms on which a request is forwarded
     snapshot_resolver.py  does the reads that the rules ask for, and retries work at another state
     head_tracker.py       reads the head, once for all waiting calls, and follows each tenant's changes
     tenant_head.py        what the tracker knows about one tenant

@@ -11,19 +11,18 @@ from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.cluster.invoker.state.offers import Offer, offer_for
 from ringward.cluster.invoker.state.state import (
     ROW_USES,
     BatchHead,
     Known,
     Missing,
-    Offer,
     State,
     StateRequest,
     choose_state,
     head_for_batch,
     is_overtaken_by_outage,
     no_schema,
-    offer_for,
     replica_age_s,
     request_to_retry,
     skips_writer,

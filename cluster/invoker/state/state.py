@@ -12,7 +12,6 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import NamedTuple
 
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.model.check import value_class
 from ringward.model.current_call import EXACT, StalenessBound
@@ -136,24 +135,6 @@ class State:
     is_at_token: bool = False
 
 
-class Offer(NamedTuple):
-    """The terms on which a request is forwarded to its owner.
-
-    Attributes:
-        state: The state that this node has chosen; None if the owner chooses.
-        max_age_s: The greatest age that this node accepts for a state that the owner chooses.
-        same_as: An older state is accepted too if it covers this one, with the same schema version. It then shows all
-            that this node knows of the tenant.
-        has_fallback: Whether this node has lost the writer but can answer from memory, and need not wait long.
-    """
-
-    terms: PeerTerms
-    state: State | None
-    max_age_s: float = 0.0
-    same_as: State | None = None
-    has_fallback: bool = False
-
-
 class BatchHead(Enum):
     """The head that the calls of a batch need."""
 
@@ -264,61 +245,7 @@ def no_schema(tenant: str) -> NotFound:
     return NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
 
 
-# --- the rules of forwarding ---
-
-
-def offer_for(
-    wanted: StateRequest,
-    state: State | None,
-    heads: HeadTracker,
-    *,
-    is_in_memory: Callable[[TenantHead], object],
-    advances_tokens: bool,
-) -> Offer | None:
-    """Return the terms on which to forward a request; None if it must not be forwarded.
-
-    Args:
-        state: The state that this node has chosen; None if it cannot read the head.
-    """
-    if state is not None and not state.is_writer_lost:
-        # A token that no head confirms has no database for the owner to compare, so it is not forwarded.
-        if state.database is None:
-            return None
-        head = None if state.is_at_token else state.snapshot
-        bound = EXACT if state.age_s is None else wanted.bound
-        return Offer(PeerTerms(state.database, head, state.schema_version, bound), state)
-    tenant = heads.known(wanted.tenant)
-    written_at = heads.written_at(wanted.tenant)
-    # This node has acknowledged a write since its last head read. That write may have gone to a promoted standby,
-    # which the owner doesn't use yet.
-    if written_at >= heads.read_at:
-        return None
-    # The owner's state must be no older than one that this node can answer at from memory. Without such a state, it
-    # must at least show this node's last write.
-    own_age_s = state.age_s if state and state.database and tenant and is_in_memory(tenant) else None
-    terms = PeerTerms(heads.database, None, "", wanted.bound, advances_tokens)
-    if own_age_s is not None:
-        return Offer(terms, None, own_age_s, has_fallback=True)
-    # The tenant has no schema, as after its deletion. An owner that is behind must not answer from before that.
-    if tenant and not tenant.schema_version:
-        return Offer(terms, None, heads.now() - max(written_at, tenant.reading.read_at))
-    # The owner measures its age later than this node does. So by age alone, a head that it has read just after this
-    # node's write would seem too old. A write of times may change no row, and is not found in ``changed_at``.
-    same_as = None
-    if tenant and tenant.reading.read_at >= written_at and not tenant.has_times:
-        same_as = State(tenant.database, tenant.changed_at, wanted.schema_version or tenant.schema_version)
-    return Offer(terms, None, heads.now() - written_at, same_as)
-
-
-def state_of_answer(offer: Offer, reported: State | None) -> State | None:
-    """Return the state of an owner's answer, given the state that it reports; None if the offer doesn't accept it."""
-    if offer.state is not None:
-        return offer.state if reported is None else replace(offer.state, snapshot=reported.snapshot)
-    if reported is None or (reported.age_s or 0.0) <= offer.max_age_s:
-        return reported
-    own = offer.same_as
-    is_same = own and reported.snapshot.covers(own.snapshot) and reported.schema_version == own.schema_version
-    return reported if is_same else None
+# --- the rules of an owner ---
 
 
 def has_reached(tenant: TenantHead, terms: PeerTerms, snap_token: str) -> bool:

@@ -46,9 +46,10 @@ from ringward.cluster.invoker.routing.placement import Placement
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.routing.subject_spread import SubjectSpread
 from ringward.cluster.invoker.state import head_tracker, invalidation_log, outage
+from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.resumption import surviving_reading
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
-from ringward.cluster.invoker.state.state import Offer, State
+from ringward.cluster.invoker.state.state import State
 from ringward.cluster.member import Member
 from ringward.cluster.task_group import kept_running
 from ringward.engine.check import check as engine
