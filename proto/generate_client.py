@@ -26,6 +26,7 @@ from ringward.proto.ringward.v1 import (
     erasure_pb2,
     feed_pb2,
     insight_pb2,
+    lease_pb2,
     lookup_pb2,
     relationships_pb2,
 )
@@ -56,6 +57,7 @@ _METHODS: list[tuple[Any, str, str]] = [
     (changes_pb2, "Changes", "Delete"),
     (erasure_pb2, "Erasure", "Erase"),
     (insight_pb2, "Insight", "Explain"),
+    (lease_pb2, "Lease", "Wait"),
     (lookup_pb2, "Lookup", "Subjects"),
     (lookup_pb2, "Lookup", "Filter"),
 ]

@@ -12,6 +12,7 @@ from ringward.proto.ringward.v1 import (
     feed_pb2,
     insight_pb2,
     inspect_pb2,
+    lease_pb2,
     lookup_pb2,
     past_pb2,
     playground_pb2,
@@ -34,4 +35,5 @@ SERVICE_FILES = (
     playground_pb2.DESCRIPTOR,
     past_pb2.DESCRIPTOR,
     undo_pb2.DESCRIPTOR,
+    lease_pb2.DESCRIPTOR,
 )

@@ -49,20 +49,22 @@ class Asks(_message.Message):
     def __init__(self, first_id: _Optional[int] = ..., requests: _Optional[_Iterable[bytes]] = ..., options: _Optional[_Iterable[_Union[AskOptions, _Mapping[str, object]]]] = ..., cancellations: _Optional[_Iterable[int]] = ..., farewell: _Optional[bool] = ..., terms: _Optional[_Iterable[bytes]] = ..., terms_of_requests: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Terms(_message.Message):
-    __slots__ = ("database", "head", "schema_version", "max_staleness_s", "max_outage_staleness_s", "advances_tokens")
+    __slots__ = ("database", "head", "schema_version", "max_staleness_s", "max_outage_staleness_s", "advances_tokens", "accepts_lease")
     DATABASE_FIELD_NUMBER: _ClassVar[int]
     HEAD_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     MAX_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
     MAX_OUTAGE_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
     ADVANCES_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_LEASE_FIELD_NUMBER: _ClassVar[int]
     database: Database
     head: Snapshot
     schema_version: str
     max_staleness_s: float
     max_outage_staleness_s: float
     advances_tokens: bool
-    def __init__(self, database: _Optional[_Union[Database, _Mapping[str, object]]] = ..., head: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., advances_tokens: _Optional[bool] = ...) -> None: ...
+    accepts_lease: bool
+    def __init__(self, database: _Optional[_Union[Database, _Mapping[str, object]]] = ..., head: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., advances_tokens: _Optional[bool] = ..., accepts_lease: _Optional[bool] = ...) -> None: ...
 
 class Database(_message.Message):
     __slots__ = ("mark", "timeline")

@@ -1,4 +1,5 @@
 from ringward.proto.base.v1 import base_pb2 as _base_pb2
+from ringward.proto.ringward.v1 import lease_pb2 as _lease_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -94,7 +95,7 @@ class ClusterNode(_message.Message):
     def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., release: _Optional[str] = ..., share: _Optional[float] = ..., state: _Optional[str] = ..., problem: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping[str, object]]] = ...) -> None: ...
 
 class NodeLoad(_message.Message):
-    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes", "intervals", "memory_limit_bytes", "index_bytes", "busiest_tenants", "latest_calls", "warning", "unacknowledged_commits")
+    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes", "intervals", "memory_limit_bytes", "index_bytes", "busiest_tenants", "latest_calls", "warning", "unacknowledged_commits", "lease")
     HEALTH_FIELD_NUMBER: _ClassVar[int]
     UPTIME_S_FIELD_NUMBER: _ClassVar[int]
     BOUNDS_S_FIELD_NUMBER: _ClassVar[int]
@@ -114,6 +115,7 @@ class NodeLoad(_message.Message):
     LATEST_CALLS_FIELD_NUMBER: _ClassVar[int]
     WARNING_FIELD_NUMBER: _ClassVar[int]
     UNACKNOWLEDGED_COMMITS_FIELD_NUMBER: _ClassVar[int]
+    LEASE_FIELD_NUMBER: _ClassVar[int]
     health: str
     uptime_s: float
     bounds_s: _containers.RepeatedScalarFieldContainer[float]
@@ -133,7 +135,18 @@ class NodeLoad(_message.Message):
     latest_calls: _containers.RepeatedCompositeFieldContainer[LatestCall]
     warning: str
     unacknowledged_commits: int
-    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ..., intervals: _Optional[_Iterable[_Union[LoadInterval, _Mapping[str, object]]]] = ..., memory_limit_bytes: _Optional[int] = ..., index_bytes: _Optional[int] = ..., busiest_tenants: _Optional[_Union[BusiestTenants, _Mapping[str, object]]] = ..., latest_calls: _Optional[_Iterable[_Union[LatestCall, _Mapping[str, object]]]] = ..., warning: _Optional[str] = ..., unacknowledged_commits: _Optional[int] = ...) -> None: ...
+    lease: NodeLease
+    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ..., intervals: _Optional[_Iterable[_Union[LoadInterval, _Mapping[str, object]]]] = ..., memory_limit_bytes: _Optional[int] = ..., index_bytes: _Optional[int] = ..., busiest_tenants: _Optional[_Union[BusiestTenants, _Mapping[str, object]]] = ..., latest_calls: _Optional[_Iterable[_Union[LatestCall, _Mapping[str, object]]]] = ..., warning: _Optional[str] = ..., unacknowledged_commits: _Optional[int] = ..., lease: _Optional[_Union[NodeLease, _Mapping[str, object]]] = ...) -> None: ...
+
+class NodeLease(_message.Message):
+    __slots__ = ("stored", "needed_ms", "unfinished")
+    STORED_FIELD_NUMBER: _ClassVar[int]
+    NEEDED_MS_FIELD_NUMBER: _ClassVar[int]
+    UNFINISHED_FIELD_NUMBER: _ClassVar[int]
+    stored: _lease_pb2.StoredLease
+    needed_ms: int
+    unfinished: bool
+    def __init__(self, stored: _Optional[_Union[_lease_pb2.StoredLease, _Mapping[str, object]]] = ..., needed_ms: _Optional[int] = ..., unfinished: _Optional[bool] = ...) -> None: ...
 
 class LatestCall(_message.Message):
     __slots__ = ("kind", "outcome", "age_s", "cause")
@@ -148,7 +161,7 @@ class LatestCall(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., outcome: _Optional[str] = ..., age_s: _Optional[float] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class LoadInterval(_message.Message):
-    __slots__ = ("length_s", "calls", "checks", "errors", "refusals", "forwarded", "unanswered", "answered_for_peers", "cache_lookups", "cache_hits", "cpu_s", "memory_bytes", "outcomes", "slow_invalid_calls", "unanswered_rushed")
+    __slots__ = ("length_s", "calls", "checks", "errors", "refusals", "forwarded", "unanswered", "answered_for_peers", "cache_lookups", "cache_hits", "cpu_s", "memory_bytes", "outcomes", "slow_invalid_calls", "unanswered_rushed", "lease_calls", "lease_waits")
     class ErrorsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -185,6 +198,8 @@ class LoadInterval(_message.Message):
     OUTCOMES_FIELD_NUMBER: _ClassVar[int]
     SLOW_INVALID_CALLS_FIELD_NUMBER: _ClassVar[int]
     UNANSWERED_RUSHED_FIELD_NUMBER: _ClassVar[int]
+    LEASE_CALLS_FIELD_NUMBER: _ClassVar[int]
+    LEASE_WAITS_FIELD_NUMBER: _ClassVar[int]
     length_s: float
     calls: _containers.RepeatedScalarFieldContainer[int]
     checks: int
@@ -200,7 +215,9 @@ class LoadInterval(_message.Message):
     outcomes: _containers.MessageMap[str, CallOutcomes]
     slow_invalid_calls: int
     unanswered_rushed: int
-    def __init__(self, length_s: _Optional[float] = ..., calls: _Optional[_Iterable[int]] = ..., checks: _Optional[int] = ..., errors: _Optional[_Mapping[str, int]] = ..., refusals: _Optional[_Mapping[str, int]] = ..., forwarded: _Optional[int] = ..., unanswered: _Optional[int] = ..., answered_for_peers: _Optional[int] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., cpu_s: _Optional[float] = ..., memory_bytes: _Optional[int] = ..., outcomes: _Optional[_Mapping[str, CallOutcomes]] = ..., slow_invalid_calls: _Optional[int] = ..., unanswered_rushed: _Optional[int] = ...) -> None: ...
+    lease_calls: int
+    lease_waits: int
+    def __init__(self, length_s: _Optional[float] = ..., calls: _Optional[_Iterable[int]] = ..., checks: _Optional[int] = ..., errors: _Optional[_Mapping[str, int]] = ..., refusals: _Optional[_Mapping[str, int]] = ..., forwarded: _Optional[int] = ..., unanswered: _Optional[int] = ..., answered_for_peers: _Optional[int] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., cpu_s: _Optional[float] = ..., memory_bytes: _Optional[int] = ..., outcomes: _Optional[_Mapping[str, CallOutcomes]] = ..., slow_invalid_calls: _Optional[int] = ..., unanswered_rushed: _Optional[int] = ..., lease_calls: _Optional[int] = ..., lease_waits: _Optional[int] = ...) -> None: ...
 
 class CallOutcomes(_message.Message):
     __slots__ = ("ok", "failed", "refused", "invalid")

@@ -105,6 +105,7 @@ class LoadReporter:
             latest_calls=self._latest_calls(now.at_s, with_causes=scope.is_all),
             warning=self._health.warning,
             unacknowledged_commits=self._unacknowledged_commits(),
+            lease=pb.NodeLease(),
         )
         for _, name, loaded in heapq.nlargest(_MAX_TENANTS, held, key=lambda each: each[0]):
             is_loading = indexes.is_loading(name)

@@ -29,6 +29,7 @@ from ringward.api.rpc.commit_messages import CommitEncoder, CommitMessages
 from ringward.api.rpc.data import ChangesService, DataService
 from ringward.api.rpc.feed_options import FeedOptions
 from ringward.api.rpc.inspect import InspectService
+from ringward.api.rpc.lease import LeaseService
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.playground import PlaygroundService
 from ringward.api.rpc.relationships import RelationshipService
@@ -63,6 +64,7 @@ from ringward.node.overview.description import describe_single_node
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import opened_storage, storage_place, unacknowledged_commits, warning_about
 from ringward.node.transports import Transports
+from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterRequest
 from ringward.storage.base import Storage
 from ringward.telemetry.call_metrics import BulkCounts
 from ringward.telemetry.logs import LogTap
@@ -356,6 +358,7 @@ def _services(  # noqa: PLR0913 - the composition root
     relationships = RelationshipService(storage, invoker)
     explainer = Explainer(storage, invoker)
     present = PresentServices(permission, lookup, data, relationships, explainer)
+    describe = partial(inspect.describe_cluster, DescribeClusterRequest())
     budget = SendBudget()
     return Services.of(
         {
@@ -370,6 +373,7 @@ def _services(  # noqa: PLR0913 - the composition root
             "Bundles": BundleListService(storage.bundles),
             "Backup": BackupService(storage, invoker),
             "Inspect": inspect,
+            "Lease": LeaseService(storage.lease, invoker.commit_wait, describe=describe),
             "Erasure": erasure,
             "Past": PastService(Moments(storage, invoker), invoker, present),
             "Undo": UndoService(storage, invoker, retention_s=settings.database.history_retention_s),

@@ -20,12 +20,14 @@ class Requirement(NamedTuple):
         tenant_field: The field of the request that names its tenant; empty if there is none.
         is_public: Whether not even a token is needed.
         second_role: Needed in addition to ``role``.
+        needs_all_tenants: Whether the caller's tenants must be ``*``.
     """
 
     role: Role | None
     tenant_field: str = "tenant_id"
     is_public: bool = False
     second_role: Role | None = None
+    needs_all_tenants: bool = False
 
 
 _CHECK = Requirement(Role.CHECK)
@@ -35,6 +37,7 @@ _WRITE_SCHEMA = Requirement(Role.WRITE_SCHEMA)
 _INSIGHT = Requirement(Role.INSIGHT)
 _LIST_TENANTS = Requirement(Role.READ, "")  # the handlers list only the caller's tenants
 _AUTHZEN = Requirement(Role.CHECK, "")  # the tenant is in the path; api/rest/authzen/ checks it
+_ADMIN_OF_ALL = Requirement(Role.ADMIN, "", needs_all_tenants=True)
 _AUTHENTICATED = Requirement(None, "")
 _PUBLIC = Requirement(None, "", is_public=True)
 
@@ -93,6 +96,9 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Inspect/FindOwner": _INSIGHT,
     "/ringward.v1.Inspect/ValidateSchema": _READ,
     "/ringward.v1.Inspect/ListIds": _READ,
+    "/ringward.v1.Lease/Show": _ADMIN_OF_ALL,
+    "/ringward.v1.Lease/Set": _ADMIN_OF_ALL,
+    "/ringward.v1.Lease/Wait": _AUTHENTICATED,
     "/ringward.v1.Playground/Validate": Requirement(Role.READ, ""),  # touches no tenant
     "/access/v1/evaluation": _AUTHZEN,
     "/access/v1/evaluations": _AUTHZEN,
@@ -127,6 +133,10 @@ def authorize(caller: Caller, rpc: str) -> None:
         caller.require_role(requirement.role, rpc)
     if requirement.second_role is not None:
         caller.require_role(requirement.second_role, rpc)
+    if requirement.needs_all_tenants and not caller.tenants.is_all:
+        message = f"{rpc} needs the role '{requirement.role}' on all tenants ('*')"
+        message += f", and the caller {caller.name!r} has it only on some{caller.tenants_hint}"
+        raise PermissionDenied(message, tenants=caller.tenants.patterns)
 
 
 def is_public(name: str) -> bool:

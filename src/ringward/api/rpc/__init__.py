@@ -10,6 +10,7 @@ size.
     schema.py, tenancy.py, backup.py               schema versions, tenants, and their export and restore
     watch.py, commit_messages.py, feed_options.py  the streams of changes
     inspect.py, stored_orphans.py, playground.py   the cluster's state, drafts of schemas, validation files
+    lease.py                                       shows, changes and waits out the read lease
     pages.py, author.py                            paging, and the author of a change
 
 Start at permission.py for a check, or at data.py for a write.
