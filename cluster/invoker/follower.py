@@ -9,6 +9,9 @@ changed. So a tenant is at most two rounds old, and an idle node runs one statem
 
 If many tenants are behind, as after a failover, a round reads them in slices with pauses, since checks wait for each
 head read. Schemas are compiled in a second loop, so that a large one delays no round.
+
+With a read lease, the follower also *renews* the head while calls arrive (docs/adr/0036). A renewal is a round of one
+slice, and three of them fit into a lease. So even the head of a tenant that has changed is replaced before it runs out.
 """
 
 from __future__ import annotations
@@ -26,10 +29,13 @@ from ringward.cluster.invoker.state.events import (
     HeadEvent,
     HeadResumed,
     HeadStarted,
+    HeadSuspended,
+    RowsChanged,
     SchemaChanged,
     TenantBehind,
 )
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.cluster.invoker.state.lease import RENEWALS_PER_LEASE
 from ringward.cluster.invoker.state.tenant_head import TenantHead
 from ringward.engine.schema_catalog import SchemaCatalog, WantedVersion
 from ringward.model.errors import AuthzError
@@ -45,11 +51,13 @@ TENANTS_PER_SLICE = 100
 _PAUSE_FACTOR = 2  # the pause after a slice is this many times its duration, so that a busy database gets fewer
 _MAX_PAUSE_S = 0.2
 _NEW_PRIMARY_S = 3.0  # the pause before many tenants are read from a new primary
+_RENEWING_S = 3.0  # renewals end after such a period without a call
+_MIN_RENEWAL_S = 0.005  # so that a tiny lease is no busy loop
 _RECENT_S = 0.05  # a head read of a call that began this recently replaces that of a round
 
 
 class Follower:
-    """Reads the head in the background, while ``run`` is running.
+    """Reads the head in the background, while ``run`` or ``keep_renewing`` is running.
 
     Args:
         follows_tenants: If False, only the head is read, by which a node notices an outage or another database.
@@ -65,6 +73,8 @@ class Follower:
         self._uncompiled: dict[str, None] = {}  # the tenants whose latest schema may not be cached
         self._has_new_primary = False
         self._has_read = asyncio.Event()
+        self._changing: dict[str, None] = {}  # the tenants for the next renewal, oldest first
+        heads.subscribe(self._note_changing)
         if follows_tenants:
             heads.subscribe(self._on_event)
 
@@ -92,6 +102,19 @@ class Follower:
                     self._has_new_primary = False
                     # All nodes are reconnecting, and each connection plans its statements anew. Checks come first.
                     await asyncio.sleep(_NEW_PRIMARY_S)
+
+    async def keep_renewing(self) -> None:
+        """Renew the head whenever calls use the read lease, until cancelled."""
+        heads = self._heads
+        lease = heads.lease
+        while await lease.has_calls.wait():
+            lease.has_calls.clear()
+            until = heads.now() + _RENEWING_S
+            # If a lease ends before its read returns, renewals would only delay the reads of calls.
+            while heads.now() < until and lease.usable_s > lease.round_trip_s:
+                next_at = heads.now() + max(lease.usable_s / RENEWALS_PER_LEASE, _MIN_RENEWAL_S)
+                is_renewed = await self._renew()
+                await asyncio.sleep(next_at - heads.now() if is_renewed else ROUND_S)
 
     async def read_round(self) -> None:
         """Bring the tenants that are known to be behind to a new head; after a failure, the next round goes on."""
@@ -143,6 +166,29 @@ class Follower:
                 self._uncompiled[event.tenant.name] = None
                 # Otherwise the old versions of one tenant could evict the latest ones of idle tenants.
                 self._catalog.demote(event.tenant.name, event.former_version)
+
+    def _note_changing(self, event: HeadEvent) -> None:
+        match event:
+            case TenantBehind() | RowsChanged() if self._heads.lease.stored.lease_ms:
+                self._changing[event.tenant.name] = None
+            case HeadSuspended():
+                self._changing.pop(event.tenant.name, None)
+
+    async def _renew(self) -> bool:
+        """Read the head, with the changes of one slice of tenants; return whether that succeeded."""
+        heads = self._heads
+        names = [*islice(self._changing, TENANTS_PER_SLICE)]
+        try:
+            tenants = await heads.read_unless_lost(names)
+        except AuthzError:
+            # Calls get the same error, and report it.
+            return False
+        for tenant in tenants:
+            self._changing.pop(tenant.name, None)
+            # A busy tenant stays, at the end of the queue, so that the read that finds its next change also brings it.
+            if tenant.busy_until > heads.now() or heads.is_behind(tenant.name):
+                self._changing[tenant.name] = None
+        return not heads.outage.is_lost
 
     def _followed(self) -> Sequence[TenantHead]:
         return [each for each in self._heads.tenants if each.schema_version] if self.follows_tenants else ()

@@ -94,6 +94,7 @@ class Invoker:
         self.read_back = writes.read_back
         self.forget = resolver.catalog.forget
         self.head_needed = resolver.head_needed
+        self.revision = resolver.revision
         self.refresh = resolver.refresh
         self.plan = resolver.plan
         self.plan_for_write = resolver.plan_for_write
@@ -314,20 +315,9 @@ class Invoker:
         """Submit a check that is in no batch, and wait for its results."""
         return await completed(self.submit(request, self.now(), bound))
 
-    def revision(self, tenant: str, arrived: float) -> object | None:
-        """Return an object that is replaced whenever an answer for the tenant may change.
-
-        Returns None if the tenant's head was not read after ``arrived``, or if a start or an end is due.
-        """
-        known = self.resolver.heads.known(tenant)
-        if known is None or known.reading.read_at <= arrived or known.is_due:
-            return None
-        known.used_at = arrived
-        return known.revision
-
-    def count_replayed(self, requests: Sequence[CheckRequest]) -> None:
+    def count_replayed(self, requests: Sequence[CheckRequest], arrived: float) -> None:
         """Count requests whose responses were replayed because ``revision`` was unchanged."""
-        self.resolver.requests += len(requests)
+        self.resolver.count_replayed(requests, arrived)
         questions = sum([len(request.questions) for request in requests])
         self._cache.answers.asked += questions
         self._cache.answers.given += questions

@@ -41,6 +41,7 @@ def encode_terms(terms: PeerTerms) -> bytes:
         max_staleness_s=terms.bound.usual_s,
         max_outage_staleness_s=terms.bound.outage_s,
         advances_tokens=terms.advances_tokens,
+        accepts_lease=terms.accepts_lease,
     ).SerializeToString()
 
 
@@ -54,6 +55,7 @@ def decode_terms(raw: bytes) -> PeerTerms:
         terms.schema_version,
         StalenessBound(terms.max_staleness_s, terms.max_outage_staleness_s),
         terms.advances_tokens,
+        terms.accepts_lease,
     )
 
 

@@ -109,7 +109,7 @@ class FakePipeline:
     def revision(self, _tenant: str, arrived: float) -> object | None:
         return self.state if self._read_at > arrived else None
 
-    def count_replayed(self, requests: Sequence[CheckRequest]) -> None:
+    def count_replayed(self, requests: Sequence[CheckRequest], _arrived) -> None:
         self.replayed += [request.tenant for request in requests]
 
     async def _later(self, results: CheckResults, *, hangs: bool) -> CheckResults:

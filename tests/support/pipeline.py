@@ -42,6 +42,7 @@ class RecordingStore:
 
     def __init__(self, store):
         self.mark = store.mark
+        self.lease = store.lease
         self.calls = []
         self.locks = defaultdict(asyncio.Lock)
         self._store = store

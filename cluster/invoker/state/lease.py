@@ -13,6 +13,7 @@ A new timeline counts as a raise from 0, since a failover or a restore may have 
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
 from math import ceil, inf
 
@@ -36,6 +37,7 @@ class LeaseTracker:
         usable_s: How long the head of that read is exact; 0 without a lease.
         calls: The checks and lookups since the node started, while it had a usable lease.
         waited: How many of those waited for a head read all the same.
+        has_calls: Set by each of those calls, so that the follower renews the head.
     """
 
     def __init__(self) -> None:
@@ -43,6 +45,7 @@ class LeaseTracker:
         self.usable_s = 0.0
         self.calls = 0
         self.waited = 0
+        self.has_calls = asyncio.Event()
         self._read_at = -inf
         self._usable_from = inf  # reads that begin from then on get the whole stored lease
         self._durations_s: deque[float] = deque(maxlen=_TIMED_READS)
@@ -74,6 +77,12 @@ class LeaseTracker:
         self.stored = stored
         self._read_at = began_at
         self._durations_s.append(ended_at - began_at)
+
+    def record_call(self, *, has_waited: bool) -> None:
+        """Count a check or a lookup that arrived while the lease was usable."""
+        self.calls += 1
+        self.waited += has_waited
+        self.has_calls.set()
 
     def wait_s(self, committed_by: float) -> float | None:
         """Return the wait for what was committed up to a time; None if the last head read is too old to tell."""

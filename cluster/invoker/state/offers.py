@@ -52,7 +52,7 @@ def offer_for(
             return None
         head = None if state.is_at_token else state.snapshot
         bound = EXACT if state.age_s is None else wanted.bound
-        return Offer(PeerTerms(state.database, head, state.schema_version, bound), state)
+        return Offer(PeerTerms(state.database, head, state.schema_version, bound, accepts_lease=state.is_leased), state)
     tenant = heads.known(wanted.tenant)
     written_at = heads.written_at(wanted.tenant)
     # This node has acknowledged a write since its last head read. That write may have gone to a promoted standby,

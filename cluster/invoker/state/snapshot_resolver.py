@@ -1,12 +1,12 @@
 """Does the reads that ``state.py`` asks for, and runs work at the chosen state.
 
-``resolve_now`` is the fast path, which needs no read. ``run`` and ``answer`` read what is missing. They also retry the
-work at another state if its snapshot expires or the writer is lost.
+``resolve_now`` is the fast path, which needs no read, and the only one that uses the read lease. ``run`` and ``answer``
+read what is missing. They also retry the work at another state if its snapshot expires or the writer is lost.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
@@ -22,6 +22,7 @@ from ringward.cluster.invoker.state.state import (
     choose_state,
     head_for_batch,
     is_overtaken_by_outage,
+    lease_covers,
     no_schema,
     replica_age_s,
     request_to_retry,
@@ -30,6 +31,7 @@ from ringward.cluster.invoker.state.state import (
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import SchemaCatalog
+from ringward.model.check import CheckRequest
 from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost, set_writer_lost
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.model.snapshot import decode_snap_token
@@ -97,8 +99,11 @@ class SnapshotResolver:
 
     def head_needed(self, name: str, bound: StalenessBound) -> BatchHead:
         """Return which head a tenant's call with this bound needs now, and note if it accepts an older one."""
-        tenant = None if bound == EXACT else self.heads.known(name)
-        if tenant is not None:
+        if bound == EXACT and not self.heads.lease.usable_s:
+            # Each check comes here, so skip the lookup and the clock if they cannot matter.
+            return head_for_batch(bound, None, 0.0, has_peers=self.has_peers)
+        tenant = self.heads.known(name)
+        if tenant is not None and bound != EXACT:
             # From now on, writes to this tenant are read back before they are acknowledged (../own_writes.py).
             tenant.serves_stale = True
         return head_for_batch(bound, tenant, self.heads.now(), has_peers=self.has_peers)
@@ -114,10 +119,13 @@ class SnapshotResolver:
         needed = {self.head_needed(name, bound) for name in names}
         if BatchHead.KNOWN in needed:
             return
+        began_at = self.heads.now()
         if needed == {BatchHead.FRESH}:
-            await self.heads.read([*names])
+            tenants = await self.heads.read([*names])
         else:
-            await self.heads.read_unless_lost([*names], accepts_stale=BatchHead.FRESH_OR_KNOWN in needed)
+            tenants = await self.heads.read_unless_lost([*names], accepts_stale=BatchHead.FRESH_OR_KNOWN in needed)
+        for tenant in tenants:
+            tenant.awaited_at = began_at
 
     def resolve_now(self, wanted: StateRequest, arrived: float | None) -> ResolvedRequest | None:
         """Return the resolved request; None if resolving it needs a read or a schema that is not compiled yet.
@@ -127,18 +135,45 @@ class SnapshotResolver:
         Args:
             arrived: As for ``run``.
         """
-        if (tenant := self.heads.known(wanted.tenant)) is None:
-            return None
+        tenant = self.heads.known(wanted.tenant)
         # Only a read that began after the call arrived is certain to show all writes acknowledged before it.
-        known = self._known(wanted, tenant, arrived is not None and tenant.reading.read_at > arrived)
-        state = choose_state(wanted, known, advances_tokens=self.advances_tokens)
-        if not isinstance(state, State):
+        is_fresh = tenant is not None and arrived is not None and tenant.reading.read_at > arrived
+        lease = self.heads.lease
+        is_leased = self._is_leased(tenant, arrived) if lease.usable_s and tenant else False
+        resolved = None
+        if tenant is not None:
+            known = self._known(wanted, tenant, is_fresh, is_leased)
+            state = choose_state(wanted, known, advances_tokens=self.advances_tokens)
+            if isinstance(state, State):
+                plan = self.catalog.peek(wanted.tenant, state.schema_version, tenant.log)
+                resolved = ResolvedRequest(state, plan, tenant) if plan else None
+        if resolved is not None:
+            self._count(wanted, resolved.state, tenant)
+        if lease.usable_s:
+            lease.record_call(has_waited=resolved is None or _has_waited(tenant, arrived))
+        return resolved
+
+    def revision(self, name: str, arrived: float) -> object | None:
+        """Return an object that is replaced whenever an answer for the tenant may change.
+
+        Returns None if the tenant's head is neither fresh nor leased, or if a start or an end is due.
+        """
+        tenant = self.heads.known(name)
+        if (
+            tenant is None
+            or tenant.is_due
+            or not (tenant.reading.read_at > arrived or self._is_leased(tenant, arrived))
+        ):
             return None
-        plan = self.catalog.peek(wanted.tenant, state.schema_version, tenant.log)
-        if not plan:
-            return None
-        self._count(wanted, state, tenant)
-        return ResolvedRequest(state, plan, tenant)
+        tenant.used_at = arrived
+        return tenant.revision
+
+    def count_replayed(self, requests: Sequence[CheckRequest], arrived: float) -> None:
+        """Count requests whose responses were replayed because ``revision`` was unchanged."""
+        self.requests += len(requests)
+        if self.heads.lease.usable_s:
+            for request in requests:
+                self.heads.lease.record_call(has_waited=_has_waited(self.heads.known(request.tenant), arrived))
 
     async def resolve(self, wanted: StateRequest) -> ResolvedRequest:
         """Return the resolved request, reading whatever that needs.
@@ -146,6 +181,11 @@ class SnapshotResolver:
         Raises as ``choose_state`` and the store.
         """
         return await self._with_plan(wanted, *await self._choose(wanted, None))
+
+    async def answer_lookup(self, wanted: StateRequest, work: Work[T], arrived: float | None = None) -> T:
+        """Do as ``answer`` does, for a call that the read lease may serve as it serves a check."""
+        first = self.resolve_now(wanted, arrived) if self.heads.lease.usable_s else None
+        return await self.answer(wanted, work, arrived, first)
 
     async def answer(self, wanted: StateRequest, work: Work[T], arrived: float | None = None, first: First = None) -> T:
         """Do as ``run`` does, for work that needs the schema's plan."""
@@ -170,7 +210,7 @@ class SnapshotResolver:
         heads = self.heads
         outage = self.heads.outage
         state = None
-        if arrived is None and wanted.is_decided:
+        if arrived is None and wanted.is_decided and not (first and first.state.is_leased):
             # The called node's state was accepted without a head read. Before reading rows at it, confirm that the
             # store has not become another database, in which the same snapshot would mean other rows.
             arrived = heads.now()
@@ -264,18 +304,24 @@ class SnapshotResolver:
                     tenant = read[0] if read else heads.known(name)
                     is_fresh = bool(read)
 
-    def _known(self, wanted: StateRequest, tenant: TenantHead | None, is_fresh: bool) -> Known:
+    def _is_leased(self, tenant: TenantHead, arrived: float | None) -> bool:
+        now = self.heads.now()
+        # In an outage, the rules of an outage apply at once, so that no call waits for rows from the writer.
+        return not self.heads.outage.is_lost and lease_covers(tenant, arrived=arrived or now, now=now)
+
+    def _known(self, wanted: StateRequest, tenant: TenantHead | None, is_fresh: bool, is_leased: bool = False) -> Known:
         """Collect what the rules need to know for a request."""
         heads = self.heads
         # The usual case. With a fresh head, only forwarded calls depend on the clock, an outage or the replica.
-        if is_fresh and wanted.terms is None:
+        if is_fresh and wanted.terms is None and not is_leased:
             return Known(heads.database, tenant, is_fresh)
         is_lost = heads.outage.is_lost
         age_s = tenant and replica_age_s(wanted, tenant, is_writer_lost=is_lost, is_in_memory=self.is_in_memory)
         earlier = self._earlier_reading(wanted, tenant, age_s) if tenant and age_s else None
         if is_lost and tenant and not earlier:
             earlier = self._before_missing_schema(wanted, tenant)
-        return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, earlier)
+        # A call that accepts the replica's state keeps its reads there, with or without a lease.
+        return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, earlier, is_leased and not earlier)
 
     def _before_missing_schema(self, wanted: StateRequest, tenant: TenantHead) -> HeadReading | None:
         """Return the reading before the latest schema, if the writer was lost before that schema could be fetched."""
@@ -330,3 +376,8 @@ def latest_version(tenant: str, head: Head | TenantHead) -> str:
     if not head.schema_version:
         raise no_schema(tenant)
     return head.schema_version
+
+
+def _has_waited(tenant: TenantHead | None, arrived: float | None) -> bool:
+    """Return whether a call's batch has waited for the tenant's head."""
+    return tenant is not None and arrived is not None and tenant.awaited_at >= arrived

@@ -1,6 +1,6 @@
 """Chooses the state at which a request is answered: database, snapshot and schema version.
 
-This module holds all rules about snap tokens, staleness, starts and ends, erasure and forwarding
+This module holds all rules about snap tokens, staleness, the read lease, starts and ends, erasure and forwarded calls
 (docs/design/consistency.md). It does no I/O: ``snapshot_resolver.py`` does the read that ``choose_state`` names, and
 calls it again. ``tests/cluster/invoker/state/test_state.py`` has the rules as tables.
 """
@@ -17,6 +17,7 @@ from ringward.model.check import value_class
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, NotFound, SnapshotExpired, Unavailable
 from ringward.model.snapshot import LOST, DatabaseId, Snapshot, is_of_permify, is_of_store, parse_snap_token
+from ringward.storage.lease import CLOCK_MARGIN
 
 
 class TokenUse(Enum):
@@ -52,6 +53,7 @@ class PeerTerms(NamedTuple):
         head: The snapshot to answer at; None for that of the request's token.
         schema_version: Empty if the called node cannot read the head. The owner then chooses the state, by that node's
             ``bound`` and ``advances_tokens``.
+        accepts_lease: Whether the owner may use a leased head of its own that is earlier than ``head``.
     """
 
     database: DatabaseId
@@ -59,6 +61,7 @@ class PeerTerms(NamedTuple):
     schema_version: str
     bound: StalenessBound = EXACT
     advances_tokens: bool = False
+    accepts_lease: bool = False
 
 
 @value_class
@@ -98,6 +101,8 @@ class Known:
     Attributes:
         is_fresh: Whether the tenant's head was read after the call arrived.
         earlier: A reading before the tenant's, to use because the replica or memory can answer only at that one.
+        is_leased: The result of ``lease_covers`` at the first attempt of a check or a lookup; False for all else.
+            Such a head answers as a fresh one does. But it proves no absence, so it never justifies a refusal.
         head_error: The error of the request's head read, if that failed.
         has_times: The result of the read for ``Missing.TIMES``; None before that read.
         has_waited: Whether the request has waited for ``Missing.TRANSITION``.
@@ -109,6 +114,7 @@ class Known:
     now: float = 0.0
     is_writer_lost: bool = False
     earlier: HeadReading | None = None
+    is_leased: bool = False
     head_error: Unavailable | None = None
     has_times: bool | None = None
     has_waited: bool = False
@@ -124,6 +130,7 @@ class State:
         age_s: The age of the head; None unless an older head was accepted.
         is_writer_lost: If set, no read of the call should wait for the writer.
         is_at_token: Whether the snapshot is that of the call's token.
+        is_leased: Whether the read lease covers the call, so that its owner need not read the head either.
     """
 
     database: DatabaseId | None
@@ -133,6 +140,7 @@ class State:
     age_s: float | None = None
     is_writer_lost: bool = False
     is_at_token: bool = False
+    is_leased: bool = False
 
 
 class BatchHead(Enum):
@@ -154,13 +162,19 @@ class Missing(Enum):
     ALL_TRANSITIONS = auto()  # see ``HeadTracker.without_due``
 
 
+def lease_covers(tenant: TenantHead, *, arrived: float, now: float) -> bool:
+    """Return whether the read lease makes a tenant's head exact for a call."""
+    # No acknowledgement waits for a start or an end, which takes effect at its time.
+    return arrived < tenant.reading.leased_until and not tenant.may_be_due(now, CLOCK_MARGIN)
+
+
 def head_for_batch(bound: StalenessBound, tenant: TenantHead | None, now: float, *, has_peers: bool) -> BatchHead:
     """Return which head a batch of calls with one staleness bound needs.
 
     Args:
-        tenant: The tenant of the calls, if they accept an older head and one is known.
+        tenant: The tenant of the calls, if a head of it is known.
     """
-    if tenant and tenant.is_within(bound.usual_s, now):
+    if tenant and (lease_covers(tenant, arrived=now, now=now) or tenant.is_within(bound.usual_s, now)):
         return BatchHead.KNOWN
     if tenant and tenant.is_within(bound.outage_s, now):
         return BatchHead.FRESH_OR_KNOWN
@@ -259,6 +273,8 @@ def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | M
     """Return the state for a request whose called node has decided it, or what must be read first."""
     tenant = known.tenant
     version = terms.schema_version
+    if tenant and known.is_leased and _accepts_leased_head(wanted, terms, tenant):
+        return State(tenant.database, tenant.reading.head.snapshot, version, is_leased=True)
     if tenant is None or known.is_writer_lost or not has_reached(tenant, terms, wanted.snap_token):
         # The called node may just have read the head later, so refuse only after a fresh read.
         if known.is_fresh:
@@ -272,7 +288,18 @@ def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | M
         return State(tenant.database, tenant.reading.head.snapshot, version)
     if expiry := tenant.expiry_of(snapshot):
         raise SnapshotExpired(expiry)
-    return State(tenant.database, snapshot, version, is_at_token=terms.head is None)
+    return State(tenant.database, snapshot, version, is_at_token=terms.head is None, is_leased=known.is_leased)
+
+
+def _accepts_leased_head(wanted: StateRequest, terms: PeerTerms, tenant: TenantHead) -> bool:
+    """Return whether an owner's leased head will do, even if it is behind that of the called node."""
+    if not terms.accepts_lease or (wanted.schema_version or tenant.schema_version) != terms.schema_version:
+        return False
+    if not wanted.snap_token:
+        return True
+    # A token may come from a read that showed a write before it was acknowledged.
+    token, is_ours = parse_snap_token(wanted.snap_token, terms.database.mark)
+    return not is_ours or tenant.reading.head.includes(token)
 
 
 # --- the rules of heads and tokens ---
@@ -282,9 +309,10 @@ def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = Fa
     """Return the state at the tenant's head, or what must be read first."""
     tenant = known.tenant
     is_lost = known.is_writer_lost
-    if tenant is None or not (known.is_fresh or tenant.is_within(wanted.bound.limit_s(is_lost), known.now)):
+    is_exact = known.is_fresh or known.is_leased
+    if tenant is None or not (is_exact or tenant.is_within(wanted.bound.limit_s(is_lost), known.now)):
         return _missing_head(wanted, known)
-    if not known.is_fresh:
+    if not is_exact:
         reading = known.earlier or tenant.reading
         version = wanted.schema_version or tenant.version_at(reading)
         age_s = known.now - reading.read_at
@@ -299,7 +327,7 @@ def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = Fa
             return Missing.TRANSITION
         # The transition is late. With a time in the snapshot, the store shows due starts and ends as if applied.
         snapshot = snapshot._replace(time=int(tenant.reading.time))
-    return State(tenant.database, snapshot, version, is_token_replaced)
+    return State(tenant.database, snapshot, version, is_token_replaced, is_leased=known.is_leased)
 
 
 def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State | Missing:
@@ -321,6 +349,8 @@ def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State |
         return _at_head(wanted, known, is_token_replaced=kind is not TokenKind.VALID)
     # The remaining calls need the token's own data, so the head is no substitute.
     if kind is TokenKind.EXPIRED and tenant:
+        if not known.is_fresh:
+            return _missing_head(wanted, known)
         raise SnapshotExpired(tenant.expiry_of(token))
     error: type[AuthzError]
     if kind is TokenKind.LOST:
@@ -345,8 +375,9 @@ def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Sn
     token, is_ours = parse_snap_token(wanted.snap_token, mark)
     if not (is_ours or (wanted.use is TokenUse.PAST and is_of_store(wanted.snap_token, mark, accepts_short=True))):
         return token, TokenKind.FOREIGN
-    # An older head cannot judge the token, which may come from a timeline that began after that head.
-    if tenant is None or not known.is_fresh:
+    # An older head cannot judge the token, which may come from a timeline that began after that head. A leased
+    # head can if it includes the token. If it doesn't, the token's write may just not be acknowledged yet.
+    if tenant is None or not (known.is_fresh or (known.is_leased and tenant.reading.head.includes(token))):
         return token, TokenKind.UNCONFIRMED
     head = tenant.reading.head
     if not head.includes(token):

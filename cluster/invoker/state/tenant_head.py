@@ -50,6 +50,7 @@ class TenantHead:
         deleted_by: See ``TenantUpdate``.
         revision: Replaced whenever an answer may change.
         written_at: The commit time of the last write that this node acknowledged.
+        awaited_at: When a batch last began to wait for its head.
         serves_stale: Whether any call has accepted an older head.
         busy_until: The tenant changed recently, so until then a read asks for its changes in its first statement.
         due_at: See ``TenantUpdate``.
@@ -70,6 +71,7 @@ class TenantHead:
     log: InvalidationLog = field(default_factory=InvalidationLog)
     revision: object = field(default_factory=object)
     written_at: float = -inf
+    awaited_at: float = -inf
     serves_stale: bool = False
     busy_until: float = -inf
     due_at: float = inf
@@ -122,9 +124,9 @@ class TenantHead:
         is_before = self.before_schema is not None and reading.read_at <= self.before_schema.read_at
         return self.former_version if is_before and reading is not self.reading else self.schema_version
 
-    def may_be_due(self, now: float) -> bool:
+    def may_be_due(self, now: float, drift: float = _CLOCK_DRIFT) -> bool:
         """Return whether the next start or end may be due at ``now``, a time of this node's clock."""
-        return self.due_at <= self.reading.time + (now - self.reading.read_at) * _CLOCK_DRIFT
+        return self.due_at <= self.reading.time + (now - self.reading.read_at) * drift
 
     def is_within(self, limit_s: float, now: float, reading: HeadReading | None = None) -> bool:
         """Return whether a call that accepts the age ``limit_s`` may use the head, or the given earlier reading."""

@@ -10,8 +10,8 @@ A batch runs for a few milliseconds. Each call that is left then goes into the b
 tenant, with tight deadlines or without. Later calls of that flow queue behind it. The tenants of the backlogs take
 turns, so a tenant with few calls never waits behind another's many.
 
-Calls that accept an older head are batched by their bound, and by the head that they need: a tenant whose known head is
-recent enough must not wait for another tenant's read, which hangs in an outage. The invoker still combines the reads.
+With a read lease or a staleness bound, a known head may do. So calls are batched by their bound, and by the head that
+they need: they must not wait for another tenant's read, which hangs in an outage. The invoker still combines the reads.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ import structlog
 from ringward.api.headers import staleness_bound
 from ringward.api.limits.overload import NOTED_WAIT_S, FlowKey, flow_key
 from ringward.model import turns
-from ringward.model.current_call import EXACT, StalenessBound, current_call, time_left_s
+from ringward.model.current_call import StalenessBound, current_call, time_left_s
 from ringward.model.turns import as_check, give_way, note_checks
 from ringward.telemetry.spans import Span, current_span, set_span
 
@@ -40,8 +40,6 @@ T = TypeVar("T")
 
 _Lane = tuple[StalenessBound, Hashable]
 """A bound and the head that is needed. The batches of a lane run one after the other."""
-
-_EXACT_LANE = (EXACT, None)
 
 
 class HeadRefresher(Protocol):
@@ -159,7 +157,7 @@ class CheckBatches:
 
     def lane_of(self, tenant: str, bound: StalenessBound) -> _Lane:
         """Return a value that is equal for the calls that may share a batch now."""
-        return _EXACT_LANE if bound == EXACT else (bound, self._heads.head_needed(tenant, bound))
+        return bound, self._heads.head_needed(tenant, bound)
 
     def join(self, entry: BatchEntry, tenants: tuple[str] | list[str], bound: StalenessBound) -> Batch:
         """Add an entry to the next batch of its lane, and return that batch.

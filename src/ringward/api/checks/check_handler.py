@@ -46,13 +46,13 @@ class CheckPipeline(Protocol):
         Raises AuthzError.
         """
 
-    def revision(self, tenant: str, arrived: float) -> object | None:
+    def revision(self, tenant: str, arrived: float, /) -> object | None:
         """Return an object that is replaced whenever an answer of the tenant may change.
 
-        Returns None if no head was read after ``arrived``.
+        Returns None if no head is exact for a call that arrived then.
         """
 
-    def count_replayed(self, requests: Sequence[CheckRequest]) -> None:
+    def count_replayed(self, requests: Sequence[CheckRequest], arrived: float) -> None:
         """Count requests whose responses were replayed."""
 
 

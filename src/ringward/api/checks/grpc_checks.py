@@ -29,7 +29,7 @@ from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS,
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import EXACT, CurrentCall, StalenessBound, note_origin, set_call
+from ringward.model.current_call import CurrentCall, StalenessBound, note_origin, set_call
 from ringward.model.errors import InvalidRequest, PermissionDenied
 from ringward.transport.calls import Metadata
 from ringward.transport.native_calls import NativeCall
@@ -116,7 +116,7 @@ class GrpcChecks:
                 must_see_each = self.route.records.must_see_each(calls, count)
                 # Admit last: it takes slots and tokens, which the calls would take again one by one.
                 if not must_see_each and admission.admit_all(count):
-                    for group in [parts] if bound == EXACT else self._by_lane(parts, bound):
+                    for group in [parts] if len(parts) == 1 else self._by_lane(parts, bound):
                         self.transport.groups.add(_ReplayedCalls(self, group, bound=bound, caller=caller))
                     return
         for part in parts:
@@ -264,7 +264,7 @@ class _ReplayedCalls:
                 self._record.answered(len(requests), by_tenant)
             else:
                 Context().run(self._end_late, requests, by_tenant)
-            pipeline.count_replayed(requests)
+            pipeline.count_replayed(requests, arrived)
 
     def _replay_recorded(
         self, calls: native.KnownCalls, revision: object | None, recorder: CheckRecorder

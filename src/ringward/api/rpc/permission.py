@@ -264,7 +264,7 @@ class PermissionService:
             note_state(at.state)
             return first, found
 
-        first, rest = await self._invoker.resolver.answer(state_request(wanted, staleness_bound()), begin)
+        first, rest = await self._invoker.resolver.answer_lookup(state_request(wanted, staleness_bound()), begin)
         async with aclosing(rest):
             if first is not None:
                 yield PermissionLookupEntityStreamResponse(entity_id=first[0], continuous_token=first[1])
@@ -311,7 +311,7 @@ class PermissionService:
             return checks, results
 
         with as_check(request.tenant):
-            return await self._invoker.resolver.answer(wanted, decided)
+            return await self._invoker.resolver.answer_lookup(wanted, decided)
 
     async def _recorded_permissions(self, request: PermissionsRequest) -> AnsweredChecks:
         """Run ``_permissions``, and write the outcome to the decision log if there is one."""

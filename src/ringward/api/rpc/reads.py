@@ -74,7 +74,8 @@ class ReadHandler(Generic[R, M]):
 
     async def answer(self, request: R, bound: StalenessBound, terms: PeerTerms | None = None) -> tuple[M, State]:
         """Answer on this node."""
-        return await self.invoker.resolver.answer(state_request(request, bound, terms), partial(self._work, request))
+        wanted = state_request(request, bound, terms)
+        return await self.invoker.resolver.answer_lookup(wanted, partial(self._work, request))
 
     async def _forward(self, forwarder: Forwarder, holder: str, request: R, bound: StalenessBound) -> tuple[M, State]:
         resolver = self.invoker.resolver
@@ -94,7 +95,7 @@ class ReadHandler(Generic[R, M]):
             calls = (call(each, None) for each in self.invoker.peers_in_outage(holder, wanted, asked.context))
             answer = await newest_answer(calls, resolver.heads, state_of=lambda each: each[1])
             return answer or await self.answer(request, bound)
-        return await resolver.answer(
+        return await resolver.answer_lookup(
             wanted, lambda at: PendingResult(partial(self._work, request, at), call(holder, at.state)), arrived=arrived
         )
 

@@ -56,9 +56,13 @@ OF_REQUEST = {
     "at-25": {"terms": PeerTerms(DATABASE, at(25), "v1")},
     "other-schema": {"terms": PeerTerms(DATABASE, at(15), "v0")},
     "other-timeline": {"terms": PeerTerms(DatabaseId(7, "b"), at(15), "v1")},
+    "any-exact": {"terms": PeerTerms(DATABASE, at(25), "v1", accepts_lease=True)},
+    "any-exact-v2": {"terms": PeerTerms(DATABASE, at(25), "v2", accepts_lease=True)},
+    "any-exact-b": {"terms": PeerTerms(DatabaseId(7, "b"), at(25), "v1", accepts_lease=True)},
     "owner-chooses": {"terms": PeerTerms(DATABASE, None, "", advances_tokens=True)},
 } | {name: {"snap_token": token} for name, token in TOKENS.items()}
 OF_NODE = {
+    "leased": {"is_leased": True},
     "fresh": {"is_fresh": True},
     "unknown": {"tenant": None},
     "outage": {"is_writer_lost": True},
@@ -102,6 +106,19 @@ bound,token               read:HEAD           read:HEAD           unconfirmed   
 unknown,token,no-times    read:HEAD           read:HEAD           unconfirmed         unconfirmed
 token,times               read:HEAD           read:HEAD           unconfirmed         read:HEAD
 """
+WITH_A_LEASED_HEAD = """
+                          QUESTION  ADVANCING AT_LEAST  FURTHER_PAGE
+leased                    head      head      head      head
+leased,bound              head      head      head      head
+leased,no-schema          read:HEAD read:HEAD read:HEAD read:HEAD
+leased,token              token     head      head      token
+leased,token,ended        replaced  head      head      replaced
+leased,token,erased       replaced  head      head      read:HEAD
+leased,ahead              read:HEAD read:HEAD read:HEAD read:HEAD
+leased,ahead,version      read:HEAD read:HEAD read:HEAD read:HEAD
+leased,lost               read:HEAD read:HEAD read:HEAD read:HEAD
+leased,permify            replaced  replaced  replaced  invalid
+"""
 IN_AN_OUTAGE = """
                                     QUESTION    ADVANCING   AT_LEAST    PAST        CURRENT_ROWS
 outage                              read:HEAD   read:HEAD   read:HEAD   read:HEAD   read:HEAD
@@ -131,6 +148,14 @@ at-25,fresh                   unavailable         unavailable
 at-15,outage                  unavailable         unavailable
 other-timeline                read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
 other-timeline,fresh          unavailable         unavailable
+any-exact,leased              head                head
+any-exact,leased,token        head                head
+any-exact,leased,permify      head                head
+any-exact                     read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
+any-exact,leased,ahead        read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
+any-exact-v2,leased           read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
+any-exact-b,leased            read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
+at-25,leased                  read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
 owner-chooses,fresh,token     head                head
 fresh,token,store-refused     replaced            replaced
 fresh,due                     read:TRANSITION     read:TRANSITION
@@ -169,7 +194,8 @@ def outcome_of(facts, use):
 
 
 @pytest.mark.parametrize(
-    ("facts", "outcomes"), [*rows_of(WITH_A_FRESH_HEAD, WITH_AN_OLDER_HEAD, IN_AN_OUTAGE, FORWARDED_AND_RETRIED)]
+    ("facts", "outcomes"),
+    [*rows_of(WITH_A_FRESH_HEAD, WITH_AN_OLDER_HEAD, WITH_A_LEASED_HEAD, IN_AN_OUTAGE, FORWARDED_AND_RETRIED)],
 )
 def test_the_state_of_a_request(facts, outcomes):
     assert {use: outcome_of(facts, use) for use in outcomes} == outcomes
