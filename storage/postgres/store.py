@@ -53,6 +53,7 @@ from ringward.storage.postgres.write.collection import Collector
 from ringward.storage.postgres.write.decisions import PostgresDecisions
 from ringward.storage.postgres.write.groups import GroupCommitter
 from ringward.storage.postgres.write.history import PostgresHistory
+from ringward.storage.postgres.write.lease import PostgresLease
 from ringward.storage.postgres.write.scans import PostgresRunner
 from ringward.storage.postgres.write.schedule import PostgresSchedule
 from ringward.storage.postgres.write.writer import PostgresWriter
@@ -92,7 +93,6 @@ class PostgresStorage:
     """
 
     mark = 0
-    lease: LeaseStore | None = None
     locks_stripes = True
 
     def __init__(self, pools: Pools, settings: PostgresSettings, clock: Callable[[], float]) -> None:
@@ -117,6 +117,7 @@ class PostgresStorage:
         self.tenants: TenantStore = PostgresTenants(pools, heads, writer)
         self.bundles: BundleStore = PostgresBundles(pools, heads, writer)
         self.history: HistoryStore = PostgresHistory(pools.writer, self._runner)
+        self.lease: LeaseStore | None = PostgresLease(heads, writer)
         self.decisions = PostgresDecisions(pools.writer)
 
         self.head = heads.read

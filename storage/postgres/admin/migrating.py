@@ -4,8 +4,8 @@ All steps of one call run in one transaction, which holds an advisory lock from 
 start at once, one migrates, and the others wait and find it done. A step that fails leaves everything as it was before
 the first one. And behind pgbouncer in transaction mode the lock stays with the connection that does the work.
 
-Only step 11 shares no transaction with the steps before it. It waits for all readers of the table of schemas, and
-some of those would be waiting for the locks of the other steps. Earlier releases run with and without it.
+Only steps 11 and 12 share no transaction with the steps before them. Each waits for all readers of a table, and some
+of those would be waiting for the locks of the other steps. Earlier releases run with and without them.
 
 Alembic stores the current version; ``ringward.migrations`` also stores when each step was applied. Between
 calls, Alembic's version leaves out the newest steps if earlier releases can run on them (``COMPATIBLE_STEPS``).
@@ -43,7 +43,8 @@ Connect = Callable[[], Awaitable[asyncpg.Connection]]
 LATEST = 0
 
 _SCHEDULE_STEP = 5
-_SEPARATE_STEP = 11
+_LEASE_STEP = 12
+_SEPARATE_STEPS = (11, 12)
 
 _LOCK = 0x72696E6777617264  # "ringward" in bytes; the key space of advisory locks is shared by the whole database
 
@@ -83,9 +84,11 @@ class Migrations:
         fails, Unavailable if the database cannot be reached or another node takes too long.
         """
         upgrade = partial(self._upgrade, target=target)
-        applied = [*await self._run(upgrade)]
-        if applied and applied[-1].number == _SEPARATE_STEP - 1:
-            applied += await self._run(upgrade)
+        applied: list[MigrationStep] = []
+        while steps := await self._run(upgrade):
+            applied += steps
+            if steps[-1].number + 1 not in _SEPARATE_STEPS:
+                break
         return applied
 
     async def down(self, target: int = 0) -> Sequence[MigrationStep]:
@@ -94,9 +97,11 @@ class Migrations:
         What the steps had created is deleted with its data. Raises as ``up`` does.
         """
         downgrade = partial(self._downgrade, target=target)
-        removed = [*await self._run(downgrade)]
-        if target and removed and removed[-1].number == _SEPARATE_STEP:
-            removed += await self._run(downgrade)
+        removed: list[MigrationStep] = []
+        while steps := await self._run(downgrade):
+            removed += steps
+            if not target or steps[-1].number not in _SEPARATE_STEPS:
+                break
         return removed
 
     async def reset(self) -> Sequence[MigrationStep]:
@@ -179,8 +184,8 @@ class Migrations:
             return ()
         _ensure_ledger(connection)
         # New tables have no users yet, and are created in one transaction.
-        if 0 < before < _SEPARATE_STEP - 1:
-            goal = min(goal, _SEPARATE_STEP - 1)
+        if before:
+            goal = min((step - 1 for step in _SEPARATE_STEPS if before + 1 < step <= goal), default=goal)
         with _exact_version(connection, before, goal):
             command.upgrade(self._config(connection), readiness.revision_of(goal))
         return [step for step in self._steps(connection) if before < step.number <= goal]
@@ -192,11 +197,10 @@ class Migrations:
         self._ensure_known(target)
         if target > before:
             raise InvalidRequest(f"the database is at {before}, so it cannot go down to {target}")
-        if not target < _SEPARATE_STEP <= before:
-            return self._downgrade_to(connection, before, target)
-        removed = self._downgrade_to(connection, before, _SEPARATE_STEP - 1)
-        # Refuse now what the second transaction would refuse, so that nothing is changed.
-        if target < _SCHEDULE_STEP:
+        goal = max((step - 1 for step in _SEPARATE_STEPS if target < step <= before), default=target)
+        removed = self._downgrade_to(connection, before, goal)
+        # Refuse now what a later transaction would refuse, so that nothing is changed.
+        if target < _SCHEDULE_STEP <= goal:
             _ensure_no_times(connection)
         return removed
 
@@ -208,6 +212,8 @@ class Migrations:
         # Reverting all steps deletes the relationships too, so none can lose its times.
         if 0 < goal < _SCHEDULE_STEP <= before:
             _ensure_no_times(connection)
+        if 0 < goal < _LEASE_STEP <= before:
+            _ensure_no_lease(connection)
         if removed:
             with _exact_version(connection, before, goal):
                 command.downgrade(self._config(connection), readiness.revision_of(goal) if goal else "base")
@@ -269,6 +275,12 @@ def _ensure_no_times(connection: Connection) -> None:
             f"relationships with times would become permanent or never start: {', '.join(found)}; list them with"
             " `ringward data read`, and delete them or write them again without times"
         )
+
+
+def _ensure_no_lease(connection: Connection) -> None:
+    """Raise StorageFailed while writes have to wait, since nodes may still answer from leased heads."""
+    if connection.execute(text("SELECT wait_ms FROM ringward.horizon FOR SHARE")).scalar():
+        raise StorageFailed("the database has a read lease; run `ringward lease set 0` first")
 
 
 def _ensure_ledger(connection: Connection) -> None:

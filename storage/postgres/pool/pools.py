@@ -24,6 +24,7 @@ import structlog
 from ringward.model.current_call import waiting_for
 from ringward.model.errors import ErrorCode, LimitExceeded, OutcomeUnknown, StorageFailed, Unavailable
 from ringward.storage.postgres.errors import DRIVER_ERRORS, is_lost_connection, translated
+from ringward.storage.postgres.lease_fence import MARK
 from ringward.storage.postgres.pool.connection import PooledConnection, commit
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.pool.sessions import POOLED, time_limits
@@ -149,7 +150,7 @@ class Pool:
         """
         async with self._connection(ErrorCode.DATASTORE) as connection:
             with waiting_for("lock" if first else "store"):
-                await connection.execute(f"{self._begin(connection, _WRITING)};{first}")
+                await connection.execute(f"{self._begin(connection, _WRITING)};{MARK};{first}")
             yield connection
             await commit(connection, patience_s=self._settings.statement_timeout_s)
 

@@ -37,6 +37,7 @@ from ringward.storage.postgres.read.changed_tenants import (
     HeadCursor,
     changed_tenants,
 )
+from ringward.storage.postgres.read.lease import LEASE, parse_lease
 from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.read.unseen import unseen_transactions
 from ringward.storage.postgres.snapshots import (
@@ -89,7 +90,7 @@ SELECT {WRITABLE_TIMELINE}, {POSITION}, snapshot::text, id_offset::text, {CLOCK}
     recorded.id, {FILES}, {_HEAD}, 0::bigint
 FROM {HORIZON}
 LEFT JOIN (SELECT id, epoch, concurrent FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS recorded ON true
-UNION ALL SELECT {SCHEMA_TRIGGER}, NULL, NULL, NULL, NULL, NULL, {NEWEST_SCHEMA_WRITE}, NULL, {_SCHEMAS}, 0
+UNION ALL SELECT {SCHEMA_TRIGGER}, {LEASE}, NULL, NULL, NULL, NULL, {NEWEST_SCHEMA_WRITE}, NULL, {_SCHEMAS}, 0
 """  # noqa: S608 - names are constants
 _CHANGED_TENANTS = f"""
 SELECT tenant, writes::text, NULL, NULL, NULL, NULL, NULL, NULL, {_CHANGED}, 0 FROM {WRITES_BY_TENANT}
@@ -202,6 +203,7 @@ class HeadRows:
 
     Attributes:
         schema_trigger: See ``HeadCursor.trigger``.
+        is_lease_suspended: See ``LeaseReading``.
         timeline: None if the server refuses writes.
         id_offset: As stored on the server.
         files: See ``truncation.FILES``.
@@ -225,6 +227,7 @@ class HeadRows:
         (of_schemas,) = self._rows[_SCHEMAS, 0]
         self._newest_schema_write: int = of_schemas[6] or 0
         self.schema_trigger: str = of_schemas[0] or ""
+        self._lease, self.is_lease_suspended = parse_lease(of_schemas[1])
         self.timeline: str | None = self._head[0]
         self.id_offset = int(self._head[3])
         self.files: int = self._head[7]
@@ -246,7 +249,7 @@ class HeadRows:
             snapshot = with_origin(raised(trimmed(now.view, newest or 0), self.id_offset), origin, self.id_offset)
             head = StoreHead(timeline, snapshot, raised(parse_snapshot(horizon), self.id_offset), position)
             # The lineage is the timeline without the server's start time, so that it outlasts a restart.
-            head = head._replace(lineage=f"{timeline.partition(' ')[2]} {self.id_offset}")
+            head = head._replace(lineage=f"{timeline.partition(' ')[2]} {self.id_offset}", lease=self._lease)
             newest_write = max(newest or 0, self._newest_schema_write)
             head = head._replace(cursor=HeadCursor.at(now, newest_write=newest_write, trigger=self.schema_trigger))
             if previous and previous.timeline == timeline:

@@ -2,7 +2,8 @@
 
 Most reads find that nothing was committed. They run only a statement that touches no table and returns the timeline and
 the *position* (``position.py``). If either differs from the previous head, the full statement follows
-(``head_query.py``). While every read finds a new head, the first statement is skipped.
+(``head_query.py``). While every read finds a new head, the first statement is skipped. It is also skipped with a read
+lease, whose renewal must take only one round trip.
 
 Both statements refuse a read-only server: after a switchover it stays up, unchanged, while another takes the writes.
 
@@ -31,8 +32,10 @@ from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageFailed, StorageReadOnly
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Head
+from ringward.storage.lease import ReadLease
 from ringward.storage.postgres.epochs import EpochReader
 from ringward.storage.postgres.errors import cause_of
+from ringward.storage.postgres.lease_fence import FENCE_MISSING
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.position import POSITION, POSITION_BY_SESSION
 from ringward.storage.postgres.read.head_query import CLOCK, WRITABLE_TIMELINE, HeadRows, head_query
@@ -85,6 +88,7 @@ class HeadReader:
         self._by_session_until = -inf  # until when POSITION_BY_SESSION is used instead
         self._files: int | None = None  # the digest ``truncation.FILES``, as last examined
         self._has_schema_trigger = True
+        self._is_lease_suspended = False
 
     async def read_head(
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float] = NONE_DUE
@@ -120,6 +124,13 @@ class HeadReader:
         answers = await self._batcher.ask([tenant])
         assert answers is not None, "heads are never too much at once"
         return answers[0]
+
+    async def read_lease(self) -> ReadLease:
+        """Return the lease of a new head.
+
+        Raises as ``read``.
+        """
+        return (await self._read(None, {}, NONE_DUE, None)).head.lease
 
     async def ping(self) -> None:
         """Succeed, fail or hang as head reads do.
@@ -170,7 +181,7 @@ class HeadReader:
         """Return the update that holds if nothing was committed; None if it is unknown or unlikely to hold."""
         # The remembered updates hold only for the last head. And on a busy store the short statement would only add a
         # round trip.
-        if previous is None or previous is not self._head or self._moves >= _BUSY_MOVES:
+        if previous is None or previous is not self._head or self._moves >= _BUSY_MOVES or previous.lease.lease_ms:
             return None
         updates = {}
         for tenant, since in tenants.items():
@@ -254,12 +265,7 @@ class HeadReader:
         if rows.files != files:
             await self.examine_files()
             return await self._query(previous, tenants, due)
-        if self._has_schema_trigger and not rows.schema_trigger:
-            log.warning(
-                "checks are slower, since the trigger that records schema writes is missing or was disabled;"
-                " run `ringward migrate up` and `ringward repair datastore` as the owner of the tables"
-            )
-        self._has_schema_trigger = bool(rows.schema_trigger)
+        self._warn_of_missing_triggers(rows)
         # Other pooled connections may still lead to the former primary.
         if self.timeline and self.timeline != rows.timeline:
             self.former_timeline = self.timeline
@@ -271,6 +277,17 @@ class HeadReader:
             return update
         epochs = await self.epochs.at_head(self._writer.fetch, head.timeline, head.snapshot)
         return update._replace(head=head._replace(epochs=epochs))
+
+    def _warn_of_missing_triggers(self, rows: HeadRows) -> None:
+        if self._has_schema_trigger and not rows.schema_trigger:
+            log.warning(
+                "checks are slower, since the trigger that records schema writes is missing or was disabled;"
+                " run `ringward migrate up` and `ringward repair datastore` as the owner of the tables"
+            )
+        self._has_schema_trigger = bool(rows.schema_trigger)
+        if rows.is_lease_suspended and not self._is_lease_suspended:
+            log.warning("the read lease is not used", reason=FENCE_MISSING)
+        self._is_lease_suspended = rows.is_lease_suspended
 
     async def _fetch(self, statement: str, *arguments: object) -> Sequence[asyncpg.Record]:
         """Run a statement that contains ``POSITION``; fall back to ``POSITION_BY_SESSION`` if that is refused."""

@@ -35,6 +35,7 @@ STEPS = (
     "0009_truncation.py",
     "0010_resets.py",
     "0011_schema_writes.py",
+    "0012_read_lease.py",
 )
 FIRST, LAST = STEPS[0], STEPS[-1]
 
