@@ -375,3 +375,11 @@ def test_the_position_does_not_pass_a_rejected_row_that_could_not_be_listed(tmp_
             run(ListedRows(rows), node, tmp_path)
         run(ListedRows(rows), ModelNode(), tmp_path)
     assert rejected_lines(tmp_path) == [2]
+
+
+def test_batches_of_different_attributes_do_not_wait_for_each_other():
+    queue = BatchQueue(1)
+    for number in (1, 2):
+        queue.add(RowChunk(rows=rows_of([[size(number, 1)]]), size=1))
+    first, second = (queue.take() for _ in range(2))
+    assert not second.must_follow(first)

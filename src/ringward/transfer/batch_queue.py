@@ -18,7 +18,7 @@ from itertools import takewhile
 from operator import attrgetter
 from typing import NamedTuple, cast
 
-from ringward.model.attributes import Attribute
+from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.node_access.change_request import PatternChange
 from ringward.storage.stripes import band_of
@@ -102,7 +102,7 @@ class ImportBatch:
     band: int | None
     parts: Sequence[tuple[RowChunk, BandRows]]
     items: list[Writable]
-    has_attributes: bool
+    attribute_keys: set[EntityAttribute]
 
     @classmethod
     def of(cls, band: int | None, parts: Sequence[tuple[RowChunk, BandRows]]) -> ImportBatch:
@@ -112,12 +112,11 @@ class ImportBatch:
             items = list(BandRows.of(rows).items)
         else:
             items = [item for _, part in parts for item in part.items]
-        return cls(band, parts, items, has_attributes=Attribute in map(type, items))
+        return cls(band, parts, items, attribute_keys={item.key for item in items if isinstance(item, Attribute)})
 
     def must_follow(self, earlier: ImportBatch) -> bool:
-        """Return whether both batches may set the same attribute, whose last value counts."""
-        may_share_keys = self.band is None or earlier.band is None or self.band == earlier.band
-        return may_share_keys and self.has_attributes and earlier.has_attributes
+        """Return whether both batches set the same attribute, whose last value counts."""
+        return not self.attribute_keys.isdisjoint(earlier.attribute_keys)
 
 
 class BatchQueue:

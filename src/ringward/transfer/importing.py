@@ -2,7 +2,7 @@
 
 Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request or with a warning.
 Batches may be written in any order, since a write either adds, or replaces a relationship that no other row names. The
-exception is attributes: the last value counts, so batches that may set the same one are written one after another.
+exception is attributes: the last value counts, so batches that set the same one are written one after another.
 
 The calling thread reads chunks of rows into a ``BatchQueue``, and records them in order once they are written. Writer
 threads take batches from that queue, also while the source blocks.
