@@ -7,7 +7,8 @@ A *declared model* is a Django or SQLAlchemy model whose ``__ringward__`` says w
 attributes. The *outbox* copies their changes to Ringward. A *list filter* is an SQL condition for the permitted rows.
 
     the interface     clients.py, values.py, errors.py, typed.py (for generated types), pending.py (a missing await)
-    operations        operations.py (checks and lookups), data.py, administration.py, watching.py with feed.py
+    operations        operations.py (checks and lookups), data.py, administration.py, watching.py with feed.py,
+                      read_lease.py (waits before success is reported from reads alone)
     running them      steps.py (retries and paging), connection.py (gRPC channels), tokens.py (bearer tokens),
                       idle_timer.py (silent streams)
     tracing           instrumented.py (streams under OpenTelemetry's instrumentation)

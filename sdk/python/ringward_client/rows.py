@@ -17,6 +17,7 @@ from . import encoding
 from .contract import message
 from .errors import CallFailed, TooLarge
 from .operations import Scope, new_call, read_policy, write_policy
+from .read_lease import wait_for_read_lease
 from .steps import Steps, retried, turn_page
 from .values import Attribute, Everyone, Relationship, SubjectSet
 
@@ -203,6 +204,10 @@ class StoredRows:
     def ensure_readable(self, snap_token: str) -> None:
         """Raise CallFailed unless the node can read at a snap token."""
         self._read_nothing(snap_token)
+
+    def wait_for_read_lease(self) -> None:
+        """Wait until the exact answers of all nodes show the rows that have been read."""
+        self._run(wait_for_read_lease(self._scope))
 
     def schema(self) -> Any:
         """Return the newest ``base.v1.SchemaDefinition``."""

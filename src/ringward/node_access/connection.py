@@ -28,6 +28,8 @@ from ringward.sdk.connection import (
     keepalive_options,
 )
 from ringward.sdk.errors import CallFailed, Unavailable
+from ringward.sdk.operations import Scope
+from ringward.sdk.read_lease import wait_for_read_lease
 from ringward.sdk.steps import Call, Pause, Receive
 
 __all__ = [
@@ -204,6 +206,13 @@ class NodeClient(_WaitingConnection):
                 raise
             return True
         return False
+
+    def wait_for_read_lease(self) -> None:
+        """Wait until the exact answers of all nodes show whatever has been read so far, or raise CallFailed.
+
+        A command calls this before it reports as done what it may have only found stored.
+        """
+        self.run(wait_for_read_lease(Scope(self.address, self.tenant, DEPTH, self.access.timeout_s)))
 
     def _sharing_channels(self, access: NodeAccess) -> NodeClient:
         client = self._derived(self.channels, access)

@@ -5,10 +5,12 @@ import json
 from pathlib import Path
 from unittest.mock import Mock
 
+import grpc
 import pytest
 
 from ringward.transfer.permify.mirror import Mirror
 from tests.support.commands import Run
+from tests.support.commit_waits import fail_lease_waits
 from tests.support.permify import DEFINITIONS, LIVE_BEFORE_2025, PermifyStore
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases
@@ -323,3 +325,10 @@ def test_a_resumed_import_keeps_its_request_id_and_a_later_one_has_another(
     assert "to undo" not in run(*words).stderr
     permify.delete(tenant, OWNERS[1])
     assert printed_id(run(*words).stderr) != command[2]
+
+
+@pytest.mark.usefixtures("permify")
+def test_tenants_are_reported_equal_only_after_the_read_lease(run, address, permify_uri, monkeypatch):
+    fail_lease_waits(monkeypatch, grpc.StatusCode.UNKNOWN)
+    result = run("import", permify_uri, "--address", address)
+    assert (result.exit_code, result.stdout, "the read lease" in result.stderr) == (2, "", True)

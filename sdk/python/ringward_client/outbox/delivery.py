@@ -115,6 +115,9 @@ class Delivery:
             refusals = [*repair(result.differences)]
             # Every request has been answered, so none can be applied late, and the lease may end at once.
             lease.in_flight_until = 0.0
+            if marks and not tokens:
+                # The rows may be those of a write that is not acknowledged yet, and that checks still lack.
+                self.stored.wait_for_read_lease()
             # A deletion stays pending only if the entity could not be read. Otherwise it has just been sent.
             kept = [mark if mark.entity in refused else mark._replace(is_deleted=False) for mark in marks.values()]
             refused |= {_owner(each, lease.entities): f"{each}: {error}" for each, error in refusals}

@@ -127,6 +127,7 @@ def reconcile(
                 if each.entity not in waiting and f"{each.subject_type}:{each.subject_id}" not in waiting:
                     report.count(each)
                     on_difference(each)
+    delivery.stored.wait_for_read_lease()
     # A complete repair has done the work of the marks for whole types, and makes earlier drift reports obsolete.
     if repair and not (only or report.undelivered):
         done = {mark for kind in database.declarations for mark in comparison_marks(kind, database.watches)}

@@ -445,6 +445,7 @@ def _copy(
             raise
         else:
             _require_no_difference(copier, position, target.address)
+            target.wait_for_read_lease()
             say_line(f"{target.address} has caught up", is_error=True)
         finally:
             if position.token:

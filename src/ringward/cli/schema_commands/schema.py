@@ -108,6 +108,7 @@ def write(
         return
     latest = read_latest_version(node) if skip_unchanged else None
     if latest and compiled and _is_unchanged(latest.text, compiled.text):
+        node.wait_for_read_lease()
         say("the text is that of the latest version; nothing is stored", is_error=True)
         version = latest.version
     else:

@@ -159,8 +159,17 @@ def import_file(
         return
     if names := [name for name in ("follow", "reconcile") if given[name]]:
         raise click.UsageError(f"--{names[0]} is for the database of a Permify")
-    run = _import_folder if Path(place).is_dir() else _import_one
+    run = _import_folder if Path(place).is_dir() else _import_single_file
     run(node, place, rejected=rejected, calls=calls, from_start=from_start, dry_run=dry_run, **given)
+
+
+def _import_single_file(node: NodeClient, place: str, **given: Any) -> None:
+    def finish(run: ResumableImport) -> None:
+        if not given["dry_run"]:
+            node.wait_for_read_lease()
+        run.finish()
+
+    _import_one(node, place, on_written=finish, **given)
 
 
 def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
@@ -186,6 +195,8 @@ def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
         say(f"tenant {tenant!r}", is_error=True)
         with _noting_exit_code(codes, tenant):
             _import_one(client_for(node, tenant), file, on_written=written.append, **given)
+    if written and not given["dry_run"]:
+        node.wait_for_read_lease()
     # A failover during a later tenant may have lost the writes of an earlier one.
     for each in written:
         with _noting_exit_code(codes, each.node.tenant):
@@ -220,7 +231,7 @@ def _import_one(
     calls: int,
     from_start: bool,
     dry_run: bool,
-    on_written: Callable[[ResumableImport], None] = ResumableImport.finish,
+    on_written: Callable[[ResumableImport], None],
     **given: Any,
 ) -> None:
     """Import one file into the node's tenant, resuming an interrupted run if possible.

@@ -61,6 +61,8 @@ def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, fo
             if is_resumed and not from_start:
                 say("going on from the last run; --from-start begins anew", is_error=True)
             reports = _follow(mirror, retrier) if follow else _finish(mirror, retrier, compares_all=False)
+            if not options.is_dry_run:
+                node.wait_for_read_lease()
             if follow or is_resumed or options.reconciles:
                 _print_changes(mirror)
     except UnusableFile as error:

@@ -125,6 +125,7 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
             )
             report = reconciler.report
             reconciler.run()
+        node.wait_for_read_lease()
         ledger.verify()
     except (AuthzError, CallFailed, NotPrintable, ReadFailed, RepairRefused, sqlite3.Error) as error:
         cause = f"the temporary file failed: {error}" if isinstance(error, sqlite3.Error) else str(error)

@@ -63,6 +63,8 @@ class Rollout:
         different = [one for one in tenants if one.status is SchemaStatus.DIFFERENT]
         left_out = set() if self.options.overwrite_different else {one.id for one in different}
         pending = [one for one in tenants if one.status is not SchemaStatus.CURRENT and one.id not in left_out]
+        if not self.dry_run and any(one.status is SchemaStatus.CURRENT for one in tenants):
+            node.wait_for_read_lease()
         report.print_summary(tenants, is_error=self.output != "text")
         if self.output == "text":
             report.print_statements(pending, draft)
