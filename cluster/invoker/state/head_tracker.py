@@ -223,7 +223,7 @@ class HeadTracker:
             # Newest first: once a reading is too old or has expired, so have all before it.
             if not tenant.is_within(limit_s, now, reading) or tenant.expiry_of(snapshot):
                 break
-            if view.covers(snapshot) and not tenant.is_outdated(snapshot):
+            if view.covers(snapshot) and tenant.accepts(reading, limit_s, now):
                 return reading
         return None
 

@@ -38,6 +38,7 @@ class Store:
         self.reads_s = 0.0
         self.is_lost = self.hangs = False
         self.timeline = "first"
+        self.version = "v1"
 
     def write(self) -> None:
         self.acknowledged_at.append(asyncio.get_running_loop().time())
@@ -50,7 +51,7 @@ class Store:
         if self.is_lost:
             raise Unavailable("it has gone")
         found = StoreHead(self.timeline, Snapshot.at_commit(head), Snapshot.at_commit(0), str(head))
-        updates = {name: TenantUpdate("v1", 0, since and Versions()) for name, since in tenants.items()}
+        updates = {name: TenantUpdate(self.version, 0, since and Versions()) for name, since in tenants.items()}
         return StoreUpdate(previous, (), updates) if found == previous else StoreUpdate(found, {TENANT}, updates)
 
     async def has_times(self, _tenant, _snapshot):
@@ -161,6 +162,23 @@ def test_where_a_replica_lags_the_newest_head_it_shows_is_taken_within_the_bound
         assert await asked(resolver, 5.0) == (Snapshot.at_commit(1), 3.0)
         assert await asked(resolver, 2.0) == (Snapshot.at_commit(3), 1.0)  # to which the writer must help
         assert (await asked(resolver, 0.0, use=TokenUse.ROWS))[0] == Snapshot.at_commit(4)
+
+    story(play)
+
+
+@pytest.mark.parametrize(("shown", "commit"), [(0, 2), (1, 1), (2, 2)])
+def test_rows_of_a_lagging_replica_are_never_combined_with_a_later_schema(shown, commit) -> None:
+    async def play(store: Store) -> None:
+        replica = Replica(store)
+        resolver = resolver_of(store, replica)
+        for number in range(3):
+            store.version = f"v{number}"
+            await asked(resolver, 0.0)
+            store.write()
+            await asyncio.sleep(1.0)
+        replica.view = Snapshot.at_commit(shown)
+        state = (await resolver.resolve(StateRequest(TENANT, bound=StalenessBound(5.0, 0.0)))).state
+        assert (state.snapshot, state.schema_version) == (Snapshot.at_commit(commit), f"v{commit}")
 
     story(play)
 
