@@ -207,6 +207,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         hosts = (host, rest_host) if rest_host else (host,)
         background = [
             check_stack.heads.watch_writer,
+            check_stack.follower.keep_renewing,
             check_stack.indexes.run,
             *(some.follow_files for some in tls.values()),
         ]
