@@ -20,6 +20,8 @@ def test_every_route_is_named_with_its_role() -> None:
     for name, requirement in REQUIREMENTS.items():
         if requirement.role:
             assert f"{name[1:]}` · role `{requirement.role.value}`" in TEXT
+        elif name.startswith("/ringward."):
+            assert f"{name[1:]}` · no role" in TEXT
         elif not name.startswith(("/grpc.", "/console/")):
             assert name in TEXT
 

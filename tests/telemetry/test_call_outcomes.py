@@ -36,7 +36,9 @@ def outcome(rpc, error, taken_s=0.001, *, waits_s=(), **more):
 def test_writes_are_the_rpcs_that_change_what_is_stored():
     writes = {name for name in RPCS if kind_of(name) == "write"}
     roles = (Role.WRITE_DATA, Role.WRITE_SCHEMA, Role.ADMIN)
-    assert writes == {name for name in RPCS if REQUIREMENTS[f"/{name}"].role in roles}
+    # The lease is a setting: a failure to change it says nothing about grants and revocations.
+    of_lease = {"ringward.v1.Lease/Show", "ringward.v1.Lease/Set"}
+    assert writes | of_lease == {name for name in RPCS if REQUIREMENTS[f"/{name}"].role in roles}
     assert writes == {name for name, rpc in RPCS.items() if rpc.writes}
     services = {"Data", "Changes", "Schema", "Tenancy", "Bundle", "Erasure", "Backup", "Undo"}
     assert {RPCS[name].descriptor.containing_service.name for name in writes} == services

@@ -64,6 +64,7 @@ _COMMANDS = {
     "migrate": "ringward.cli.admin_commands.database:migrate",
     "repair": "ringward.cli.admin_commands.database:repair",
     "cluster": "ringward.cli.admin_commands.cluster:cluster",
+    "lease": "ringward.cli.admin_commands.lease:lease",
     "local-cluster": "ringward.cli.demo_commands.local_cluster:local_cluster",
     "bench": "ringward.cli.bench_commands.bench:bench",
     "config": "ringward.cli.serve_commands.show_config:show_config",

@@ -1,4 +1,4 @@
-"""Provides the migrations and the repair of a PostgreSQL database, for the command line.
+"""Provides the migrations, the repair and the read lease of a PostgreSQL database, for the command line.
 
 Alembic and SQLAlchemy take longer to import than the rest of the program, so they are imported only when needed. Every
 function raises Misconfigured if the engine is not PostgreSQL.
@@ -8,19 +8,32 @@ function raises Misconfigured if the engine is not PostgreSQL.
 from __future__ import annotations
 
 import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qsl, unquote
 
 from ringward.model.errors import Misconfigured
 from ringward.node.settings import DatabaseSettings
+from ringward.storage.lease import LeaseStore
 from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 if TYPE_CHECKING:
     from ringward.storage.postgres.admin.migrating import Migrations, MigrationStep
     from ringward.storage.postgres.admin.repair import Counter, Repair
 
-__all__ = ["Counter", "MigrationStep", "Migrations", "Repair", "migrations_of", "name_of", "postgres_of", "repair_of"]
+__all__ = [
+    "Counter",
+    "MigrationStep",
+    "Migrations",
+    "Repair",
+    "migrations_of",
+    "name_of",
+    "opened_lease",
+    "postgres_of",
+    "repair_of",
+]
 
 
 def migrations_of(settings: DatabaseSettings) -> Migrations:
@@ -36,6 +49,19 @@ def repair_of(settings: DatabaseSettings, *, batch_size: int, retries: int) -> R
     from ringward.storage.postgres.admin.repair import Repair
 
     return Repair(postgres_of(settings), batch_size=batch_size, retries=retries)
+
+
+@asynccontextmanager
+async def opened_lease(settings: DatabaseSettings) -> AsyncIterator[LeaseStore]:
+    """Yield the read lease of a PostgreSQL database, without migrating it."""
+    from ringward.storage.postgres.store import PostgresStorage
+
+    storage = await PostgresStorage.open(postgres_of(settings))
+    try:
+        assert storage.lease is not None, "only SQLite has no lease"
+        yield storage.lease
+    finally:
+        await storage.close()
 
 
 def name_of(settings: DatabaseSettings) -> str:

@@ -36,6 +36,8 @@ from tests.support.eventually import eventually
 RPCS = [
     Rpc.of(each) for file in SERVICE_FILES for service in file.services_by_name.values() for each in service.methods
 ]
+LEASE_RPCS = [rpc for rpc in RPCS if rpc.name.startswith("/ringward.v1.Lease/")]
+OTHER_RPCS = [rpc for rpc in RPCS if rpc not in LEASE_RPCS]
 CHECK = next(rpc for rpc in RPCS if rpc.name == "/base.v1.Permission/Check")
 UNSCOPED = "a-preshared-key-of-the-node"
 LESSER_ROLES = [role for role in Role if role is not Role.ADMIN]
@@ -139,11 +141,11 @@ def test_the_table_lists_exactly_what_is_served():
     routes |= {*AUTHZEN_PATHS, *(route.path for route in discovery_routes("", is_encrypted=False))}
     builtin = {name for name in REQUIREMENTS if name.startswith("/grpc.")}
     assert set(REQUIREMENTS) == {rpc.name for rpc in RPCS} | routes | builtin
-    assert all(REQUIREMENTS[rpc.name].role for rpc in RPCS)
+    assert all(REQUIREMENTS[rpc.name].role for rpc in OTHER_RPCS)
 
 
 def test_every_rpc_but_the_lists_of_tenants_has_its_tenant_checked():
-    without = {rpc.name for rpc in RPCS if not REQUIREMENTS[rpc.name].tenant_field}
+    without = {rpc.name for rpc in OTHER_RPCS if not REQUIREMENTS[rpc.name].tenant_field}
     assert without == {
         "/base.v1.Tenancy/List",
         "/ringward.v1.Backup/ListTenants",
@@ -154,7 +156,7 @@ def test_every_rpc_but_the_lists_of_tenants_has_its_tenant_checked():
 
 def test_read_only_roles_cannot_write():
     looking = (Role.CHECK, Role.READ, Role.INSIGHT)
-    assert [rpc.name for rpc in RPCS if rpc.writes == (REQUIREMENTS[rpc.name].role in looking)] == []
+    assert [rpc.name for rpc in OTHER_RPCS if rpc.writes == (REQUIREMENTS[rpc.name].role in looking)] == []
 
 
 @EVERY_WAY
@@ -163,7 +165,7 @@ async def test_every_rpc_needs_its_role_and_its_tenant(tmp_path, monkeypatch, wa
     refusals = (StatusCode.PERMISSION_DENIED, StatusCode.UNAUTHENTICATED)
     async with serving(tmp_path, grpc_transport) as served:
         call = getattr(served, way)
-        for rpc in RPCS:
+        for rpc in OTHER_RPCS:
             await served.client().write_schema(SCHEMA)
             role, request = REQUIREMENTS[rpc.name].role, valid_request(rpc)
             assert (await call(rpc, "no-key", request))[0] is StatusCode.UNAUTHENTICATED, rpc.name
@@ -180,6 +182,20 @@ async def test_every_rpc_needs_its_role_and_its_tenant(tmp_path, monkeypatch, wa
             assert is_refused == (second_role is not None), rpc.name
             is_refused = (await call(rpc, UNSCOPED, request))[0] in refusals
             assert is_refused == (Role.INSIGHT in (role, second_role)), rpc.name
+
+
+@EVERY_WAY
+async def test_the_lease_needs_admin_on_all_tenants_but_any_key_may_wait(tmp_path, way, grpc_transport):
+    keys = KEYS + entry("root", ["admin"], "['*']") + entry("lesser", LESSER_ROLES, "['*']")
+    async with serving(tmp_path, grpc_transport, keys) as served:
+        call = getattr(served, way)
+        for rpc in LEASE_RPCS:
+            request = rpc.request_type(lease_ms=0) if rpc.name.endswith("/Set") else rpc.request_type()
+            of_others = StatusCode.OK if rpc.name.endswith("/Wait") else StatusCode.PERMISSION_DENIED
+            assert (await call(rpc, "no-key", request))[0] is StatusCode.UNAUTHENTICATED
+            assert (await call(rpc, secret("root"), request))[0] is StatusCode.OK
+            for name in ("only-admin", "stranger", "lesser", "only-check"):
+                assert (await call(rpc, secret(name), request))[0] is of_others, (rpc.name, name)
 
 
 @EVERY_WAY

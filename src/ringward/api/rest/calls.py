@@ -38,6 +38,7 @@ from ringward.api.rest.request import ClientLeft
 from ringward.api.services import Rpc, StreamEndpoint, UnaryEndpoint
 from ringward.model.errors import InvalidRequest
 from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
+from ringward.proto.ringward.v1.lease_pb2 import SetLeaseRequest
 from ringward.proto.ringward.v1.past_pb2 import PastRequest
 from ringward.proto.ringward.v1.relationships_pb2 import CountRelationshipsRequest
 from ringward.proto.ringward.v1.undo_pb2 import UndoRequest
@@ -204,7 +205,8 @@ def parse_request(rpc: Rpc, fields: PathFields, body: bytes, *, query: bytes = b
     Raises InvalidRequest.
     """
     # Dropping a misspelt field, such as "without" or "at", would answer another question than the one that was meant.
-    is_strict = rpc.writes or rpc.request_type in (ExplainRequest, CountRelationshipsRequest, PastRequest, UndoRequest)
+    strict_types = (ExplainRequest, CountRelationshipsRequest, PastRequest, UndoRequest, SetLeaseRequest)
+    is_strict = rpc.writes or rpc.request_type in strict_types
     dropped: list[DroppedField] = []
     try:
         request = from_json(body, rpc.request_type, is_strict=is_strict, dropped=dropped)

@@ -93,5 +93,6 @@ def _require_support(nodes: Sequence[ClusterNode]) -> None:
     if unknown := [f"{node.address} ({node.problem})" for node in nodes if node.state == "unreachable"]:
         raise FailedPrecondition(
             "the read lease was not changed: a node that is unreachable may run a release whose writes the database "
-            f"would refuse. First restore or remove {', '.join(unknown)}"
+            f"would refuse. First bring back {', '.join(unknown)}. A node that is gone for good stops counting after "
+            "an hour, unless the membership backend still lists it"
         )

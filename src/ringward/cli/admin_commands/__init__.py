@@ -3,7 +3,8 @@
 health.py    health: asks a node's gRPC health service whether it is ready
 cluster.py   cluster: calls a node's peer port; cluster_report.py and cluster_overview.py format the answers
 database.py  migrate and repair: connect to PostgreSQL, without a node
+lease.py     lease: shows and sets the read lease, through a node or with the options of database.py
 keys.py      key: edits the key file that nodes read
 
-The commands are independent of each other. Start at health.py.
+Start at health.py.
 """

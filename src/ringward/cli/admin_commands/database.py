@@ -11,7 +11,7 @@ import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
@@ -24,48 +24,52 @@ from ringward.node.settings import DatabaseSettings
 if TYPE_CHECKING:
     from ringward.node.maintenance import Counter, MigrationStep, Repair
 
+DATABASE_OPTIONS = ("config", "database_engine", "database_uri", "database_password_file")
+"""The names of the parameters that ``database_flags`` adds."""
+
+
+def database_flags(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options that choose the database."""
+    options = (
+        click.option(
+            "-c",
+            "--config",
+            type=click.Path(path_type=Path),
+            metavar="FILE",
+            help="Configuration file (YAML) of the nodes; without it ./config/config.yaml, if there is one.",
+        ),
+        click.option("--database-engine", metavar="NAME", help="postgres, if nothing else is configured."),
+        click.option("--database-uri", metavar="URI", help="postgres://user:password@host:port/database."),
+        click.option("--database-password-file", metavar="FILE", help="File with the password, if the URI has none."),
+    )
+    for option in reversed(options):
+        command = option(command)
+    return command
+
 
 def database_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add the options that choose the database, and pass the command its settings as the first argument."""
 
-    @click.option(
-        "-c",
-        "--config",
-        type=click.Path(path_type=Path),
-        metavar="FILE",
-        help="Configuration file (YAML) of the nodes; without it ./config/config.yaml, if there is one.",
-    )
-    @click.option("--database-engine", metavar="NAME", help="postgres, if nothing else is configured.")
-    @click.option("--database-uri", metavar="URI", help="postgres://user:password@host:port/database.")
-    @click.option("--database-password-file", metavar="FILE", help="File with the password, if the URI has none.")
+    @database_flags
     @wraps(command)
-    def with_database(
-        *,
-        config: Path | None,
-        database_engine: str | None,
-        database_uri: str | None,
-        database_password_file: str | None,
-        **others: object,
-    ) -> None:
-        given = {
-            "database.engine": database_engine,
-            "database.uri": database_uri,
-            "database.password_file": database_password_file,
-        }
-        command(_database_of(config, given), **others)
+    def with_database(**parameters: object) -> None:
+        given = {name: parameters.pop(name) for name in DATABASE_OPTIONS}
+        command(database_of(given), **parameters)
 
     return with_database
 
 
-def _database_of(config: Path | None, given: Mapping[str, str | None]) -> DatabaseSettings:
+def database_of(given: Mapping[str, Any], *, code: int = 1) -> DatabaseSettings:
     """Return the database settings that a node would use, with PostgreSQL as the default engine.
 
-    Prints the configuration's warnings. If it has problems, prints them all and exits.
+    Prints the configuration's warnings. If it has problems, prints them all and exits with ``code``.
 
     Args:
-        given: The texts of the flags, by the key of their setting.
+        given: The values of ``DATABASE_OPTIONS``.
     """
-    flags = {key: [text] for key, text in given.items() if text is not None}
+    config = given["config"]
+    texts = {f"database.{name}": given[f"database_{name}"] for name in ("engine", "uri", "password_file")}
+    flags = {key: [text] for key, text in texts.items() if text is not None}
     configuration = load_configuration(flags=flags, file=config, environment=os.environ)
     # A node defaults to SQLite, but these commands work only on PostgreSQL.
     if _names_no_engine(configuration):
@@ -77,9 +81,9 @@ def _database_of(config: Path | None, given: Mapping[str, str | None]) -> Databa
         database = node_settings(configuration).database
         postgres_of(database)
     except InvalidConfiguration as error:
-        give_up(*error.problems)
+        give_up(*error.problems, code=code)
     except Misconfigured as error:
-        give_up(str(error))
+        give_up(str(error), code=code)
     return database
 
 
