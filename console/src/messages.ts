@@ -215,6 +215,8 @@ export interface NodeLoad {
   memory_limit_bytes?: string;
   intervals?: LoadInterval[];
   busiest_tenants?: BusiestTenants | null;
+  /** Absent up to 0.6.0. `stored` is absent if the node could not read the lease. */
+  lease?: { stored?: { lease_ms: number; wait_ms: number } | null } | null;
 }
 
 export interface LoadInterval {
@@ -229,6 +231,8 @@ export interface LoadInterval {
   memory_bytes: string;
   /** By the kind of call. Absent or empty for a node of 0.5.0, and for one that does not measure calls. */
   outcomes?: Record<string, CallOutcomes>;
+  lease_calls?: string;
+  lease_waits?: string;
 }
 
 export type CallOutcomes = Record<"ok" | "failed" | "refused" | "invalid", string>;

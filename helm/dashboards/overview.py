@@ -81,7 +81,7 @@ _REQUESTS = PanelRow(
         ),
         Panel(
             "How long calls take",
-            "Steady; the 99th percentile within a few times the median.",
+            "Steady; the 99th percentile within a few times the median, or near the read lease if one is set.",
             "Points are traces of single calls: open one far up to see in which node, read or peer its time went.",
             (
                 PanelQuery(_quantile(0.5, DURATIONS), "50 %"),

@@ -271,7 +271,7 @@ _DATABASE = PanelRow(
         ),
         Panel(
             "How long reading the newest snapshot takes",
-            "A millisecond or two: every request that is not answered at a token waits for it.",
+            "A millisecond or two: without a read lease, every request that is not answered at a token waits for it.",
             "As for answers: the database, its network, or too few connections.",
             (
                 PanelQuery(
@@ -367,6 +367,38 @@ _DATABASE = PanelRow(
     ),
 )
 
+_LEASE = PanelRow(
+    "The read lease",
+    (
+        Panel(
+            "Read lease, and the wait of writes",
+            "Both are equal, and 0 while the lease is off.",
+            "Writes wait longer than the lease: a change was interrupted, so run ringward lease set again.",
+            (
+                PanelQuery("ringward_read_lease_seconds{<nodes>}", "lease: {{instance}}"),
+                PanelQuery("ringward_read_lease_write_wait_seconds{<nodes>}", "writes wait: {{instance}}"),
+            ),
+            Unit.SECONDS,
+            width=12,
+        ),
+        Panel(
+            "Checks that still waited for the database",
+            "Near 0 under steady load. Empty while the lease is off.",
+            "Checks are seconds apart, or the lease is too short: ringward cluster status then suggests a value.",
+            (
+                PanelQuery(
+                    f"{summed_rate('ringward_read_lease_waits_total', 'instance')} / "
+                    f"{summed_rate('ringward_read_lease_calls_total', 'instance')}",
+                    "{{instance}}",
+                ),
+            ),
+            Unit.RATIO,
+            width=12,
+            highest=1,
+        ),
+    ),
+)
+
 _REPLICA = PanelRow(
     "The replica",
     (
@@ -427,5 +459,5 @@ STORAGE = Dashboard(
     "storage",
     "Ringward: storage",
     "What checks cost, what the cache spares, and how the database bears it.",
-    (_CHECKS, _INDEX, _CACHE, _WRITES, _DATABASE, _REPLICA, _WATCHING, SIZE, GARBAGE),
+    (_CHECKS, _INDEX, _CACHE, _WRITES, _DATABASE, _LEASE, _REPLICA, _WATCHING, SIZE, GARBAGE),
 )

@@ -127,3 +127,17 @@ async def test_a_bad_check_gets_an_error_in_place_of_an_owner(show, page):
     await page.get_by_label("Subject").fill("user:ben")
     await press(page, "Find owner")
     await expect(card(page, "Ring").get_by_role("alert")).to_contain_text("has no permission 'veiw'")
+
+
+async def test_the_read_lease_is_shown_only_as_far_as_it_is_known(show, page):
+    steps = [step(100, lease_calls="100", lease_waits="25")] * 12
+    leased = node("a:1", steps, lease={"stored": {"lease_ms": 50, "wait_ms": 50}})
+    cut_off = node("b:1", [step()], lease={"stored": None})
+    await report(page, leased, cut_off, node("c:1", [step()]))
+    await show("cluster")
+    await expect(column(page, "Lease")).to_have_text(["50 ms", "unknown", "unsupported"])
+    await expect(column(page, "Checks that still waited").first).to_have_text("25 %")
+    await report(page, cut_off)
+    await expect(card(page, "Read lease")).to_contain_text("Unknown")
+    await report(page, node("a:1", steps, lease={"stored": {"lease_ms": 0, "wait_ms": 0}}))
+    await expect(card(page, "Read lease")).to_contain_text("Off")

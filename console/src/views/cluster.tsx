@@ -8,6 +8,7 @@ import { Await } from "../parts/states";
 import type { Route } from "../route";
 import { Busiest } from "./busiest";
 import { findingsAbout, HealthBadge, Silence, Summary, type Tone, toneOf } from "./findings";
+import { Lease } from "./lease";
 import {
   CHECKS,
   CPU,
@@ -84,6 +85,7 @@ function Overview({ report, live, route }: { report: ClusterState; live: Live<un
         <Nodes cluster={cluster} />
       </Card>
       <Busiest cluster={cluster} live={live} />
+      <Lease cluster={cluster} live={live} />
       <RingCard cluster={cluster} live={live} route={route} />
       <Tenants nodes={nodes} live={live} />
     </>

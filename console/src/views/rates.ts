@@ -145,3 +145,11 @@ export const HITS: Measure = {
   text: percentText,
   scale: 1,
 };
+
+const leaseWaits: Count = (each) => each.lease_waits;
+const leaseCalls: Count = (each) => each.lease_calls;
+
+export const LEASE_WAITS: Share = {
+  ...shareOf(leaseWaits, leaseCalls, []),
+  of: (period) => (period.length ? total(period, leaseWaits) / total(period, leaseCalls) : undefined),
+};

@@ -139,14 +139,12 @@ class NodeLoad(_message.Message):
     def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ..., intervals: _Optional[_Iterable[_Union[LoadInterval, _Mapping[str, object]]]] = ..., memory_limit_bytes: _Optional[int] = ..., index_bytes: _Optional[int] = ..., busiest_tenants: _Optional[_Union[BusiestTenants, _Mapping[str, object]]] = ..., latest_calls: _Optional[_Iterable[_Union[LatestCall, _Mapping[str, object]]]] = ..., warning: _Optional[str] = ..., unacknowledged_commits: _Optional[int] = ..., lease: _Optional[_Union[NodeLease, _Mapping[str, object]]] = ...) -> None: ...
 
 class NodeLease(_message.Message):
-    __slots__ = ("stored", "needed_ms", "unfinished")
+    __slots__ = ("stored", "needed_ms")
     STORED_FIELD_NUMBER: _ClassVar[int]
     NEEDED_MS_FIELD_NUMBER: _ClassVar[int]
-    UNFINISHED_FIELD_NUMBER: _ClassVar[int]
     stored: _lease_pb2.StoredLease
     needed_ms: int
-    unfinished: bool
-    def __init__(self, stored: _Optional[_Union[_lease_pb2.StoredLease, _Mapping[str, object]]] = ..., needed_ms: _Optional[int] = ..., unfinished: _Optional[bool] = ...) -> None: ...
+    def __init__(self, stored: _Optional[_Union[_lease_pb2.StoredLease, _Mapping[str, object]]] = ..., needed_ms: _Optional[int] = ...) -> None: ...
 
 class LatestCall(_message.Message):
     __slots__ = ("kind", "outcome", "age_s", "cause")

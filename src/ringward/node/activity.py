@@ -15,6 +15,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from ringward.cluster.invoker.cache import CacheCounts
+from ringward.cluster.invoker.state.lease import LeaseTracker
 from ringward.node.memory import resident_bytes
 from ringward.proto.ringward.v1.inspect_pb2 import CallOutcomes, LoadInterval
 from ringward.telemetry.call_metrics import CallMetrics
@@ -65,6 +66,8 @@ class CounterReading:
     traffic: PeerTraffic = field(default_factory=PeerTraffic)
     cache_lookups: int = 0
     cache_hits: int = 0
+    lease_calls: int = 0
+    lease_waits: int = 0
     cpu_s: float = 0.0
     memory_bytes: int = 0
 
@@ -74,7 +77,9 @@ def memory_s() -> float:
     return MEMORY_STEPS * STEP_S
 
 
-def read_counters(calls: CallMetrics | None, cache: CacheCounts, traffic: PeerTraffic) -> CounterReading:
+def read_counters(
+    calls: CallMetrics | None, cache: CacheCounts, *, traffic: PeerTraffic, lease: LeaseTracker
+) -> CounterReading:
     """Return a reading of the counters.
 
     Args:
@@ -101,6 +106,8 @@ def read_counters(calls: CallMetrics | None, cache: CacheCounts, traffic: PeerTr
         traffic=traffic,
         cache_lookups=cache.asked,
         cache_hits=cache.given,
+        lease_calls=lease.calls,
+        lease_waits=lease.waited,
         cpu_s=time.process_time(),
         memory_bytes=resident_bytes(),
     )
@@ -158,6 +165,8 @@ def _between(before: CounterReading, after: CounterReading) -> LoadInterval:
         answered_for_peers=after.traffic.answered_for_peers - before.traffic.answered_for_peers,
         cache_lookups=after.cache_lookups - before.cache_lookups,
         cache_hits=after.cache_hits - before.cache_hits,
+        lease_calls=after.lease_calls - before.lease_calls,
+        lease_waits=after.lease_waits - before.lease_waits,
         cpu_s=after.cpu_s - before.cpu_s,
         memory_bytes=after.memory_bytes,
     )

@@ -6,15 +6,20 @@ import asyncio
 import heapq
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 from ringward.api.health import Health
+from ringward.api.rpc.lease import lease_to_proto
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
+from ringward.cluster.invoker.state.lease import RENEWALS_PER_LEASE
 from ringward.model.caller import TenantScope
+from ringward.model.errors import AuthzError
 from ringward.node.activity import ActivityLog, CounterReading, PeerTraffic, memory_s, read_counters
 from ringward.node.busiest_tenants import busiest_in
 from ringward.node.check_stack import CheckStack
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
+from ringward.storage.lease import MAX_LEASE_MS
 from ringward.telemetry.call_metrics import CallMetrics
 from ringward.telemetry.histogram import SECONDS
 from ringward.text.value_forms import usable_memory_bytes
@@ -22,6 +27,8 @@ from ringward.text.value_forms import usable_memory_bytes
 _MAX_TENANTS = 100
 _MAX_TYPES = 50
 _TENANTS_PER_TURN = 500  # some 2 ms
+_LEASE_READ_S = 1.0  # half of the time for which another node waits for the report
+_MAX_LEASE_AGE_S = 2.0  # an older reading is reported as unknown
 
 
 def partial_tenants(indexes: Indexes) -> dict[str, LoadedTenant]:
@@ -63,7 +70,9 @@ class LoadReporter:
         self._checks = checks
         self._health = health
         self._calls = calls
-        self._read: Callable[[], CounterReading] = lambda: read_counters(calls, checks.cache.counts, traffic())
+        self._read: Callable[[], CounterReading] = lambda: read_counters(
+            calls, checks.cache.counts, traffic=traffic(), lease=checks.heads.lease
+        )
         self._started_s = time.monotonic()
         self._memory_limit_bytes = usable_memory_bytes()
         self.activity = ActivityLog(self._read, calls.tenants if calls else None)
@@ -82,6 +91,7 @@ class LoadReporter:
         def is_wanted(tenant: str) -> bool:
             return tenant in scope and search in tenant.lower()
 
+        lease = await self._lease()
         held, partial = await self._tenants(is_wanted)
         now = self._read()
         steps = self.activity.tenant_steps()
@@ -105,7 +115,7 @@ class LoadReporter:
             latest_calls=self._latest_calls(now.at_s, with_causes=scope.is_all),
             warning=self._health.warning,
             unacknowledged_commits=self._unacknowledged_commits(),
-            lease=pb.NodeLease(),
+            lease=lease,
         )
         for _, name, loaded in heapq.nlargest(_MAX_TENANTS, held, key=lambda each: each[0]):
             is_loading = indexes.is_loading(name)
@@ -113,6 +123,23 @@ class LoadReporter:
                 tenant_id=name, relationships=loaded.relationships, size_bytes=loaded.size_bytes, loading=is_loading
             )
         return load
+
+    async def _lease(self) -> pb.NodeLease:
+        """Return the read lease, from a new head read since that of an idle node may be hours old."""
+        heads = self._checks.heads
+        if not heads.outage.is_lost:
+            # A node must also report while its database fails.
+            with suppress(AuthzError, TimeoutError):
+                async with asyncio.timeout(_LEASE_READ_S):
+                    await heads.read([])
+        if heads.age_within(_MAX_LEASE_AGE_S) is None:
+            return pb.NodeLease()
+        lease = heads.lease
+        needed_ms = lease.needed_ms
+        # The suggestion has room to spare, so the longest lease may do even if the suggestion is longer.
+        if RENEWALS_PER_LEASE * 1000 * lease.round_trip_s <= MAX_LEASE_MS:
+            needed_ms = min(needed_ms, MAX_LEASE_MS)
+        return pb.NodeLease(stored=lease_to_proto(lease.stored), needed_ms=needed_ms)
 
     async def _tenants(
         self, is_wanted: Callable[[str], bool]

@@ -94,3 +94,36 @@ def test_findings_come_worst_first_and_name_few_nodes():
     nodes += [ClusterNode(address="f", state="serving"), node("g", health="the store fails")]
     assert judged(*nodes) == ("failing", ["store_failing", "cpu_high", "load_unknown"])
     assert verdict_of(nodes, with_causes=True).findings[1].text.startswith("a, b, c and 2 more: CPU")
+
+
+def leased(address="a", *, lease_ms=50, wait_ms=50, needed_ms=0, **more):
+    return node(address, lease={"stored": {"lease_ms": lease_ms, "wait_ms": wait_ms}, "needed_ms": needed_ms}, **more)
+
+
+WAITING = step(lease_calls=1000, lease_waits=600)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "state", "kinds"),
+    [
+        ([leased(), node("b")], "failing", ["lease_unsupported"]),
+        ([leased(lease_ms=0), node("b")], "failing", ["lease_unsupported", "lease_unfinished"]),
+        ([leased(lease_ms=0, wait_ms=0), node("b")], "healthy", []),
+        ([leased(), ClusterNode(address="b", state="unreachable")], "failing", ["node_unreachable"]),
+        ([node(lease={}), leased("b", wait_ms=400)], "degraded", ["lease_unfinished"]),
+        ([leased(needed_ms=350, now=WAITING)], "degraded", ["lease_too_short"]),
+        ([leased(needed_ms=350, earlier=WAITING)], "healthy", []),
+        ([leased(now=WAITING)], "healthy", []),
+    ],
+)
+def test_problems_of_the_read_lease_give_their_findings(nodes, state, kinds):
+    assert judged(*nodes) == (state, kinds)
+
+
+@pytest.mark.parametrize(("needed_ms", "advice"), [(1000, "ringward lease set 1000ms"), (2000, "No lease up to")])
+def test_the_farthest_node_decides_which_lease_would_do(needed_ms, advice):
+    nodes = [leased(), leased("b", needed_ms=100, now=WAITING), leased("c", needed_ms=needed_ms, now=WAITING)]
+    [finding] = verdict_of(nodes, with_causes=True).findings
+    assert finding.nodes == ["b", "c"]
+    assert "60 %" in finding.text
+    assert advice in finding.advice

@@ -179,9 +179,9 @@ def owner(
 def status(output: str, **given: Any) -> None:
     """Show each node's cache, peers and calls, and then the verdict on the cluster with its reasons.
 
-    Tenants that do not fit in a node's index are listed with their held and missing entity types. The last two
-    tables cover the last minute: each node's calls, errors, CPU and memory, and the busiest tenants. The other
-    counts are since a node's start.
+    Tenants that do not fit in a node's index are listed with their held and missing entity types. The tables with
+    a column LAST cover the last minute: each node's calls, errors, CPU and memory, the busiest tenants, and, while
+    the read lease is on, the checks that still waited for the database. The other counts are since a node's start.
 
     Exit code: 0 if the node answered, whatever the verdict; 1 on error.
     """

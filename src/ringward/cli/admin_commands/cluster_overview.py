@@ -1,13 +1,13 @@
-"""Formats what ``ringward cluster status`` says of the whole cluster: its verdict and its busiest tenants."""
+"""Formats what ``ringward cluster status`` says of the whole cluster: its verdict, busiest tenants and read lease."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 
 from ringward.cli.terminal import TextTable, say_line
 from ringward.cluster.peers.admin import NodeReport
-from ringward.proto.ringward.v1.inspect_pb2 import BusiestTenants, ClusterFinding, ClusterVerdict
+from ringward.proto.ringward.v1.inspect_pb2 import BusiestTenants, ClusterFinding, ClusterVerdict, NodeLoad
 
 _STYLES = {"failing": "red", "degraded": "yellow", "healthy": "green"}
 
@@ -89,3 +89,41 @@ def busiest_json(busiest: BusiestTenants | None) -> Mapping[str, object] | None:
         for each in busiest.tenants
     ]
     return {"tenants": tenants, "partial": busiest.partial, "length_s": busiest.length_s}
+
+
+def lease_table(reports: Sequence[NodeReport]) -> TextTable:
+    """Return a table of each node's read lease, without rows unless a node has read that it is on."""
+    heading = ("NODE", "READ LEASE", "WRITES WAIT", "LAST", "CHECKS", "STILL WAITED")
+    is_on = any(one.load.lease.stored.wait_ms for one in reports if one.load)
+    rows = [(one.address, *_lease_cells(one.load)) for one in reports] if is_on else []
+    return TextTable(heading, rows, right_aligned=frozenset(range(1, len(heading))))
+
+
+def lease_json(load: NodeLoad | None) -> Mapping[str, float | None] | None:
+    """Return a node's read lease with its counts of the last minute, or None if its release has no lease."""
+    if load is None or not load.HasField("lease"):
+        return None
+    is_known = load.lease.HasField("stored")
+    calls = sum(step.lease_calls for step in load.intervals)
+    waited = sum(step.lease_waits for step in load.intervals)
+    return {
+        "lease_ms": load.lease.stored.lease_ms if is_known else None,
+        "wait_ms": load.lease.stored.wait_ms if is_known else None,
+        "needed_ms": load.lease.needed_ms or None,
+        "length_s": sum(step.length_s for step in load.intervals),
+        "calls": calls,
+        "waited": waited,
+        "waited_ratio": waited / calls if calls else None,
+    }
+
+
+def _lease_cells(load: NodeLoad | None) -> tuple[str, ...]:
+    lease = lease_json(load)
+    if lease is None:
+        return ("unsupported", "-", "-", "-", "-")
+    return (
+        *("?" if lease[name] is None else f"{lease[name]}ms" for name in ("lease_ms", "wait_ms")),
+        f"{lease['length_s']:.0f}s",
+        str(lease["calls"]),
+        f"{lease['waited_ratio']:.1%}" if lease["calls"] else "-",
+    )

@@ -13,6 +13,8 @@ from datetime import datetime
 from ringward.cli.admin_commands.cluster_overview import (
     busiest_json,
     busiest_table,
+    lease_json,
+    lease_table,
     print_verdict,
     verdict_in,
     verdict_json,
@@ -135,15 +137,22 @@ def _period_s(found: NodeResults) -> float | None:
 
 
 def status_tables(found: NodeResults) -> Sequence[TextTable]:
-    """Return the tables of counters, peers, partial tenants, unreachable nodes, the last minute and busy tenants."""
+    """Return the tables of counters, peers, partial tenants, silent nodes, the last minute, busy tenants and lease."""
     counters = TextTable(
         _COUNTERS_HEADING,
         [_counters_row(one, _called_node(found)) for one in found],
         right_aligned=frozenset(range(2, len(_COUNTERS_HEADING))),
         red_rows=frozenset(number for number, one in enumerate(found) if isinstance(one, UnreachableNode)),
     )
-    busiest = busiest_table(_called_node(found).busiest_tenants)
-    return counters, _peers_table(found), _partial_table(found), unreachable_table(found), _minute_table(found), busiest
+    return (
+        counters,
+        _peers_table(found),
+        _partial_table(found),
+        unreachable_table(found),
+        _minute_table(found),
+        busiest_table(_called_node(found).busiest_tenants),
+        lease_table(_reports(found)),
+    )
 
 
 def _peers_table(found: NodeResults) -> TextTable:
@@ -341,6 +350,7 @@ def _status_json(one: NodeReport) -> Mapping[str, object]:
         "health": None if one.load is None else one.load.health,
         "last_minute": asdict(minute) if minute else None,
         "busiest_tenants": busiest_json(busiest),
+        "read_lease": lease_json(one.load),
     }
 
 

@@ -17,7 +17,13 @@ from ringward.node.metrics.calls import declare_admission, declare_calls, declar
 from ringward.node.metrics.cluster import declare_cluster
 from ringward.node.metrics.measurements import Measurements, ReadLag
 from ringward.node.metrics.parts import MeasuredParts
-from ringward.node.metrics.store import declare_collection, declare_postgres, declare_sizes, declare_store
+from ringward.node.metrics.store import (
+    declare_collection,
+    declare_lease,
+    declare_postgres,
+    declare_sizes,
+    declare_store,
+)
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import as_postgres
 from ringward.node.transports import chosen
@@ -44,6 +50,7 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
         declare_sizes(metrics, parts.collections.tables)
     if store := as_postgres(parts.storage, settings.database):
         declare_postgres(metrics, store, lambda: measured.replica_lag_s)
+        declare_lease(metrics, parts.check_stack.heads.lease)
     declare_watching(metrics, parts.tails)
     declare_health(metrics, parts.health)
     declare_loop(metrics, measured.lags_s)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from ringward.api.health import Health
+from ringward.cluster.invoker.state.lease import LeaseTracker
 from ringward.node.housekeeping import CollectionCounts, TableSampler
 from ringward.telemetry.metrics import Metrics, Numbers
 
@@ -94,6 +95,26 @@ def declare_postgres(metrics: Metrics, store: PostgresStorage, lag_s: ReadLatest
     _declare_pools(metrics, store)
     if "reader" in store.counts.pools:
         _declare_replica(metrics, store, lag_s)
+
+
+def declare_lease(metrics: Metrics, lease: LeaseTracker) -> None:
+    """Declare the metrics of the read lease."""
+    metrics.gauge(
+        "ringward_read_lease_seconds", "The read lease at the last head read.", lambda: lease.stored.lease_ms / 1000
+    )
+    metrics.gauge(
+        "ringward_read_lease_write_wait_seconds",
+        "How long writes wait for the read lease, at the last head read.",
+        lambda: lease.stored.wait_ms / 1000,
+    )
+    metrics.counter(
+        "ringward_read_lease_calls_total", "Checks and lookups while the node had a read lease.", lambda: lease.calls
+    )
+    metrics.counter(
+        "ringward_read_lease_waits_total",
+        "Checks and lookups that waited for a head read despite the read lease.",
+        lambda: lease.waited,
+    )
 
 
 def _by_table(figures: Mapping[str, int]) -> Numbers:

@@ -6,6 +6,7 @@ does I/O or reads a clock.
     description.py      turns the reports into one description, with its verdict and its busiest tenants
     verdict.py          judges the cluster; has the findings about nodes, their load and what is unknown
     call_findings.py    the findings about failed, refused and invalid calls
+    lease_findings.py   the findings about the read lease
     wording.py          lists of nodes, shares and durations as text
 
 Start at description.py.

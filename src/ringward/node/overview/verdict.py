@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from ringward.api.health import NodeStatus
 from ringward.node import activity
 from ringward.node.overview.call_findings import call_findings
+from ringward.node.overview.lease_findings import lease_findings
 from ringward.node.overview.wording import duration, names_of
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding, ClusterNode, ClusterVerdict, NodeLoad
 from ringward.telemetry.call_outcomes import HANGING_COMMITS, SLOW_S
@@ -33,6 +34,7 @@ def verdict_of(nodes: Sequence[ClusterNode], *, with_causes: bool) -> ClusterVer
         *_of_health(reporting),
         *_of_commits(reporting),
         *call_findings(nodes),
+        *lease_findings(reporting),
         *_of_load(reporting),
         *_of_unknowns(reporting),
     ]

@@ -1,0 +1,101 @@
+"""``ringward lease``, on real nodes and directly on PostgreSQL."""
+
+import asyncio
+import json
+
+import pytest
+
+from ringward.node.maintenance import opened_lease
+from ringward.node.settings import DatabaseEngine, DatabaseSettings
+from ringward.storage.postgres.settings import PostgresSettings
+from tests.support.commands import _no_contexts, address, run
+from tests.support.fleet import KEY, ClusterNode, fleet_of
+from tests.support.patience import PATIENCE_S
+from tests.support.programs import started
+from tests.support.releases import RELEASE_0_6, program_of
+
+__all__ = ["_no_contexts", "address", "run"]
+
+UNUSED = "--database-uri=postgres://127.0.0.1:1/unused"
+
+
+async def interrupt_lowering(database):
+    async with opened_lease(DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(database))) as store:
+        await store.begin_change(20)
+        await store.begin_change(10)
+
+
+@pytest.mark.parametrize("value", ["50", "0.5ms", "1500us", "1001ms", "1m", "-5ms", "off", ""])
+def test_an_invalid_duration_is_refused_by_name(run, address, value):
+    result = run("lease", "set", "--address", address, "--", value)
+    assert result.exit_code == 2
+    assert f"got {value!r}" in result.stderr
+
+
+def test_sqlite_has_no_lease(run, address):
+    refused = run("lease", "set", "0.007s", "--address", address)
+    assert refused.exit_code == 2
+    assert "no round trip to save" in refused.stderr
+    for words in (["show"], ["set", "0"]):
+        assert run("--address", address, "lease", *words).stdout == "The read lease is off.\n"
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (["set", "50ms", UNUSED], "only 0 can be set directly in the database, got 50ms"),
+        (["set", "0", UNUSED, "--context=prod"], "--context cannot be used with"),
+        (["show", "--database-engine=sqlite"], "database.engine is sqlite"),
+        (["set", "0", "--database-uri="], "database.uri"),
+    ],
+)
+def test_misused_database_options_are_refused(run, words, message):
+    result = run("lease", *words)
+    assert result.exit_code == 2
+    assert message in result.stderr
+
+
+@pytest.mark.slow
+def test_an_unfinished_change_is_shown_and_removed_without_a_node(run, database, tmp_path):
+    asyncio.run(interrupt_lowering(database))
+    assert "To finish it, run: ringward lease set 10ms" in run("lease", "show", "--database-uri", database).stdout
+    with started("lease", "set", "0", "--database-uri", database, "--output=json", home=tmp_path) as process:
+        output, _ = process.communicate(timeout=PATIENCE_S)
+    assert json.loads(output) == {"lease_ms": 0, "wait_ms": 0, "unfinished": False}
+    assert run("lease", "show", "--database-uri", database).stdout == "The read lease is off.\n"
+
+
+@pytest.mark.extended
+def test_a_node_of_0_6_prevents_a_lease_and_is_named_if_it_joins_later(run, database, tmp_path):
+    new = ClusterNode("a", tmp_path, f"--database-uri={database}")
+    old = ClusterNode("b", tmp_path, f"--database-uri={database}", program=program_of(RELEASE_0_6))
+
+    def status(*more):
+        peer_port = f"--address=127.0.0.1:{new.peer_port}"
+        return run("cluster", "status", peer_port, f"--distributed-cluster-key={KEY}", *more).stdout
+
+    with fleet_of([new, old]) as fleet:
+        asyncio.run(fleet.begins_anew("ab"))
+        assert f"upgrade {old.address}" in run("lease", "set", "50ms", "--address", new.client_address).stderr
+        assert "needs a release after 0.6.0" in run("lease", "show", "--address", old.client_address).stderr
+        asyncio.run(interrupt_lowering(database))
+        assert f"{old.address}: the node's writes fail" in status()
+        assert "STILL WAITED" in status()
+        of_new, of_old = (each["read_lease"] for each in json.loads(status("--output=json")))
+        assert (of_new["lease_ms"], of_new["wait_ms"], of_old) == (10, 20, None)
+        assert run("lease", "set", "0", "--address", new.client_address).exit_code == 0
+        assert "read lease" not in status().lower()
+
+
+@pytest.mark.slow
+async def test_set_states_the_price_and_what_it_cannot_see(run, database, tmp_path):
+    node = ClusterNode("a", tmp_path, f"--database-uri={database}")
+    with fleet_of([node]) as fleet:
+        await fleet.begins_anew("a")
+        result = run("lease", "set", "50ms", "--address", node.client_address)
+        assert result.exit_code == 0
+        assert "about 55 ms longer" in result.stdout
+        assert "within about 3 s" in result.stdout
+        assert "cannot see nodes outside its ring" in result.stderr
+        shown = run("lease", "show", "--address", node.client_address, "--output=json")
+        assert json.loads(shown.stdout) == {"lease_ms": 50, "wait_ms": 50, "unfinished": False}
