@@ -6,6 +6,7 @@ import asyncio
 from contextlib import suppress
 
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.model.current_call import waiting_for
 from ringward.model.errors import AuthzError
 from ringward.storage.lease import MAX_LEASE_MS, outlast
 
@@ -27,6 +28,10 @@ class CommitWait:
         self._heads = heads
         self._is_needed = is_needed
 
+    def is_off(self) -> bool:
+        """Return whether it is known, without a read, that nothing committed so far needs a wait."""
+        return not self._is_needed or self._heads.lease.wait_s(self.now()) == 0
+
     async def wait(self, committed_by: float) -> None:
         """Return once every exact answer, of any node, shows all that was committed up to a time.
 
@@ -41,7 +46,8 @@ class CommitWait:
         if lease.wait_s(committed_by) is None:
             await self._read_wait(within_s=committed_by + _MAX_WAIT_S - self.now())
         wait_s = lease.wait_s(committed_by)
-        await outlast(_MAX_WAIT_S if wait_s is None else wait_s, since=committed_by, clock=self.now)
+        with waiting_for("lease"):
+            await outlast(_MAX_WAIT_S if wait_s is None else wait_s, since=committed_by, clock=self.now)
 
     async def _read_wait(self, *, within_s: float) -> None:
         # The change is committed, so a failure here must not fail the call.

@@ -16,9 +16,10 @@ import asyncio
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from itertools import accumulate
+from itertools import accumulate, takewhile
 from typing import Generic, NamedTuple, TypeVar
 
+from ringward.cluster.watch.visible import VisibleCommits
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Commit, Storage
 
@@ -61,13 +62,14 @@ class Tail(Generic[T]):
         behind_since_s: Since when, in the event loop's time, there have been unread commits; None if there are none.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - only Tails calls it
         self,
         storage: Storage,
         make: Callable[[Commit], Awaitable[T]],
         tenant: str,
         start: Snapshot,
         *,
+        visible: VisibleCommits,
         kept_commits: int,
         refresh_s: float,
         size_of: Callable[[T], int],
@@ -85,6 +87,8 @@ class Tail(Generic[T]):
         self._waiting: set[asyncio.Future[None]] = set()
         self._storage = storage
         self._make = make
+        self._visible = visible
+        self._last_wait_began_s = 0.0
         self._kept_commits = kept_commits
         self._refresh_s = refresh_s
 
@@ -133,6 +137,8 @@ class Tail(Generic[T]):
             commits = await self._storage.feed.commits_since(self.tenant, self.position, _COMMITS_AT_ONCE)
             if commits:
                 for commit in commits:
+                    if not self._visible.includes(commit):
+                        await self._wait_until_visible(commit)
                     changes = len(commit.changes) + len(commit.with_times or ())
                     item = await self._make(commit)
                     size_bytes = changes * _CHANGE_BYTES + self._size_of(item)
@@ -164,6 +170,13 @@ class Tail(Generic[T]):
         except TimeoutError:
             return False
         return True
+
+    async def _wait_until_visible(self, commit: Commit) -> None:
+        # Under steady writes a tail that waits never reaches the head, but it has read all from before its last wait.
+        if self.behind_since_s is not None:
+            self.behind_since_s = max(self.behind_since_s, self._last_wait_began_s)
+        self._last_wait_began_s = asyncio.get_running_loop().time()
+        await self._visible.advance(commit.snapshot.epoch)
 
     def _keep(self, entry: TailEntry[T]) -> None:
         self._entries.append(entry)
@@ -206,11 +219,13 @@ class ChangeCursor(Generic[T]):
         at: Snapshot,
         *,
         readers: asyncio.Semaphore,
+        visible: VisibleCommits,
     ) -> None:
         self.at = at
         self._validated_epoch = at.epoch
         self._validated_catch_ups = tail.catch_ups
         self._readers = readers
+        self._visible = visible
         self._tail = tail
         self._storage = storage
         self._make = make
@@ -293,7 +308,7 @@ class ChangeCursor(Generic[T]):
         return True
 
     async def _read_from_store(self) -> T | None:
-        """Return the next commit from the store; None at the head.
+        """Return the next commit from the store; None at the head, and after a wait for the read lease.
 
         A read takes several round trips, so one commit at a time would never catch up with steady writes. The number of
         commits in a read doubles while they are small, so slow followers still hold little memory.
@@ -308,13 +323,22 @@ class ChangeCursor(Generic[T]):
             if not commits:
                 self.at = ahead
                 return None
-            # The running total of changes. An empty commit counts too, so the total is never 0.
-            totals = [*accumulate(1 + len(commit.with_times or commit.changes) for commit in commits)]
-            fitting_commits = _CHANGES_READ_AHEAD * len(commits) // totals[-1]
-            self._at_once = max(1, min(2 * len(commits), fitting_commits))
-            # A large commit among small ones is read again when it is the first.
-            self._read_ahead.extend(commits[: max(1, bisect_right(totals, 2 * _CHANGES_READ_AHEAD))])
-            return await self._take_read_ahead()
+            epoch = commits[0].snapshot.epoch
+            # The others are read again later, so that a waiting cursor holds neither them nor a reader's place.
+            commits = [*takewhile(self._visible.includes, commits)]
+            if commits:
+                self._keep_read_ahead(commits)
+                return await self._take_read_ahead()
+        await self._visible.advance(epoch)
+        return None
+
+    def _keep_read_ahead(self, commits: Sequence[Commit]) -> None:
+        # The running total of changes. An empty commit counts too, so the total is never 0.
+        totals = [*accumulate(1 + len(commit.with_times or commit.changes) for commit in commits)]
+        fitting_commits = _CHANGES_READ_AHEAD * len(commits) // totals[-1]
+        self._at_once = max(1, min(2 * len(commits), fitting_commits))
+        # A large commit among small ones is read again when it is the first.
+        self._read_ahead.extend(commits[: max(1, bisect_right(totals, 2 * _CHANGES_READ_AHEAD))])
 
     async def _take_read_ahead(self) -> T:
         # Remove the commit only after the await, so that a cancellation does not lose it.

@@ -8,8 +8,10 @@ from contextlib import asynccontextmanager
 from contextvars import Context
 from typing import Generic, TypeVar
 
+from ringward.cluster.invoker.commit_wait import CommitWait
 from ringward.cluster.task_group import task_group
 from ringward.cluster.watch.tail import ChangeCursor, Tail
+from ringward.cluster.watch.visible import VisibleCommits
 from ringward.model.errors import AuthzError, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Commit, Storage
@@ -42,12 +44,14 @@ class Tails(Generic[T]):
         storage: Storage,
         make: Callable[[Commit], Awaitable[T]],
         *,
+        commit_wait: CommitWait,
         kept_commits: int,
         refresh_s: float,
         size_of: Callable[[T], int] = lambda _: 0,
     ) -> None:
         self._storage = storage
         self._make = make
+        self._commit_wait = commit_wait
         self._size_of = size_of
         self._kept_commits = kept_commits
         self._refresh_s = refresh_s
@@ -91,6 +95,8 @@ class Tails(Generic[T]):
     async def following(self, tenant: str, since: Snapshot | None) -> AsyncIterator[ChangeCursor[T]]:
         """Provide a cursor for the commits after a snapshot, by default after the current head.
 
+        Every exact answer, of any node, shows the tenant's commits up to wherever the cursor is.
+
         Raises InvalidRequest or SnapshotExpired if those commits can't be read, and Unavailable if the node is
         stopping.
         """
@@ -101,7 +107,12 @@ class Tails(Generic[T]):
         tail = self._tail_of(tenant, head)
         tail.followers += 1
         try:
-            yield ChangeCursor(tail, self._storage, self._make, head if since is None else since, readers=self._readers)
+            start = head if since is None else since
+            visible = VisibleCommits(self._storage, self._commit_wait, tenant)
+            cursor = ChangeCursor(tail, self._storage, self._make, start, readers=self._readers, visible=visible)
+            # The start may include a write that is still waiting, and the follower will get no commit for that.
+            await self._commit_wait.wait(self._commit_wait.now())
+            yield cursor
         finally:
             tail.followers -= 1
             if not tail.followers:
@@ -132,6 +143,7 @@ class Tails(Generic[T]):
                 self._count_and_make,
                 tenant,
                 head,
+                visible=VisibleCommits(self._storage, self._commit_wait, tenant),
                 kept_commits=self._kept_commits,
                 refresh_s=self._refresh_s,
                 size_of=self._size_of,

@@ -9,7 +9,7 @@ handlers and table of errors. A call is authenticated and admitted before its re
     requests    services.py makes an endpoint of each RPC; validation.py, headers.py, ignored_input.py
     handlers    rpc/ for all services, checks/ for the batched path of checks;
                 atomic_change.py, bundle_changes.py and convert_schema.py convert their messages
-    responses   errors.py, streams.py
+    responses   errors.py, streams.py; acknowledgement.py makes writes wait out the read lease
     settings    settings.py
 
 Start at services.py, then grpc_host.py. For the path of a check, start at checks/.

@@ -19,10 +19,12 @@ from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
+from ringward.api.acknowledgement import stream_with_wait, unary_with_wait
 from ringward.api.auth.roles import tenant_field_of
 from ringward.api.observation.traces import describe
 from ringward.api.streams import Responses, ResponseStream, send_all
 from ringward.api.validation import check_fields
+from ringward.cluster.invoker.commit_wait import CommitWait
 from ringward.model.caller import current_caller
 from ringward.model.current_call import note_origin
 from ringward.model.errors import InvalidRequest
@@ -67,6 +69,12 @@ class Rpc:
     def writes(self) -> bool:
         """Whether a request changes what is stored."""
         return self.descriptor.name.startswith(_VERBS_OF_WRITES)
+
+    @property
+    def acknowledges(self) -> bool:
+        """Whether an answer can tell its caller that a change has happened, and so must wait out the read lease."""
+        # A plan can say that nothing is left to undo.
+        return self.writes or self.name == "/ringward.v1.Undo/Plan"
 
     def parse(self, raw: bytes) -> Message:
         """Parse a serialized request.
@@ -212,13 +220,15 @@ class Services:
     endpoints: Mapping[str, Endpoint]
 
     @classmethod
-    def of(cls, handlers: Mapping[str, object]) -> Services:
+    def of(cls, handlers: Mapping[str, object], commit_wait: CommitWait) -> Services:
         """Build the endpoints from handler objects, given by service name.
 
         An RPC without a handler is not served.
         """
         described = {name: service for file in SERVICE_FILES for name, service in file.services_by_name.items()}
-        endpoints = (each for name, service in handlers.items() for each in endpoints_of(described[name], service))
+        endpoints = (
+            each for name, service in handlers.items() for each in endpoints_of(described[name], service, commit_wait)
+        )
         return cls({endpoint.rpc.name: endpoint for endpoint in endpoints})
 
     @property
@@ -233,17 +243,18 @@ class Services:
         return await endpoint.answer(request)
 
 
-def endpoints_of(service: ServiceDescriptor, handlers: object) -> Iterator[Endpoint]:
+def endpoints_of(service: ServiceDescriptor, handlers: object, commit_wait: CommitWait) -> Iterator[Endpoint]:
     """Yield the endpoints of one service; each RPC is handled by the attribute with its name in snake case."""
     for method in service.methods:
         name = _handler_name(method)
         handler = getattr(handlers, name, None)
         if handler is None:
             continue
+        rpc = Rpc.of(method)
         if method.server_streaming:
-            yield StreamEndpoint(Rpc.of(method), handler)
+            yield StreamEndpoint(rpc, stream_with_wait(handler, commit_wait) if rpc.acknowledges else handler)
         else:
-            yield UnaryEndpoint(Rpc.of(method), handler)
+            yield UnaryEndpoint(rpc, unary_with_wait(handler, commit_wait) if rpc.acknowledges else handler)
 
 
 def _handler_name(method: MethodDescriptor) -> str:

@@ -41,8 +41,8 @@ class CallHeaders(Protocol):
         """Return the value of a header or of gRPC metadata, given its name in lower case."""
 
 
-Phase = Literal["queue", "head", "peer", "store", "lock"]
-"""What a call waits for: its turn, a head read, another node, other work of the store, or a lock there."""
+Phase = Literal["queue", "head", "peer", "store", "lock", "lease"]
+"""What a call waits for: its turn, a head read, another node, other work of the store, a lock there, or the lease."""
 
 
 class CurrentCall:

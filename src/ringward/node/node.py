@@ -125,7 +125,8 @@ async def open_services(settings: NodeSettings) -> AsyncIterator[Services]:
         inspect = InspectService(storage, invoker, describe=describe, cluster=None)
         logs = NodeLogEraser(new_node_name(), NO_DECISION_LOG, storage, settings.database.engine, None)
         erasure = ErasureService(storage, invoker, logs=logs, is_person=lambda _caller: False)
-        yield _services(settings, storage, invoker, _tails(settings, storage), inspect=inspect, erasure=erasure)
+        tails = _tails(settings, storage, invoker)
+        yield _services(settings, storage, invoker, tails, inspect=inspect, erasure=erasure)
 
 
 @asynccontextmanager
@@ -154,7 +155,6 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         opened_cluster_limit(settings.limits) as cluster_limit,
         opened_decision_log(settings, storage, export_queues) as decisions,
     ):
-        tails = _tails(settings, storage)
         transports = Transports(settings.grpc_transport)
         view = RingView(settings, transports, tls.get("peer")) if settings.cluster else None
         is_placed_here = view.is_placed_here if view else lambda _: True
@@ -176,6 +176,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             Cluster(view, check_stack, load=load, reach=health.reach, stop=drained.set, tracer=tracer) if view else None
         )
         invoker = check_stack.invoker(cluster.router if cluster else None)
+        tails = _tails(settings, storage, invoker)
         inspect = InspectService(
             storage,
             invoker,
@@ -329,10 +330,11 @@ async def _listening(hosts: Sequence[GrpcHost | RestHost], health: Health, grace
                 stopping.create_task(host.stop(grace_s))
 
 
-def _tails(settings: NodeSettings, storage: Storage) -> Tails[CommitMessages]:
+def _tails(settings: NodeSettings, storage: Storage, invoker: Invoker) -> Tails[CommitMessages]:
     return Tails(
         storage,
         CommitEncoder(storage.mark).messages_of,
+        commit_wait=invoker.commit_wait,
         kept_commits=settings.database.watch_buffer_size,
         refresh_s=settings.watch.heartbeat_interval_s,
         size_of=CommitMessages.size_bytes,
@@ -389,5 +391,6 @@ def _services(  # noqa: PLR0913 - the composition root
                 decisions.streams,
                 storage,
             ),
-        }
+        },
+        invoker.commit_wait,
     )

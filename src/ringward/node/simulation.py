@@ -41,6 +41,7 @@ async def open_simulation(clock: Callable[[], float]) -> AsyncIterator[Services]
             storage,
         )
         schema = SchemaService(storage, invoker)
-        yield Services.of({"Schema": schema, "Data": data, "Changes": ChangesService(data), "Insight": insight})
+        handlers = {"Schema": schema, "Data": data, "Changes": ChangesService(data), "Insight": insight}
+        yield Services.of(handlers, invoker.commit_wait)
     finally:
         await storage.close()

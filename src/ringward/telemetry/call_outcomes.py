@@ -83,6 +83,7 @@ _WAITED_FOR = {
     "store": "the database",
     "lock": "a lock in the database",
     "peer": "another node",
+    "lease": "the read lease to run out",
 }
 _MAX_CAUSE_CHARACTERS = 400
 

@@ -58,3 +58,15 @@ def test_lines_are_limited_and_the_next_one_counts_the_rest():
         now_s += WINDOW_S
         observer.began(None)("OK", None, 2.0)
     assert [line["skipped"] for line in logs] == [0] * LINES_PER_WINDOW + [130 - LINES_PER_WINDOW]
+
+
+def test_the_wait_for_the_read_lease_is_named_and_makes_no_call_slow():
+    def call(taken_s):
+        set_call(CurrentCall(None, None))
+        current_call.current_call().add_wait("lease", 1.1)
+        SlowCalls(1.0, ()).of(EdgeTransport.GRPC, WRITE).began(None)("OK", None, taken_s)
+
+    with capture_logs() as logs:
+        Context().run(call, 1.2)
+        Context().run(call, 2.2)
+    assert [(line["took_ms"], line["lease_ms"]) for line in logs] == [(2200, 1100)]

@@ -17,6 +17,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, Commit
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.commit_waits import NoWait
 from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
 from tests.support.seeds import seeded
@@ -60,7 +61,7 @@ async def storage() -> AsyncIterator[CountingStorage]:
 
 @pytest.fixture
 async def tails(storage: CountingStorage) -> AsyncIterator[Tails[int]]:
-    tails = Tails(storage, number_of, kept_commits=KEPT, refresh_s=60.0)
+    tails = Tails(storage, number_of, commit_wait=NoWait(), kept_commits=KEPT, refresh_s=60.0)
     async with asyncio.timeout(PATIENCE_S), tails.running():
         yield tails
 
@@ -201,7 +202,7 @@ async def test_tail_ends_with_its_last_follower_and_restarts(storage: CountingSt
 
 
 async def test_timeout_advances_an_idle_cursor(storage: CountingStorage) -> None:
-    tails = Tails(storage, number_of, kept_commits=KEPT, refresh_s=0.0)
+    tails = Tails(storage, number_of, commit_wait=NoWait(), kept_commits=KEPT, refresh_s=0.0)
     async with asyncio.timeout(PATIENCE_S), tails.running(), tails.following("t1", None) as cursor:
         await write(storage, "other", times=3)
         while cursor.at.xmax - 1 != 3:
@@ -286,7 +287,7 @@ async def test_serialization_error_reaches_the_followers(storage: CountingStorag
     async def broken(commit: Commit) -> int:
         raise ZeroDivisionError(commit)
 
-    tails = Tails(storage, broken, kept_commits=KEPT, refresh_s=60.0)
+    tails = Tails(storage, broken, commit_wait=NoWait(), kept_commits=KEPT, refresh_s=60.0)
     async with asyncio.timeout(PATIENCE_S), tails.running(), tails.following("t1", None) as cursor:
         await write(storage)
         with pytest.raises(ZeroDivisionError):
@@ -313,7 +314,7 @@ async def test_unusable_token_is_refused_with_or_without_a_tail(
 
 
 async def test_shutdown_ends_followers_and_refuses_new_ones(storage: CountingStorage) -> None:
-    tails = Tails(storage, number_of, kept_commits=KEPT, refresh_s=60.0)
+    tails = Tails(storage, number_of, commit_wait=NoWait(), kept_commits=KEPT, refresh_s=60.0)
     before = asyncio.all_tasks()
     async with asyncio.timeout(PATIENCE_S), AsyncExitStack() as stack:
         async with tails.running():
@@ -331,7 +332,7 @@ async def test_shutdown_ends_followers_and_refuses_new_ones(storage: CountingSto
 
 
 async def test_error_of_the_body_propagates_unwrapped(storage: CountingStorage) -> None:
-    tails = Tails(storage, number_of, kept_commits=KEPT, refresh_s=60.0)
+    tails = Tails(storage, number_of, commit_wait=NoWait(), kept_commits=KEPT, refresh_s=60.0)
     with pytest.raises(StorageFailed, match="elsewhere"):
         async with tails.running(), tails.following("t1", None):
             raise StorageFailed("elsewhere")
@@ -416,7 +417,14 @@ async def test_slow_read_shows_as_lag(
 
 
 async def test_tails_share_one_budget_of_bytes(storage: CountingStorage) -> None:
-    tails = Tails(storage, number_of, kept_commits=100, refresh_s=60.0, size_of=lambda _: Tails.max_bytes // 4)
+    tails = Tails(
+        storage,
+        number_of,
+        commit_wait=NoWait(),
+        kept_commits=100,
+        refresh_s=60.0,
+        size_of=lambda _: Tails.max_bytes // 4,
+    )
     async with asyncio.timeout(PATIENCE_S), tails.running(), tails.following("t1", None) as cursor:
         tail = await tail_at(tails, await write(storage, times=6))
         assert tail.end - tail.first == 4
@@ -465,7 +473,7 @@ async def test_few_followers_hold_rows_from_the_store_at_once(storage, monkeypat
         return await number_of(commit)
 
     await write(storage)
-    tails = Tails(storage, make, kept_commits=KEPT, refresh_s=60.0)
+    tails = Tails(storage, make, commit_wait=NoWait(), kept_commits=KEPT, refresh_s=60.0)
     async with asyncio.timeout(PATIENCE_S), tails.running(), AsyncExitStack() as stack:
         cursors = [await stack.enter_async_context(tails.following("t1", Snapshot.at_commit(0))) for _ in range(6)]
         taking = asyncio.gather(*(take(cursor, 1) for cursor in cursors))

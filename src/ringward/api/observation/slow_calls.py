@@ -23,7 +23,7 @@ class SlowCalls:
     """A ``CallObserver`` that logs slow calls.
 
     Args:
-        slow_s: The duration from which a call is logged.
+        slow_s: The duration from which a call is logged, not counting its wait for the read lease.
         streams: The RPCs that are never logged, since their clients set the pace.
     """
 
@@ -66,7 +66,12 @@ class _SlowCallsOfRpc:
             self._skipped += calls - 1
 
     def _ended(self, code: str, _error: Exception | None, taken_s: float) -> None:
-        if taken_s >= self._slow_s:
+        if taken_s < self._slow_s:
+            return
+        # The operator has chosen the read lease, and a long one would make every write slow.
+        call = current_call()
+        lease_s = call.waits_s().get("lease", 0.0) if call else 0.0
+        if taken_s - lease_s >= self._slow_s:
             self._log(code, taken_s)
 
     def _log(self, code: str, taken_s: float) -> None:

@@ -50,6 +50,9 @@ class FeedOptions:
         elif self.has_filter:
             warnings = [*self._unknown_names((await self._invoker.plan(tenant, version)).schema)]
         reported = version if request.with_schemas else ""
+        if reported:
+            # The version may have been written while the stream was waiting to open.
+            await self._wait_until_visible()
         return FeedResponse(changes={"snap_token": token}, start={"warnings": warnings}, schema_version=reported)
 
     async def new_version(self, commit: Snapshot | None) -> str:
@@ -62,7 +65,10 @@ class FeedOptions:
         if not self._request.with_schemas or last is None or (commit and last.snapshot.covers(commit)):
             return ""
         self._head = await self._storage.head(self._request.tenant_id)
-        return self._head.schema_version if self._head.schema_version != last.schema_version else ""
+        if self._head.schema_version == last.schema_version:
+            return ""
+        await self._wait_until_visible()
+        return self._head.schema_version
 
     def admits(self, change: Any) -> bool:
         """Return whether a ``FeedChange`` or ``DataChange`` passes the filter."""
@@ -71,6 +77,11 @@ class FeedOptions:
         if self._relations and not (is_tuple and item.relation in self._relations):
             return False
         return not self._types or item.entity.type in self._types
+
+    async def _wait_until_visible(self) -> None:
+        """Wait until the exact answers of all nodes use the schema version that has just been read."""
+        commit_wait = self._invoker.commit_wait
+        await commit_wait.wait(commit_wait.now())
 
     def _unknown_names(self, schema: CompiledSchema) -> Iterator[str]:
         """Yield a warning for each name in the filter that the schema lacks.

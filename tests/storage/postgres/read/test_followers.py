@@ -14,6 +14,7 @@ from ringward.storage.base import Changeset
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.storage.postgres.transactions import SlowWriter
+from tests.support.commit_waits import NoWait
 from tests.support.eventually import eventually
 from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.postgres import migrate, postgres_server, replica_of
@@ -29,7 +30,7 @@ async def names_and_snapshot(commit):
 
 
 def tails_of(store, make=names_and_snapshot):
-    return Tails(store, make, kept_commits=20, refresh_s=60.0)
+    return Tails(store, make, commit_wait=NoWait(), kept_commits=20, refresh_s=60.0)
 
 
 async def write(store, name, tenant="t1"):
@@ -128,7 +129,7 @@ async def follower_across_a_failover(*, loses_writes, refresh_s):
             store = await PostgresStorage.open(PostgresSettings(f"postgres://postgres@127.0.0.1:{name.port}/postgres"))
             stack.push_async_callback(store.close)
             await write(store, "first")
-            tails = Tails(store, names_and_snapshot, kept_commits=20, refresh_s=refresh_s)
+            tails = Tails(store, names_and_snapshot, commit_wait=NoWait(), kept_commits=20, refresh_s=refresh_s)
             may_read = asyncio.Event()
             with patch.object(Tail, "run", held_until(may_read)):
                 await stack.enter_async_context(tails.running())
