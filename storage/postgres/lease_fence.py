@@ -12,7 +12,7 @@ a write that has found a wait of 0 ends before the lease is stored, even if its 
 from __future__ import annotations
 
 MARK = "SET LOCAL ringward.waits_for_lease = 'on'"
-"""SQL: lets the transaction pass the fence."""
+"""SQL: lets the transaction pass the fence. A setting of the session could reach an old node through a pooler."""
 
 LOCK_KEYS = "x'72776764'::int, 3"  # beside the locks of garbage collection and retention
 
@@ -29,11 +29,15 @@ _TRIGGERS = {
 FENCED_TABLES = tuple(_TRIGGERS)
 
 _TABLE_IDS = ", ".join(f"'{table}'::regclass::oid" for table in FENCED_TABLES)
-HAS_FENCE = f"""(
-    SELECT count(*) = {len(FENCED_TABLES)} FROM pg_trigger
-    WHERE tgrelid IN ({_TABLE_IDS}) AND tgname = 'lease_fence' AND tgenabled = 'A'
-)"""
+_WITH_TRIGGER = f"pg_trigger WHERE tgrelid IN ({_TABLE_IDS}) AND tgname = 'lease_fence' AND tgenabled = 'A'"
+
+HAS_FENCE = f"(SELECT count(*) = {len(FENCED_TABLES)} FROM {_WITH_TRIGGER})"
 """SQL: whether all triggers exist, and fire with any ``session_replication_role``."""
+
+LACKING_FENCE = f"""
+SELECT id::regclass::text FROM unnest(ARRAY[{_TABLE_IDS}]) AS id WHERE id NOT IN (SELECT tgrelid FROM {_WITH_TRIGGER})
+"""
+"""SQL: the names of the tables without such a trigger."""
 
 ADD_FENCE = ";".join(
     f"""

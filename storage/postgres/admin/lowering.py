@@ -41,8 +41,8 @@ SELECT id_offset >= 0 AND (
     WHERE relnamespace = 'ringward'::regnamespace AND relkind IN ('r', 'p')
 ) FROM {HORIZON}
 """  # noqa: S608 - a constant
-_READ_HORIZON = f"SELECT snapshot, id_offset, mark FROM {HORIZON}"  # noqa: S608 - a constant
-_REPLACE_HORIZON = "INSERT INTO ringward.horizon VALUES (DEFAULT, $1, DEFAULT, $2, $3)"  # by position, as HORIZON
+_READ_HORIZON = f"SELECT * FROM {HORIZON}"  # noqa: S608 - a constant
+_REPLACE_HORIZON = "INSERT INTO ringward.horizon VALUES (DEFAULT, $1, DEFAULT, $2, {})"  # by position, as HORIZON
 
 LACKS_FIRST_MOMENT = """id_offset > 0 AND NOT EXISTS (
     SELECT FROM ringward.moments
@@ -81,7 +81,8 @@ async def lock_tables(connection: asyncpg.Connection) -> None:
 
 async def lower_ids(connection: asyncpg.Connection, by: int) -> None:
     """Lower all ids by a number, in a transaction that has locked the tables."""
-    ((wire, id_offset, mark),) = await connection.fetch(_READ_HORIZON)
+    # The other columns are the mark and, from migration 12 on, the read lease.
+    ((_, wire, _, id_offset, *kept),) = await connection.fetch(_READ_HORIZON)
     for table, columns in _COLUMNS.items():
         ended = columns[-1]
         # Remove the rows that no snapshot from the new horizon on can see, as garbage collection would.
@@ -91,7 +92,8 @@ async def lower_ids(connection: asyncpg.Connection, by: int) -> None:
     # TRUNCATE gives ``horizon`` a new file, and so begins a new timeline.
     await connection.execute("TRUNCATE ringward.horizon, ringward.moments")
     horizon = _horizon_after(snapshot_of(wire), by)
-    await connection.execute(_REPLACE_HORIZON, wire_of(horizon), id_offset + by, mark)
+    parameters = ", ".join(f"${number}" for number, _ in enumerate(kept, 3))
+    await connection.execute(_REPLACE_HORIZON.format(parameters), wire_of(horizon), id_offset + by, *kept)
 
 
 def _lowered(column: str, by: int) -> str:

@@ -48,6 +48,18 @@ _SEPARATE_STEPS = (11, 12)
 
 _LOCK = 0x72696E6777617264  # "ringward" in bytes; the key space of advisory locks is shared by the whole database
 
+# If an earlier release reverts step 2, the columns of step 12 take the place of those that are read by position.
+_DROP_MISPLACED_COLUMNS = """
+DO $$ BEGIN
+    IF 'lease_ms' = (
+        SELECT attname FROM pg_attribute
+        WHERE attrelid = to_regclass('ringward.horizon') AND attnum > 2 AND NOT attisdropped ORDER BY attnum LIMIT 1
+    ) THEN
+        ALTER TABLE ringward.horizon DROP lease_ms, DROP wait_ms, DROP lease_changes;
+    END IF;
+END $$
+"""
+
 
 class MigrationStep(NamedTuple):
     """One migration step.
@@ -183,6 +195,7 @@ class Migrations:
         if goal <= before:
             return ()
         _ensure_ledger(connection)
+        connection.execute(text(_DROP_MISPLACED_COLUMNS))
         # New tables have no users yet, and are created in one transaction.
         if before:
             goal = min((step - 1 for step in _SEPARATE_STEPS if before + 1 < step <= goal), default=goal)

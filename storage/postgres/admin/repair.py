@@ -39,11 +39,12 @@ from ringward.storage.postgres.admin.readiness import (
 )
 from ringward.storage.postgres.errors import DRIVER_ERRORS, translated
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
+from ringward.storage.postgres.lease_fence import ADD_FENCE, LACKING_FENCE
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import MAINTENANCE
 from ringward.storage.postgres.sequences import lagging_sequences, set_sequences
 from ringward.storage.postgres.settings import PostgresSettings
-from ringward.storage.postgres.truncation import ADD_TRIGGERS, LACKING_TRIGGERS
+from ringward.storage.postgres.truncation import ADD_TRIGGERS, LACKING_TRIGGERS, RETRY_WHILE_LOCKED
 
 MARGIN = 1000
 """How far beyond the newest id the counter is brought; tokens that clients hold may lie a little ahead of it."""
@@ -63,6 +64,7 @@ _MIN_STEP = 2
 _MIN_STEP_TO_LOWER = 5
 _MIN_STEP_FOR_TRIGGERS = 9
 _MIN_STEP_FOR_MOMENT = 10
+_MIN_STEP_FOR_LEASE = 12
 
 _COUNTER = f"""
 SELECT next_id, newest_id, pg_snapshot_xmin(pg_current_snapshot())::text::numeric AS running_from,
@@ -228,22 +230,26 @@ class Repair:
         return [sequence.table for sequence in lagging]
 
     async def lacking_triggers(self) -> Sequence[str]:
-        """Return the tables that lack the trigger for TRUNCATE.
+        """Return the tables that lack the trigger for TRUNCATE, or that of the lease fence.
 
         Raises as ``examine``.
         """
         async with self._connection() as connection:
             if await current_step(connection.fetch) < _MIN_STEP_FOR_TRIGGERS:  # the migration will add it
                 return []
-            return [name for (name,) in await connection.fetch(LACKING_TRIGGERS)]
+            lacking = [name for (name,) in await connection.fetch(LACKING_TRIGGERS)]
+            return lacking + [name for name in await _lacking_fence(connection) if name not in lacking]
 
     async def add_triggers(self) -> Sequence[str]:
-        """Add the trigger for TRUNCATE to the user's own tables; return the tables that still lack it.
+        """Add the missing triggers to the user's own tables; return the tables that still lack one.
 
         Raises as ``examine``.
         """
-        async with self._connection() as connection, connection.transaction(isolation="read_committed"):
-            await connection.execute(";".join([*MAINTENANCE.local_settings(lock_timeout="10s"), ADD_TRIGGERS]))
+        async with self._connection() as connection:
+            await _change_triggers(connection, ADD_TRIGGERS)
+            if await _lacking_fence(connection):
+                with suppress(asyncpg.InsufficientPrivilegeError):  # the result names those tables
+                    await _change_triggers(connection, RETRY_WHILE_LOCKED.format(ADD_FENCE))
         return await self.lacking_triggers()
 
     async def restore_past(self) -> bool:
@@ -339,6 +345,17 @@ class Repair:
             raise translated(error, place="PostgreSQL", code=ErrorCode.DATASTORE) from error
         finally:
             connection.terminate()
+
+
+async def _lacking_fence(connection: PooledConnection) -> Sequence[str]:
+    if await current_step(connection.fetch) < _MIN_STEP_FOR_LEASE:  # the migration will add it
+        return []
+    return [name for (name,) in await connection.fetch(LACKING_FENCE)]
+
+
+async def _change_triggers(connection: PooledConnection, statement: str) -> None:
+    async with connection.transaction(isolation="read_committed"):
+        await connection.execute(";".join([*MAINTENANCE.local_settings(lock_timeout="10s"), statement]))
 
 
 async def _use_up(connection: PooledConnection, ids: int) -> None:

@@ -5,7 +5,7 @@ replica. Its statement also returns the horizon and its own snapshot, which prov
 that *proof* they are not used.
 
     heads         heads.py (when to run which statement), head_query.py (the full statement and its rows),
-                  changed_tenants.py (its search for the tenants that changed), unseen.py (new writes)
+                  changed_tenants.py (its search for the tenants that changed), unseen.py (new writes), lease.py
     at snapshots  reading.py (chooses the server), snapshot_query.py (the proof), replica.py
     the queries   entities.py (checks), lists.py (lookups), versions.py (the tenant index), pages.py,
                   key_scans.py, timed_scan.py, times.py

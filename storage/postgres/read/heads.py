@@ -180,7 +180,7 @@ class HeadReader:
     ) -> StoreUpdate | None:
         """Return the update that holds if nothing was committed; None if it is unknown or unlikely to hold."""
         # The remembered updates hold only for the last head. And on a busy store the short statement would only add a
-        # round trip.
+        # round trip, for which a lease has no time.
         if previous is None or previous is not self._head or self._moves >= _BUSY_MOVES or previous.lease.lease_ms:
             return None
         updates = {}

@@ -70,6 +70,7 @@ async def test_a_switch_keeps_times_and_takes_new_schemas_and_writes(tmp_path):
         blue.execute("CREATE PUBLICATION moving FOR ALL TABLES")
         green.execute(f"CREATE SUBSCRIPTION moving CONNECTION '{blue.uri()}' PUBLICATION moving")
         async with opened(blue.uri()) as store:
+            await store.lease.begin_change(1)  # the subscriber must pass the lease fence
             for _ in range(3):
                 await store.schemas.write("t1", OPEN)
             await until_copied(blue, green)

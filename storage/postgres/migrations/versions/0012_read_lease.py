@@ -39,14 +39,9 @@ END IF;
 """
 
 _DROP_COLUMNS = "ALTER TABLE ringward.horizon DROP lease_ms, DROP wait_ms, DROP lease_changes"
-_NUMBER_OF = "(SELECT attnum FROM pg_attribute WHERE attrelid = 'ringward.horizon'::regclass AND attname = '{}')"
-# An earlier release that reverts its own steps leaves the columns behind. If it has reapplied step 2, they stand
-# before those that are read by position.
-_ADD_COLUMNS = f"""
-IF {_NUMBER_OF.format("lease_ms")} < {_NUMBER_OF.format("mark")} THEN
-    {_DROP_COLUMNS};
-END IF;
-IF {_NUMBER_OF.format("lease_ms")} IS NULL THEN
+# An earlier release that reverts its own steps leaves the columns behind.
+_ADD_COLUMNS = """
+IF NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = 'ringward.horizon'::regclass AND attname = 'lease_ms') THEN
     ALTER TABLE ringward.horizon
         ADD lease_ms integer NOT NULL DEFAULT 0,
         ADD wait_ms integer NOT NULL DEFAULT 0,

@@ -14,6 +14,7 @@ import pytest
 from ringward.model.errors import DeadlineExceeded, SnapshotExpired, StorageFailed
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset
+from ringward.storage.lease import ReadLease
 from ringward.storage.postgres.admin import repair
 from ringward.storage.postgres.admin.migrating import Migrations
 from ringward.storage.postgres.admin.readiness import open_connection
@@ -98,6 +99,15 @@ async def run(server: PostgresServer, statement: str) -> None:
         await connection.execute(statement)
     finally:
         await connection.close()
+
+
+@pytest.mark.extended
+@pytest.mark.usefixtures("snapshots")
+async def test_the_read_lease_is_kept(target: PostgresServer) -> None:
+    await run(target, "UPDATE ringward.horizon SET lease_ms = 50, wait_ms = 60, lease_changes = 2")
+    await repair_of(target).run(ignored)
+    async with opened(target.uri("app")) as store:
+        assert (await store.read_head(None, {})).head.lease == ReadLease(50, 60, 2)
 
 
 @pytest.mark.slow

@@ -12,6 +12,7 @@ import pytest
 
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageFailed, Unavailable
 from ringward.storage.postgres.errors import is_lost_connection
+from ringward.storage.postgres.lease_fence import MARK
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
@@ -403,7 +404,7 @@ async def test_the_operators_time_limit_applies_to_single_reads_only(database: s
         await pool.close()
 
 
-async def test_a_transaction_of_a_direct_session_sets_nothing(pool: Pool) -> None:
+async def test_a_transaction_of_a_direct_session_sets_only_its_mark(pool: Pool) -> None:
     async with pool.transaction() as connection:
         pass
     sent = []
@@ -411,7 +412,7 @@ async def test_a_transaction_of_a_direct_session_sets_nothing(pool: Pool) -> Non
         async with pool.transaction():
             pass
         await asyncio.sleep(0)
-    assert sent == ["BEGIN ISOLATION LEVEL READ COMMITTED;", "COMMIT"]
+    assert sent == [f"BEGIN ISOLATION LEVEL READ COMMITTED;{MARK};", "COMMIT"]
 
 
 async def test_a_transaction_the_server_gave_up_may_be_tried_again(pool: Pool) -> None:

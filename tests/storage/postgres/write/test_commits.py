@@ -200,3 +200,19 @@ async def _outcome(call: Awaitable[object]) -> object:
         return await call
     except (LimitExceeded, OutcomeUnknown, Unavailable) as error:
         return error
+
+
+@pytest.mark.extended
+async def test_a_lease_waits_for_the_standby_and_for_old_commits_that_do(server, store, raw, monkeypatch):
+    monkeypatch.setattr("ringward.storage.postgres.write.lease._MAX_LOCK_WAIT_MS", 1)
+    old = await asyncpg.connect(server.uri())
+    async with standby_away(server, raw):
+        writing = asyncio.create_task(old.execute("INSERT INTO ringward.transactions (tenant) VALUES ($1)", "t1"))
+        await commits_wait(raw, 1)
+        with pytest.raises(Unavailable, match="a write of an earlier release"):
+            await store.lease.begin_change(50)
+        with pytest.raises(OutcomeUnknown):
+            await store.lease.begin_change(0)
+    await writing
+    await old.close()
+    await commits_wait(raw, 0)
