@@ -45,6 +45,7 @@ class BenchOptions:
     writes: bool = False
     large: bool = False
     jobs: bool = False
+    lease: bool = False
     tenants: int = 0
     keep: Path | None = None
     cpu_limit: float = 0.0
@@ -59,6 +60,7 @@ class BenchOptions:
             "writes" if self.database_delay else "local-writes": self.writes,
             "large": self.large,
             "jobs": self.jobs,
+            "lease": self.lease,
             "tenants": bool(self.tenants),
         }
         return next((name for name, is_chosen in chosen.items() if is_chosen), None)

@@ -38,6 +38,7 @@ Examples:
   ringward bench --large --keep /var/tmp/large            one tenant of 5 and 50 million relationships
   ringward bench --jobs --check                           checks beside imports, exports and large deletes
   ringward bench --tenants 10000 --check                  the cost of a check with many tenants, and with one
+  ringward bench --lease --check                          a distant database, with and without the read lease
   ringward bench compare before/ after/
   ringward bench load --address node1:3478 --rate 2000    load a running cluster
 
@@ -59,10 +60,18 @@ _COMPANY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 7, "duration": 1
 _LARGE_DEFAULTS = {"systems": ("ringward-postgres",), "tuples": (100_000, 5_000_000, 50_000_000), "runs": 5}
 _JOBS_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "tuples": (1_100_000,)}
 _TENANTS_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 5, "duration": 10.0, "warm_up": 2.0, "generators": 1}
-_NOT_WITH_TENANTS = (
+_LEASE_DEFAULTS = {
+    "systems": ("ringward-postgres", "ringward-cluster"),
+    "nodes": (3,),
+    "duration": 5.0,
+    "generators": 1,
+}
+_NOT_WITH_SMALL_TENANTS = (
     *("large", "jobs", "writes", "company", "overload", "scale_out", "cpu_limit", "p99", "callers", "min_requests"),
-    *("generators", "workloads", "tuples", "depths", "members", "widths", "nodes"),
+    *("generators", "depths", "members", "widths"),
 )
+_NOT_WITH_TENANTS = (*_NOT_WITH_SMALL_TENANTS, "workloads", "tuples", "nodes")
+_NOT_WITH_LEASE = (*_NOT_WITH_SMALL_TENANTS, "baseline", "database_delay")
 _WRITES_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "generators": 1}
 _OWN_SETTINGS = ("port", "listen_addresses", "synchronous_standby_names")
 
@@ -145,6 +154,12 @@ def bench() -> None:
     type=click.IntRange(2),
     metavar="N",
     help="Compare a node that holds N small tenants with a node that holds one; by default 5 runs of 10 s.",
+)
+@click.option(
+    "--lease",
+    is_flag=True,
+    help="Measure one node and 3 with and without the read lease, up to 70 ms from the database; by default 3 runs "
+    "of 5 s. With --tenants, the nodes hold that many.",
 )
 @click.option(
     "--keep",
@@ -254,8 +269,10 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     """
     _refuse_conflicts(given)
     _refuse_bad_p99(given)
-    if given["tenants"]:
-        _refuse_unused_by_tenants(click.get_current_context())
+    if given["lease"]:
+        _refuse_unused("--lease", _NOT_WITH_LEASE)
+    elif given["tenants"]:
+        _refuse_unused("--tenants", _NOT_WITH_TENANTS)
     try:
         from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
         from ringward.bench.report import overload, scale_out  # noqa: PLC0415 - see above
@@ -269,6 +286,7 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         "writes": _WRITES_DEFAULTS,
         "large": _LARGE_DEFAULTS,
         "jobs": _JOBS_DEFAULTS,
+        "lease": _LEASE_DEFAULTS,
         "tenants": _TENANTS_DEFAULTS,
     }
     # A named benchmark has its own defaults. They replace only the options that the user did not give.
@@ -413,13 +431,14 @@ def _refuse_bad_p99(given: Mapping[str, Any]) -> None:
             raise click.UsageError(f"--p99 excludes --{name.replace('_', '-')}")
 
 
-def _refuse_unused_by_tenants(context: click.Context) -> None:
-    """Raise UsageError if an option is given that ``--tenants`` would ignore."""
+def _refuse_unused(benchmark: str, unused: tuple[str, ...]) -> None:
+    """Raise UsageError if an option is given that the benchmark would ignore."""
+    context = click.get_current_context()
     for option in context.command.params:
-        if option.name not in _NOT_WITH_TENANTS:
+        if option.name not in unused:
             continue
         if context.get_parameter_source(option.name) is not ParameterSource.DEFAULT:
-            raise click.UsageError(f"--tenants excludes {option.opts[-1]}")
+            raise click.UsageError(f"{benchmark} excludes {option.opts[-1]}")
 
 
 def _give_up_without(error: ModuleNotFoundError) -> NoReturn:

@@ -33,6 +33,7 @@ from ringward.bench.suites import application
 from ringward.bench.suites.beside_jobs import JobsRunner
 from ringward.bench.suites.large_tenant import LargeTenantRunner
 from ringward.bench.suites.many_tenants import ManyTenantsRunner
+from ringward.bench.suites.read_lease import LeaseRunner
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.running_cluster import RunningCluster
 from ringward.bench.systems.system import BenchSystem, NotStarted
@@ -126,8 +127,8 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
     return _exit_code(problems, is_complete=is_complete)
 
 
-def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | ManyTenantsRunner | None:
-    """Return the runner for --large, --jobs or --tenants, or None for other benchmarks.
+def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | LeaseRunner | ManyTenantsRunner | None:
+    """Return the runner for --large, --jobs, --lease or --tenants, or None for other benchmarks.
 
     These take no workloads. They record single figures in ``BenchRun.measures``, and no ``BenchRun.rows``.
     """
@@ -135,6 +136,8 @@ def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | Man
         return LargeTenantRunner(options)
     if options.jobs:
         return JobsRunner(options)
+    if options.lease:
+        return LeaseRunner(options)
     if options.tenants:
         return ManyTenantsRunner(options)
     return None
