@@ -130,3 +130,11 @@ def test_the_cause_says_what_a_call_waited_for_and_quotes_no_bug():
         "the caller gave up after 3.00 s, while the call waited for a lock in the database",
         "internal error (KeyError); the node's log has the traceback",
     ]
+
+
+@GIVEN_UP
+def test_waiting_out_the_read_lease_is_no_failure_and_hides_none(error):
+    assert outcome(WRITE, error, 1.0, waits_s={"store": 0.005, "lease": 0.99}) == "invalid"
+    assert outcome("ringward.v1.Lease/Wait", error, 1.0, waits_s={"lease": 1.0}) == "invalid"
+    assert outcome("ringward.v1.Lease/Set", error, 1.0) == "invalid"
+    assert outcome(WRITE, error, 1.0, waits_s={"lock": 0.5, "lease": 0.5}) == "failed"

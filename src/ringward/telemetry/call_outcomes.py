@@ -42,7 +42,12 @@ OPEN_ENDED_RPCS = frozenset({"base.v1.Watch/Watch", "ringward.v1.Feed/Watch", "r
 """The streams that stay open until the client or the node ends them."""
 
 _LONG_RPCS = frozenset(
-    {"ringward.v1.Playground/Validate", "ringward.v1.Insight/CompareSchema", "ringward.v1.Undo/Plan"}
+    {
+        "ringward.v1.Playground/Validate",
+        "ringward.v1.Insight/CompareSchema",
+        "ringward.v1.Undo/Plan",
+        "ringward.v1.Lease/Set",
+    }
 )
 _CHECK_PREFIXES = ("base.v1.Permission/", "ringward.v1.Checks/", "ringward.v1.Lookup/", "access/v1/")
 _WRITE_RPCS = frozenset(
@@ -190,11 +195,14 @@ def _is_given_up(code: str, error: Exception | None) -> bool:
 
 def _was_patient(rpc: str, taken_s: float) -> bool:
     """Return whether the caller of the current call gave the service enough time before it gave up."""
-    if taken_s >= MIN_DURATION_S:
-        return rpc not in _LONG_RPCS
     call = current_call()
+    waits_s = dict(call.waits_s()) if call else {}
+    # The wait for the read lease is intended, and begins only after the commit.
+    lease_s = waits_s.pop("lease", 0.0)
+    if taken_s - lease_s >= MIN_DURATION_S:
+        return rpc not in _LONG_RPCS
     # A busy node notices a deadline late, when the caller has long stopped waiting.
-    waited_s = min(sum(call.waits_s().values()), call.timeout_s) if call else 0.0
+    waited_s = min(sum(waits_s.values()), call.timeout_s) if call else 0.0
     return kind_of(rpc) in ("check", "write") and waited_s >= MIN_WAIT_S
 
 
