@@ -69,7 +69,7 @@ async def expect_all_unknown(page):
 
 async def test_each_part_shows_its_age(show, page):
     await show_a_healthy_cluster(show, page)
-    await expect(page.locator(".age")).to_have_text([re.compile(r"updated \d s ago")] * 6)
+    await expect(page.locator(".age")).to_have_text([re.compile(r"updated \d s ago")] * 7)
 
 
 async def test_a_request_that_hangs_makes_all_unknown_and_is_replaced(show, page):

@@ -15,13 +15,13 @@ ALL_THREE = {"ADDRESS": STAGING, "TENANT": "test", "CONTEXT": "staging"}
 # Every command is in one of these lists, with the arguments that it requires.
 CHANGING = [
     "schema write f", "data apply", "data delete doc", "data write x", "data watch --to other", "import f",
-    "reconcile db --repair", "erase user:zoe", "tenant create x", "tenant delete x", "bench load", "undo",
+    "reconcile db --repair", "erase user:zoe", "tenant create x", "tenant delete x", "bench load", "undo", "lease set 0",
 ]  # fmt: skip
 READING = [
     "schema diff f", "schema list", "schema read", "schema write f --dry-run", "data count doc", "data read doc",
     "data token", "data watch", "data delete doc --dry-run", "check x", "lookup x", "filter x --column c", "explain x",
     "replay f", "import f --dry-run", "export f", "compare f", "reconcile db", "shadow --primary localhost:3",
-    "decisions", "history", "erase user:zoe --dry-run", "tenant list", "undo --dry-run",
+    "decisions", "history", "erase user:zoe --dry-run", "tenant list", "undo --dry-run", "lease show",
 ]  # fmt: skip
 ON_PEER_PORT = ["cluster members", "cluster zones", "cluster status", "cluster owner t a:1 b c:1", "cluster drain m"]
 CALLING_NO_GIVEN_NODE = [
