@@ -15,7 +15,8 @@ ALL_THREE = {"ADDRESS": STAGING, "TENANT": "test", "CONTEXT": "staging"}
 # Every command is in one of these lists, with the arguments that it requires.
 CHANGING = [
     "schema write f", "data apply", "data delete doc", "data write x", "data watch --to other", "import f",
-    "reconcile db --repair", "erase user:zoe", "tenant create x", "tenant delete x", "bench load", "undo", "lease set 0",
+    "reconcile db --repair", "erase user:zoe", "tenant create x", "tenant delete x", "bench load", "undo",
+    "lease set 0",
 ]  # fmt: skip
 READING = [
     "schema diff f", "schema list", "schema read", "schema write f --dry-run", "data count doc", "data read doc",
