@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from enum import Enum, auto
+from enum import Enum, IntEnum, auto
 from typing import NamedTuple
 
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
@@ -143,7 +143,7 @@ class State:
     is_leased: bool = False
 
 
-class BatchHead(Enum):
+class BatchHead(IntEnum):  # hashed for each check, which a plain Enum does in Python
     """The head that the calls of a batch need."""
 
     KNOWN = auto()  # the last one is new enough
