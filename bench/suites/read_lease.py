@@ -151,6 +151,8 @@ class LeaseRunner:
                 for leased, site in sites.items():
                     for side in leased.with_and_without_lease(turn):
                         samples[side].append(await self._sample(site, schedule, lease_ms=side.lease_ms))
+                    # Otherwise these nodes would go on renewing, and take CPU from the next distance.
+                    await _set_lease(site, 0)
         return figures | _summary(samples)
 
     async def _sample(self, site: LoadedTenants, schedule: Schedule, *, lease_ms: int) -> Mapping[str, float]:

@@ -231,6 +231,11 @@ class PostgresStorage:
         return self._pools.writer.do_logins_fail
 
     @property
+    def is_lease_suspended(self) -> bool:
+        """Whether the stored read lease is not used, since its triggers are missing."""
+        return self._heads.is_lease_suspended
+
+    @property
     def counts(self) -> StoreCounts:
         """The counts at this moment."""
         return StoreCounts(

@@ -69,6 +69,8 @@ def warning_about(storage: Storage, settings: DatabaseSettings) -> str:
         warnings.append("the replica is not used, since it does not follow the writer")
     if postgres and postgres.do_logins_fail:
         warnings.append("new logins to the database fail; the node's log has the reason")
+    if postgres and postgres.is_lease_suspended:
+        warnings.append("the read lease is not used, since its triggers are missing; run `ringward repair datastore`")
     return "; ".join(warnings)
 
 

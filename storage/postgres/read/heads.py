@@ -65,6 +65,7 @@ class HeadReader:
         former_timeline: The timeline before the present one; empty if there was none.
         id_offset: What is added to stored transaction ids to get those that callers know; 0 unless a repair has lowered
             them (``admin/repair.py``).
+        is_lease_suspended: See ``LeaseReading``; as last read.
         reads: How many head reads there were.
         reads_s: How long they took together.
     """
@@ -88,7 +89,7 @@ class HeadReader:
         self._by_session_until = -inf  # until when POSITION_BY_SESSION is used instead
         self._files: int | None = None  # the digest ``truncation.FILES``, as last examined
         self._has_schema_trigger = True
-        self._is_lease_suspended = False
+        self.is_lease_suspended = False
 
     async def read_head(
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float] = NONE_DUE
@@ -285,9 +286,9 @@ class HeadReader:
                 " run `ringward migrate up` and `ringward repair datastore` as the owner of the tables"
             )
         self._has_schema_trigger = bool(rows.schema_trigger)
-        if rows.is_lease_suspended and not self._is_lease_suspended:
+        if rows.is_lease_suspended and not self.is_lease_suspended:
             log.warning("the read lease is not used", reason=FENCE_MISSING)
-        self._is_lease_suspended = rows.is_lease_suspended
+        self.is_lease_suspended = rows.is_lease_suspended
 
     async def _fetch(self, statement: str, *arguments: object) -> Sequence[asyncpg.Record]:
         """Run a statement that contains ``POSITION``; fall back to ``POSITION_BY_SESSION`` if that is refused."""

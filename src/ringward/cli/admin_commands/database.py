@@ -233,7 +233,8 @@ def datastore(database: DatabaseSettings, **given: int) -> None:
     Up to ten million missing ids are used up, and the data stays as it is. If more are missing, the stored ids are
     lowered, which takes a user that owns the tables. Relationships and recent snap tokens are kept either way.
 
-    It also adds the trigger for TRUNCATE to tables that lack it, such as new partitions. Nodes may write meanwhile.
+    It also adds the triggers for TRUNCATE and the read lease to tables that lack them, such as new partitions. Nodes
+    may write meanwhile.
 
     Exit code: 0 on success, 1 on error.
     """

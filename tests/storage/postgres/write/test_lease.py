@@ -160,6 +160,7 @@ async def test_without_the_fence_the_lease_is_neither_used_nor_set_until_a_repai
     with capture_logs() as logs:
         assert (await store.read_head(head, {})).head.lease == await store.lease.read() == ReadLease(0, 50, 1)
     assert [entry["event"] for entry in logs] == ["the read lease is not used"]
+    assert store.is_lease_suspended
     with pytest.raises(FailedPrecondition, match="ringward repair datastore"):
         await store.lease.begin_change(60)
 
@@ -168,6 +169,7 @@ async def test_without_the_fence_the_lease_is_neither_used_nor_set_until_a_repai
     assert table in damage
     assert await repair.add_triggers() == []
     assert await store.lease.read() == ReadLease(50, 50, 1)
+    assert not store.is_lease_suspended
     with refused():
         await connection.execute(OLD_WRITE, "t1")
 
