@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import NamedTuple
 
@@ -229,16 +229,19 @@ class Repair:
                 await set_sequences(connection.fetch, lagging)
         return [sequence.table for sequence in lagging]
 
-    async def lacking_triggers(self) -> Sequence[str]:
-        """Return the tables that lack the trigger for TRUNCATE, or that of the lease fence.
+    async def lacking_triggers(self) -> Mapping[str, Sequence[str]]:
+        """Return the tables that lack a trigger, by what that trigger is for.
 
         Raises as ``examine``.
         """
         async with self._connection() as connection:
             if await current_step(connection.fetch) < _MIN_STEP_FOR_TRIGGERS:  # the migration will add it
-                return []
-            lacking = [name for (name,) in await connection.fetch(LACKING_TRIGGERS)]
-            return lacking + [name for name in await _lacking_fence(connection) if name not in lacking]
+                return {}
+            lacking = {
+                "TRUNCATE": [name for (name,) in await connection.fetch(LACKING_TRIGGERS)],
+                "the read lease": await _lacking_fence(connection),
+            }
+        return {purpose: tables for purpose, tables in lacking.items() if tables}
 
     async def add_triggers(self) -> Sequence[str]:
         """Add the missing triggers to the user's own tables; return the tables that still lack one.
@@ -250,7 +253,8 @@ class Repair:
             if await _lacking_fence(connection):
                 with suppress(asyncpg.InsufficientPrivilegeError):  # the result names those tables
                     await _change_triggers(connection, RETRY_WHILE_LOCKED.format(ADD_FENCE))
-        return await self.lacking_triggers()
+        lacking = await self.lacking_triggers()
+        return [*dict.fromkeys(table for tables in lacking.values() for table in tables)]
 
     async def restore_past(self) -> bool:
         """Let nodes answer for past times after this or an earlier repair has lowered ids; return whether it did.

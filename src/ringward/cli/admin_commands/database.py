@@ -281,8 +281,9 @@ async def _print_next_steps(work: Repair) -> None:
         )
 
 
-async def _repair_triggers(work: Repair, lacking: Sequence[str], *, is_dry: bool) -> None:
-    say(f"tables without the trigger for TRUNCATE: {len(lacking)}")
+async def _repair_triggers(work: Repair, lacking: Mapping[str, Sequence[str]], *, is_dry: bool) -> None:
+    for purpose, tables in lacking.items():
+        say(f"tables without the trigger for {purpose}: {len(tables)}")
     if is_dry:
         return
     if left := await work.add_triggers():

@@ -165,7 +165,7 @@ async def test_without_the_fence_the_lease_is_neither_used_nor_set_until_a_repai
         await store.lease.begin_change(60)
 
     repair = Repair(PostgresSettings(database))
-    (table,) = await repair.lacking_triggers()
+    (table,) = (await repair.lacking_triggers())["the read lease"]
     assert table in damage
     assert await repair.add_triggers() == []
     assert await store.lease.read() == ReadLease(50, 50, 1)
