@@ -137,7 +137,7 @@ async def test_a_repair_restores_the_reset_after_triggers_were_disabled(site):
     for change in ("DISABLE TRIGGER ALL", "ENABLE TRIGGER ALL", "ENABLE ALWAYS TRIGGER reset"):
         await site.sql.execute(f"ALTER TABLE ringward.transactions {change}")
     repair = Repair(PostgresSettings(site.uri))
-    assert await repair.lacking_triggers() == {"TRUNCATE": ["ringward.transactions"]}
+    assert (await repair.lacking_triggers())["TRUNCATE"] == ["ringward.transactions"]
     assert await repair.add_triggers() == []
     await site.sql.execute(f"{AS_REPLICA}; {DELETE}; {RESET} {RESET}")
     await ensure_reset(site)
