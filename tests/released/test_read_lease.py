@@ -15,7 +15,7 @@ from ringward.storage.lease import change_lease
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support import releases
-from tests.support.client import TENANT, explanation
+from tests.support.client import TENANT
 from tests.support.eventually import wait_until
 from tests.support.extended import if_extended, if_slow
 from tests.support.patience import PATIENCE_S
@@ -68,9 +68,8 @@ async def test_an_old_node_answers_checks_and_writes_again_once_the_lease_is_0(s
         for write in writes_of(old):
             with pytest.raises(grpc.aio.AioRpcError) as refusal:
                 await write
-            if release not in BUILDS_OF_0_1:
-                assert refusal.value.code() == grpc.StatusCode.FAILED_PRECONDITION
-                assert REMEDY in explanation(refusal.value)
+            # Not FAILED_PRECONDITION, which a caller could take for "this ban exists already".
+            assert refusal.value.code() == grpc.StatusCode.INTERNAL
         assert [await old.can(ANN), await old.can(BEN)] == [True, False]
 
         await change_lease(store.lease, 0)
@@ -95,7 +94,7 @@ async def test_0_6_counts_starts_and_ends_that_it_cannot_apply(store, database, 
 
 
 @pytest.mark.extended
-async def test_commands_of_0_6_print_the_remedy(store, database, tmp_path):
+async def test_commands_of_0_6_fail_and_its_node_logs_the_remedy(store, database, tmp_path):
     await store.schemas.write(TENANT, SCHEMA)
     await store.apply(TENANT, AtomicChange(writes=[Changeset(tuples(ANN))]), author=Author("job", "bad", ""))
     await change_lease(store.lease, 5)
@@ -103,10 +102,15 @@ async def test_commands_of_0_6_print_the_remedy(store, database, tmp_path):
     at = ("--database-engine=postgres", f"--database-uri={database}")
     with started("serve", *listeners, *at, home=tmp_path, code=program_of(RELEASE_0_6)) as node:
         address = read_until(node, "gRPC").split()[1]
-        for command in (f"data write {BEN}", "undo --request-id bad --yes", "erase user:ann --yes"):
+        for command in (
+            f"data apply --forbid {BEN} --write {BEN}",
+            "undo --request-id bad --yes",
+            "erase user:ann --yes",
+        ):
             code, output = run_0_6(*command.split(), f"--address={address}", home=tmp_path)
-            assert code
-            assert REMEDY in output
+            assert code == 2, output
+        node.terminate()
+        assert REMEDY in " ".join(part or "" for part in node.communicate(timeout=PATIENCE_S))
 
 
 @pytest.mark.extended

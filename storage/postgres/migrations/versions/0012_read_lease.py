@@ -21,7 +21,8 @@ _history = import_module("ringward.storage.postgres.migrations.versions.0004_his
 _, _RECORD = _history.TRIGGERS["tenants"]
 # The lock is only tried: a write that queued for it would keep its tenant's locks from the writes of this release.
 # Above READ COMMITTED the snapshot may be older than the lease, and locking the row then fails.
-# RW001 is the only SQLSTATE whose message earlier releases pass on to their clients.
+# Earlier releases log this message, and answer INTERNAL. With RW001 they would pass it on, but as FAILED_PRECONDITION,
+# which a caller could take for "this ban exists already".
 _FENCE_OR_RECORD = f"""
 IF TG_NAME = 'lease_fence' THEN
     IF pg_try_advisory_xact_lock_shared({LOCK_KEYS}) THEN
@@ -32,7 +33,7 @@ IF TG_NAME = 'lease_fence' THEN
             RETURN NEW;
         END IF;
     END IF;
-    RAISE SQLSTATE 'RW001' USING MESSAGE = 'this node is too old to write while the database has a read lease;'
+    RAISE SQLSTATE 'RW002' USING MESSAGE = 'this node is too old to write while the database has a read lease;'
         ' upgrade the node, or run `ringward lease set 0` with the newer release';
 END IF;
 {_RECORD}

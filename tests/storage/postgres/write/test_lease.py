@@ -128,7 +128,7 @@ async def test_setting_a_lease_waits_for_an_old_write_and_holds_up_nothing_else(
         await eventually(partial(connection.fetchval, IS_WAITING))
         await write_to(store, "t1", GRANT)
         assert await store.lease.read() == NO_LEASE
-        with pytest.raises(FailedPrecondition, match="too old to write"):
+        with pytest.raises(StorageFailed, match="too old to write"):
             await pool.fetch(OLD_WRITE, "t2")
     assert (await setting).stored == ReadLease(50, 50, 1)
 
