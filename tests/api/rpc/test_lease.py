@@ -38,12 +38,19 @@ async def test_an_earlier_or_unreachable_node_prevents_any_value_but_0(store):
         ({"state": "unreachable"}, "bring back b:1"),
     ):
         mixed = service(store, ClusterNode(address="b:1", **fields))
-        await service(store).set(pb.SetLeaseRequest(lease_ms=1))
         with pytest.raises(FailedPrecondition, match=advice):
             await mixed.set(pb.SetLeaseRequest(lease_ms=50))
-        assert (await store.read()).lease_ms == 1
+        assert (await store.read()).lease_ms == 0
+        await service(store).set(pb.SetLeaseRequest(lease_ms=1))
         assert not (await mixed.set(pb.SetLeaseRequest(lease_ms=0))).warnings
         assert (await store.read()).wait_ms == 0
+
+
+async def test_a_change_can_be_finished_while_the_node_that_began_it_is_down(store):
+    await store.begin_change(20)
+    await store.begin_change(10)
+    await service(store, ClusterNode(address="b:1", state="unreachable")).set(pb.SetLeaseRequest(lease_ms=10))
+    assert (await store.read()).wait_ms == 10
 
 
 async def test_a_request_without_a_valid_value_changes_nothing(store):

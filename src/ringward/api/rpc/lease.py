@@ -8,6 +8,7 @@ import structlog
 
 from ringward.cluster.invoker.commit_wait import CommitWait
 from ringward.model.caller import current_caller
+from ringward.model.current_call import waiting_for
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest
 from ringward.proto.ringward.v1 import lease_pb2 as pb
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, DescribeClusterResponse
@@ -60,10 +61,15 @@ class LeaseService:
                 )
             return pb.SetLeaseResponse(lease=lease_to_proto(NO_LEASE))
         if lease_ms:
-            _require_support((await self._describe()).nodes)
+            nodes = (await self._describe()).nodes
+            _require_support(nodes)
+            # Once writes wait, an old node is locked out anyway. A change must be finishable after its node has died.
+            if not (await self._store.read()).wait_ms:
+                _require_reachable(nodes)
         # Log first, since a call that is interrupted may have changed the lease too.
         log.info("changing the read lease", lease_ms=lease_ms, caller=current_caller().name)
-        stored = await change_lease(self._store, lease_ms)
+        with waiting_for("lease"):
+            stored = await change_lease(self._store, lease_ms)
         log.info("changed the read lease", lease_ms=lease_ms, caller=current_caller().name)
         return pb.SetLeaseResponse(lease=lease_to_proto(stored), warnings=[_UNSEEN_NODES] if lease_ms else [])
 
@@ -84,12 +90,16 @@ def predates_lease(node: ClusterNode) -> bool:
 
 
 def _require_support(nodes: Sequence[ClusterNode]) -> None:
-    """Raise FailedPrecondition unless every node of the ring is known to support a lease."""
+    """Raise FailedPrecondition if a node of the ring does not support a lease."""
     if earlier := [node.address for node in nodes if predates_lease(node)]:
         raise FailedPrecondition(
             "the read lease was not changed: the database would refuse the writes of nodes of 0.6.0 or earlier. "
             f"First upgrade {', '.join(earlier)}"
         )
+
+
+def _require_reachable(nodes: Sequence[ClusterNode]) -> None:
+    """Raise FailedPrecondition if the release of a node of the ring is unknown."""
     if unknown := [f"{node.address} ({node.problem})" for node in nodes if node.state == "unreachable"]:
         raise FailedPrecondition(
             "the read lease was not changed: a node that is unreachable may run a release whose writes the database "

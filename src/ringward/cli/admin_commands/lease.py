@@ -104,8 +104,8 @@ def set_lease(node: NodeClient | DatabaseSettings, lease_ms: int, output: str) -
     """Set the read lease to DURATION, in whole milliseconds up to 1s; 0 turns it off.
 
     This is safe under load. If the command is interrupted, run it again. While the lease is on, the database refuses
-    the writes of nodes of 0.6.0 or earlier. So a value above 0 is refused while the ring has such a node, or an
-    unreachable one.
+    the writes of nodes of 0.6.0 or earlier. So a value above 0 is refused while the ring has such a node. Turning the
+    lease on also needs all nodes of the ring to be reachable.
 
     Exit code: 0 on success, 2 on error.
     """
@@ -159,7 +159,10 @@ def _in_database(database: DatabaseSettings, work: Callable[[LeaseStore], Awaita
 def _print(stored: ReadLease | pb.StoredLease, output: str) -> None:
     lease_ms = stored.lease_ms
     is_unfinished = stored.wait_ms > lease_ms
-    lines = [f"The read lease is {lease_ms} ms." if lease_ms else "The read lease is off."]
+    off = (
+        "The read lease is not fully off: earlier releases cannot write." if is_unfinished else "The read lease is off."
+    )
+    lines = [f"The read lease is {lease_ms} ms." if lease_ms else off]
     if stored.wait_ms:
         lines.append(
             f"Each write takes about {stored.wait_ms * CLOCK_MARGIN:.0f} ms longer. "
