@@ -222,9 +222,10 @@ def test_repair_adds_the_trigger_that_a_table_lacks_if_its_owner_runs_it(server:
         result = run("repair", "datastore", f"--database-uri={uri.replace('postgres@', f'{user}@')}", *options)
         return " ".join(result.output.split())
 
-    assert repair("--dry-run").endswith("TRUNCATE: 2 dry run: nothing was changed")
+    lacking = "TRUNCATE: 2 tables without the trigger for the read lease: 1"
+    assert repair("--dry-run").endswith(f"{lacking} dry run: nothing was changed")
     assert "to ringward.tuples, ringward.schemas, run the repair as their owner" in repair(user=f"reader_{name}")
-    assert "TRUNCATE: 2 added the trigger" in repair()
+    assert f"{lacking} added the trigger" in repair()
     assert repair().endswith("nothing to repair")
 
 
