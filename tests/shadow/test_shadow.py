@@ -56,6 +56,17 @@ def test_a_lagging_secondary_gets_time_to_catch_up(
 
 
 @pytest.mark.extended
+def test_a_slow_comparison_is_finished_at_the_end(shadow: Start, tenants: Tenants, address: str) -> None:
+    def deny_slowly(*_: Any) -> bytes:
+        time.sleep(0.7)
+        return b"\x08\x02"
+
+    with permify(address, {"Check": deny_slowly}) as slow, shadow(address, slow, "--lag=100ms") as running:
+        tenants(running.grpc)("check", "document:plan#view@user:ann")
+        assert running.stop(code=1)["different"] == 1
+
+
+@pytest.mark.extended
 def test_an_unreachable_or_slow_secondary_does_not_affect_callers(
     shadow: Start, tenants: Tenants, address: str
 ) -> None:

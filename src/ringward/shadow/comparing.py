@@ -33,7 +33,11 @@ _THREADS = 16
 _PAUSES = (0.05, 0.25, 0.7)  # before the second system is asked again, as fractions of lag_s
 _MAX_UNEXPLAINED = 50  # differences that wait for an explanation
 _MAX_REMEMBERED = 10_000  # cached explanations
-_ENDING_S = 2.0  # how long, beyond lag_s, comparisons in progress may take at shutdown
+_ENDING_S = 20.0
+"""How long, beyond lag_s, comparisons in progress may take at shutdown.
+
+Those of differing answers take longest, with five calls or more, and this process has a low priority.
+"""
 
 
 @dataclass(frozen=True, slots=True)
