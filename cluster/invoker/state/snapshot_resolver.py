@@ -159,11 +159,9 @@ class SnapshotResolver:
         Returns None if the tenant's head is neither fresh nor leased, or if a start or an end is due.
         """
         tenant = self.heads.known(name)
-        if (
-            tenant is None
-            or tenant.is_due
-            or not (tenant.reading.read_at > arrived or self._is_leased(tenant, arrived))
-        ):
+        if tenant is None or tenant.is_due:
+            return None
+        if tenant.reading.read_at <= arrived and not self._is_leased(tenant, arrived):
             return None
         tenant.used_at = arrived
         return tenant.revision
