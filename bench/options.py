@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from ringward.bench.load.load import Arrivals
@@ -64,3 +65,11 @@ class BenchOptions:
             "tenants": bool(self.tenants),
         }
         return next((name for name, is_chosen in chosen.items() if is_chosen), None)
+
+
+def select_parts(parts: Sequence[str], patterns: Sequence[str], *, suite: str) -> list[str]:
+    """Return the parts of a suite that match any pattern; raise ValueError for a pattern that matches none."""
+    for pattern in patterns:
+        if not any(fnmatchcase(part, pattern) for part in parts):
+            raise ValueError(f"no workload fits {pattern!r}; ringward bench {suite} --list shows them")
+    return [part for part in parts if any(fnmatchcase(part, pattern) for pattern in patterns)]

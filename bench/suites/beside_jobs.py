@@ -15,14 +15,13 @@ import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
-from fnmatch import fnmatchcase
 from itertools import islice, product, takewhile
 from pathlib import Path
 from statistics import median
 
 from ringward.bench.load.load import WRONG, Call, LoadResult, Schedule, generate_load, percentile_ms
 from ringward.bench.operations import BenchEndpoint, Check, RequestFailed
-from ringward.bench.options import BenchOptions
+from ringward.bench.options import BenchOptions, select_parts
 from ringward.bench.priorities import preferred
 from ringward.bench.results import BenchRun
 from ringward.bench.runner import RunProgress
@@ -67,11 +66,7 @@ class JobsRunner:
     def __init__(self, options: BenchOptions) -> None:
         self._options = options
         patterns = options.workloads or ("*",)
-        parts = (*JOBS, RATES)
-        for pattern in patterns:
-            if not any(fnmatchcase(part, pattern) for part in parts):
-                raise ValueError(f"no workload fits {pattern!r}; ringward bench --jobs --list shows them")
-        self.listed = [part for part in parts if any(fnmatchcase(part, pattern) for pattern in patterns)]
+        self.listed = select_parts((*JOBS, RATES), patterns, suite="--jobs")
         if len(options.tuples) > 1:
             raise ValueError(f"--jobs takes one size, got {len(options.tuples)}: give --tuples once")
         self._systems: list[RingwardSystem] = []

@@ -11,7 +11,6 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import replace
-from fnmatch import fnmatchcase
 from itertools import islice, starmap
 from pathlib import Path
 from statistics import median
@@ -20,7 +19,7 @@ from typing import NamedTuple
 from ringward.bench.load.load import WRONG, Schedule, percentile_ms
 from ringward.bench.node_metrics import read_metric
 from ringward.bench.operations import Request, RequestFailed, Write
-from ringward.bench.options import BenchOptions
+from ringward.bench.options import BenchOptions, select_parts
 from ringward.bench.results import BenchRun, SystemRecord
 from ringward.bench.runner import RunProgress
 from ringward.bench.suites.large_tenant import FAILURES
@@ -84,11 +83,7 @@ class LeaseRunner:
         self._options = options
         # Loading thousands of tenants from a distant database takes very long.
         patterns = options.workloads or (("local",) if options.tenants else ("*",))
-        parts = (*_SIDES, _IMPORT)
-        for pattern in patterns:
-            if not any(fnmatchcase(part, pattern) for part in parts):
-                raise ValueError(f"no workload fits {pattern!r}; ringward bench --lease --list shows them")
-        self.listed = [part for part in parts if any(fnmatchcase(part, pattern) for pattern in patterns)]
+        self.listed = select_parts((*_SIDES, _IMPORT), patterns, suite="--lease")
         if len(options.tuples) > 1:
             raise ValueError(f"--lease takes one size, got {len(options.tuples)}: give --tuples once")
         self._systems: list[RingwardSystem] = []
