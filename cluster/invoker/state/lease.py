@@ -17,7 +17,7 @@ import asyncio
 from collections import deque
 from math import ceil, inf
 
-from ringward.storage.lease import CLOCK_MARGIN, NO_LEASE, ReadLease
+from ringward.storage.lease import CLOCK_MARGIN, MAX_LEASE_MS, NO_LEASE, ReadLease
 
 NOTICE_S = 2.0
 """How long a reading of the wait is valid. All nodes rely on the same value, so no later release may change it."""
@@ -60,9 +60,12 @@ class LeaseTracker:
     def needed_ms(self) -> int:
         """A lease that would do for this distance, which may exceed the limit; 0 unless the lease is too short."""
         round_trip_ms = 1000 * self.round_trip_s
-        if not 0 < self.stored.lease_ms < RENEWALS_PER_LEASE * round_trip_ms:
+        shortest_ms = RENEWALS_PER_LEASE * round_trip_ms
+        if not 0 < self.stored.lease_ms < shortest_ms:
             return 0
-        return 10 * ceil(_READS_PER_SUGGESTED_LEASE * round_trip_ms / 10)
+        suggested_ms = 10 * ceil(_READS_PER_SUGGESTED_LEASE * round_trip_ms / 10)
+        # The suggestion has room to spare, so the longest lease may do even if the suggestion is longer.
+        return min(suggested_ms, MAX_LEASE_MS) if shortest_ms <= MAX_LEASE_MS else suggested_ms
 
     def record_read(self, stored: ReadLease, *, began_at: float, ended_at: float, is_same_timeline: bool) -> None:
         """Take the lease that a head read has returned."""

@@ -12,14 +12,12 @@ from ringward.api.health import Health
 from ringward.api.rpc.lease import lease_to_proto
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
-from ringward.cluster.invoker.state.lease import RENEWALS_PER_LEASE
 from ringward.model.caller import TenantScope
 from ringward.model.errors import AuthzError
 from ringward.node.activity import ActivityLog, CounterReading, PeerTraffic, memory_s, read_counters
 from ringward.node.busiest_tenants import busiest_in
 from ringward.node.check_stack import CheckStack
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
-from ringward.storage.lease import MAX_LEASE_MS
 from ringward.telemetry.call_metrics import CallMetrics
 from ringward.telemetry.histogram import SECONDS
 from ringward.text.value_forms import usable_memory_bytes
@@ -134,12 +132,7 @@ class LoadReporter:
                     await heads.read([])
         if heads.age_within(_MAX_LEASE_AGE_S) is None:
             return pb.NodeLease()
-        lease = heads.lease
-        needed_ms = lease.needed_ms
-        # The suggestion has room to spare, so the longest lease may do even if the suggestion is longer.
-        if RENEWALS_PER_LEASE * 1000 * lease.round_trip_s <= MAX_LEASE_MS:
-            needed_ms = min(needed_ms, MAX_LEASE_MS)
-        return pb.NodeLease(stored=lease_to_proto(lease.stored), needed_ms=needed_ms)
+        return pb.NodeLease(stored=lease_to_proto(heads.lease.stored), needed_ms=heads.lease.needed_ms)
 
     async def _tenants(
         self, is_wanted: Callable[[str], bool]
