@@ -18,39 +18,33 @@ class CommitWait:
 
     Args:
         is_needed: False for a store that cannot have a lease.
-
-    Attributes:
-        now: The clock for ``wait``.
     """
 
     def __init__(self, heads: HeadTracker, *, is_needed: bool) -> None:
-        self.now = heads.now
         self._heads = heads
         self._is_needed = is_needed
 
     def is_off(self) -> bool:
         """Return whether it is known, without a read, that nothing committed so far needs a wait."""
-        return not self._is_needed or self._heads.lease.wait_s(self.now()) == 0
+        return not self._is_needed or self._heads.lease.wait_s(self._heads.now()) == 0
 
-    async def wait(self, committed_by: float) -> None:
-        """Return once every exact answer, of any node, shows all that was committed up to a time.
+    async def wait(self) -> None:
+        """Return once every exact answer, of any node, shows all that was committed before this call.
 
         It never fails, and returns at the latest when the longest possible lease has run out.
-
-        Args:
-            committed_by: A time, by ``now``, after the commit or the read that showed the change has returned.
         """
         if not self._is_needed:
             return
+        committed_by = self._heads.now()
         lease = self._heads.lease
         if lease.wait_s(committed_by) is None:
-            await self._read_wait(within_s=committed_by + _MAX_WAIT_S - self.now())
+            await self._read_wait()
         wait_s = lease.wait_s(committed_by)
         with waiting_for("lease"):
-            await outlast(_MAX_WAIT_S if wait_s is None else wait_s, since=committed_by, clock=self.now)
+            await outlast(_MAX_WAIT_S if wait_s is None else wait_s, since=committed_by, clock=self._heads.now)
 
-    async def _read_wait(self, *, within_s: float) -> None:
+    async def _read_wait(self) -> None:
         # The change is committed, so a failure here must not fail the call.
         with suppress(AuthzError, TimeoutError):
-            async with asyncio.timeout(within_s):
+            async with asyncio.timeout(_MAX_WAIT_S):
                 await self._heads.read([])

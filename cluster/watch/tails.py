@@ -111,7 +111,7 @@ class Tails(Generic[T]):
             visible = VisibleCommits(self._storage, self._commit_wait, tenant)
             cursor = ChangeCursor(tail, self._storage, self._make, start, readers=self._readers, visible=visible)
             # The start may include a write that is still waiting, and the follower will get no commit for that.
-            await self._commit_wait.wait(self._commit_wait.now())
+            await self._commit_wait.wait()
             yield cursor
         finally:
             tail.followers -= 1

@@ -36,6 +36,6 @@ class VisibleCommits:
             epoch: That of the first commit that was read and is not included. Other epochs need a wait of their own.
         """
         head = await self._storage.head(self._tenant)
-        await self._commit_wait.wait(self._commit_wait.now())
+        await self._commit_wait.wait()
         self._head = head.snapshot
         self._epoch = epoch

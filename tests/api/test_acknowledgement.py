@@ -60,14 +60,14 @@ async def steps_of(name, error=None):
         yield await answer(request)
         yield "response"
 
-    async def wait(committed_by):
-        assert committed_by == len(steps)
+    async def wait():
+        assert steps == ["handle"]
         steps.append("wait")
 
     method = RPCS[name].descriptor
     attribute = re.sub(r"\B([A-Z])", r"_\1", method.name).lower()
     service = SimpleNamespace(**{attribute: stream if method.server_streaming else answer})
-    services = Services.of({method.containing_service.name: service}, SimpleNamespace(now=steps.__len__, wait=wait))
+    services = Services.of({method.containing_service.name: service}, SimpleNamespace(wait=wait))
     with pytest.raises(error) if error else nullcontext():
         result = services.endpoints[name].handler(None)
         if method.server_streaming:

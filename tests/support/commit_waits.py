@@ -1,7 +1,6 @@
 """Stand-ins for the waits of the read lease, in a node and in its clients."""
 
 import asyncio
-import time
 
 from ringward import sdk
 from ringward.cluster.invoker.commit_wait import CommitWait
@@ -11,12 +10,10 @@ from tests.support.eventually import wait_until
 class NoWait:
     """The commit wait of a store without a read lease."""
 
-    now = staticmethod(time.monotonic)
-
     def is_off(self):
         return True
 
-    async def wait(self, _committed_by):
+    async def wait(self):
         pass
 
 
@@ -31,7 +28,7 @@ class HeldWait(NoWait):
     def is_off(self):
         return False
 
-    async def wait(self, _committed_by):
+    async def wait(self):
         self.waits += 1
         if self.is_holding:
             self._held.append(asyncio.Event())

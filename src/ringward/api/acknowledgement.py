@@ -53,7 +53,7 @@ async def _wait_after(work: Awaitable[T], commit_wait: CommitWait) -> T:
     try:
         result = await work
     except _ERRORS_ABOUT_STATE:
-        await commit_wait.wait(commit_wait.now())
+        await commit_wait.wait()
         raise
-    await commit_wait.wait(commit_wait.now())
+    await commit_wait.wait()
     return result

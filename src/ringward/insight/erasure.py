@@ -129,7 +129,7 @@ class ErasureService:
             # Apply the deletion here before its rows are removed: an index that missed it would be loaded again.
             await self._invoker.read_back(tenant)
             # Until the read lease has run out, checks may still use the deleted rows, and log them.
-            await self._invoker.commit_wait.wait(self._invoker.commit_wait.now())
+            await self._invoker.commit_wait.wait()
             await _settle(response.deleted)
             await erase_logs()
             async with self._invoker.writing(tenant):

@@ -304,8 +304,8 @@ def test_no_answer_is_stale_while_the_lease_changes(rounds):
 def _without_wait_in(function, monkeypatch):
     wait = CommitWait.wait
 
-    def unless_called_there(self, committed_by):
-        return asyncio.sleep(0) if sys._getframe(1).f_code.co_qualname == function else wait(self, committed_by)
+    def unless_called_there(self):
+        return asyncio.sleep(0) if sys._getframe(1).f_code.co_qualname == function else wait(self)
 
     monkeypatch.setattr(CommitWait, "wait", unless_called_there)
 

@@ -80,8 +80,7 @@ class FeedOptions:
 
     async def _wait_until_visible(self) -> None:
         """Wait until the exact answers of all nodes use the schema version that has just been read."""
-        commit_wait = self._invoker.commit_wait
-        await commit_wait.wait(commit_wait.now())
+        await self._invoker.commit_wait.wait()
 
     def _unknown_names(self, schema: CompiledSchema) -> Iterator[str]:
         """Yield a warning for each name in the filter that the schema lacks.

@@ -75,7 +75,7 @@ class LeaseService:
 
     async def wait(self, _request: pb.WaitLeaseRequest) -> pb.WaitLeaseResponse:
         """Return once every exact answer shows all that was committed before the call."""
-        await self._commit_wait.wait(self._commit_wait.now())
+        await self._commit_wait.wait()
         return pb.WaitLeaseResponse()
 
 
