@@ -5,7 +5,8 @@ of Ringward is missing, as in Permify, most reads fall back to ``base.v1``.
 
 An *item* is a relationship or an attribute. A *pattern* is an item with parts left out, such as ``document:1#owner``.
 
-    calls    connection.py (the client), retries.py (retries calls while a node restarts)
+    calls    connection.py (the client), retries.py (retries calls while a node restarts), pace.py (makes
+             bulk calls give way to checks)
     reads    pages.py (schemas and paged lists), feed.py (follows a tenant's changes), past.py (a client that
              reads a past moment)
     writes   change_request.py (builds requests of the Changes service), undo.py (plans and applies an undo)

@@ -16,12 +16,14 @@ from google.protobuf.message import Message
 from grpc_health.v1 import health_pb2
 
 from ringward.model.backoff import Backoff
+from ringward.node_access.pace import BACKGROUND_MARK, JobPace
 from ringward.sdk.connection import (
     DEFAULT_ADDRESS,
     DEFAULT_TENANT,
     DEPTH,
     Channels,
     Connection,
+    Metadata,
     NodeAccess,
     channel_options,
     is_token_replaced,
@@ -134,6 +136,7 @@ class NodeClient(_WaitingConnection):
         self.deviations = Deviations()
         self.locks_stripes = False
         self.on_write: Callable[[NodeClient, Call, Any], None] | None = None
+        self._pace = JobPace()
         # A second connection, with keepalive pings, for the streams of Ringward's own services; see ``stream``.
         self._with_keepalive = _WaitingConnection(
             Channels(access, keepalive_options()), access, busy_wait_s=busy_wait_s
@@ -146,6 +149,12 @@ class NodeClient(_WaitingConnection):
     def with_request_id(self, request_id: str) -> NodeClient:
         """Return a client that shares this connection, with another request id."""
         return self._sharing_channels(replace(self.access, tenant=self.tenant, request_id=request_id))
+
+    def paced(self, pace: JobPace) -> NodeClient:
+        """Return a client for bulk calls that shares this connection; clients derived from it are not paced."""
+        client = self._sharing_channels(replace(self.access, tenant=self.tenant))
+        client._pace = pace  # noqa: SLF001 - of the same class
+        return client
 
     def without_timeout(self) -> NodeClient:
         """Return a client whose calls wait as long as the node answers pings.
@@ -225,10 +234,15 @@ class NodeClient(_WaitingConnection):
         client.on_write = self.on_write
         return client
 
+    def _metadata_of(self, call: Call, token: str) -> Metadata:
+        metadata = super()._metadata_of(call, token)
+        return (*metadata, BACKGROUND_MARK) if self._pace.is_marked else metadata
+
     def _wants_headers(self, call: Call) -> bool:  # noqa: ARG002 - any answer may be stale
         return True
 
     def _read_headers(self, call: Call, headers: Mapping[str, Any]) -> None:
+        self._pace.record_answer(headers)
         if is_token_replaced(call, headers) and not self.deviations.is_token_replaced:
             self.deviations.is_token_replaced = True
             _log.warning(

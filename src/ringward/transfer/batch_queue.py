@@ -7,6 +7,8 @@ form only while the source is faster than the node.
 
 Rows arrive in *chunks* of consecutive rows, each the size of a batch. Behind a backlog, a chunk is divided into *parts*
 by band. Every batch takes the oldest parts of its bands, so the rows of one key leave in the source's order.
+
+A paced import asks for fewer items than a batch has. The batch is then cut between two rows, and its rest goes next.
 """
 
 from __future__ import annotations
@@ -14,12 +16,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import takewhile
-from operator import attrgetter
+from itertools import groupby, takewhile
+from operator import attrgetter, itemgetter
 from typing import NamedTuple, cast
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.periods import ALWAYS, Relationship
+from ringward.model.tuples import RelationTuple
 from ringward.node_access.change_request import PatternChange
 from ringward.storage.stripes import band_of
 from ringward.transfer.source import Row, RowItem, Writable
@@ -114,6 +117,15 @@ class ImportBatch:
             items = [item for _, part in parts for item in part.items]
         return cls(band, parts, items, attribute_keys={item.key for item in items if isinstance(item, Attribute)})
 
+    def cut(self, max_items: int) -> tuple[ImportBatch, ImportBatch | None]:
+        """Return a batch of the first rows, as ``_count_first_rows`` chooses them, and one of the rest if any."""
+        rows = [(chunk, row) for chunk, part in self.parts for row in part.rows]
+        rows.sort(key=lambda each: each[1].position)
+        count = _count_first_rows([row for _, row in rows], max_items)
+        if count == len(rows):
+            return self, None
+        return ImportBatch.of(self.band, _parts_of(rows[:count])), ImportBatch.of(self.band, _parts_of(rows[count:]))
+
     def must_follow(self, earlier: ImportBatch) -> bool:
         """Return whether both batches set the same attribute, whose last value counts."""
         return not self.attribute_keys.isdisjoint(earlier.attribute_keys)
@@ -129,10 +141,11 @@ class BatchQueue:
     def __init__(self, batch_size: int) -> None:
         self._batch_size = batch_size
         self._chunks: list[RowChunk] = []
+        self._rest: ImportBatch | None = None
 
     def __len__(self) -> int:
-        """Return the number of chunks with waiting rows."""
-        return len(self._chunks)
+        """Return the number of chunks with waiting rows, counting the rest of a cut batch as one."""
+        return len(self._chunks) + (self._rest is not None)
 
     def add(self, chunk: RowChunk) -> None:
         """Append a chunk, which may have been divided."""
@@ -142,8 +155,19 @@ class BatchQueue:
         if chunk.size:
             self._chunks.append(chunk)
 
-    def take(self) -> ImportBatch:
-        """Remove and return the full band with the oldest row, or else the oldest rows; there must be some."""
+    def take(self, max_items: int | None = None) -> ImportBatch:
+        """Remove and return the full band with the oldest row, or else the oldest rows; there must be some.
+
+        Args:
+            max_items: Where to cut the batch; None to leave it whole.
+        """
+        batch = self._rest or self._take_whole()
+        self._rest = None
+        if max_items is not None:
+            batch, self._rest = batch.cut(max_items)
+        return batch
+
+    def _take_whole(self) -> ImportBatch:
         # No band reaches past an undivided chunk, which may have the same keys.
         divided = list(takewhile(attrgetter("is_divided"), self._chunks))
         batch = self._take_full_band(divided) or self._take_oldest(divided or self._chunks[:1])
@@ -184,6 +208,40 @@ def _oldest_first(chunks: Sequence[RowChunk]) -> Iterator[int | None]:
         if not seen.issuperset(chunk.parts):
             yield from [band for band in chunk.parts if band not in seen]
             seen.update(chunk.parts)
+
+
+def _parts_of(rows: Sequence[tuple[RowChunk, Row]]) -> list[tuple[RowChunk, BandRows]]:
+    return [(chunk, BandRows.of([row for _, row in group])) for chunk, group in groupby(rows, itemgetter(0))]
+
+
+def _count_first_rows(rows: Sequence[Row], max_items: int) -> int:
+    """Return how many of the first rows fit into a write, or else the fewest that can be written without the others.
+
+    A row stays whole. So do rows that give one relationship different periods: a write merges those in the order of
+    their starts, whereas separate writes might be refused for a gap that a later row fills.
+    """
+    last_row_of = _last_rows_of_merged(rows)
+    count = 0
+    size = 0
+    last_needed = 0
+    for index, row in enumerate(rows):
+        for item in row.items:
+            size += max(len(item.write), 1) if isinstance(item, PatternChange) else 1
+            if isinstance(item, Relationship):
+                last_needed = max(last_needed, last_row_of.get(item.key, 0))
+        if count and size > max_items:
+            break
+        if last_needed <= index:
+            count = index + 1
+    return count
+
+
+def _last_rows_of_merged(rows: Sequence[Row]) -> dict[RelationTuple, int]:
+    """Return the index of the last row of each relationship that has several periods."""
+    found = [(index, item) for index, row in enumerate(rows) for item in row.items if isinstance(item, Relationship)]
+    last_period = {item.key: item.period for _, item in found}
+    merged = {item.key for _, item in found if item.period != last_period[item.key]}
+    return {item.key: index for index, item in found if item.key in merged}
 
 
 def _depends_on_order(item: RowItem) -> bool:

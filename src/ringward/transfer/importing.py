@@ -21,6 +21,7 @@ from typing import Protocol, cast
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
+from ringward.node_access.pace import JobPace
 from ringward.storage.stripes import BANDS
 from ringward.transfer.batch_queue import MIN_BACKLOG, BatchQueue, ImportBatch, RowChunk
 from ringward.transfer.import_log import ImportProgress
@@ -67,7 +68,7 @@ class ProgressLog(Protocol):
         ...
 
 
-def import_rows(
+def import_rows(  # noqa: PLR0913 - the last two are optional
     source: ImportSource,
     rules: RowRules,
     writer: Writer,
@@ -76,6 +77,7 @@ def import_rows(
     calls: int,
     on_progress: Callable[[], None],
     journal: BatchJournal | None = None,
+    pace: JobPace | None = None,
 ) -> None:
     """Import the rows after the log's position.
 
@@ -86,8 +88,9 @@ def import_rows(
         calls: The number of concurrent writes.
         on_progress: Called whenever the log has advanced.
         journal: Gets each written batch. The rows that it has from earlier runs are counted, and not sent.
+        pace: Limits the size and the rate of batches. The writer's client must follow the same one.
     """
-    run = _ImportRun(writer, journal, calls=calls)
+    run = _ImportRun(writer, journal, calls=calls, pace=pace or JobPace())
 
     def record_written() -> None:
         while chunk := run.oldest_if_written():
@@ -150,7 +153,7 @@ class _UntilError:
 class _ImportRun:
     """Passes rows from the reading thread to the writing threads, and their outcomes back."""
 
-    def __init__(self, writer: Writer, journal: BatchJournal | None, *, calls: int) -> None:
+    def __init__(self, writer: Writer, journal: BatchJournal | None, *, calls: int, pace: JobPace) -> None:
         self._journal = journal
         self._writer = writer
         self._calls = calls
@@ -158,6 +161,7 @@ class _ImportRun:
         self._chunks: deque[tuple[RowChunk, int]] = deque()
         self._characters = 0
         self._changed = Condition()  # guards the fields below, and the chunks that have been added
+        self._pace = pace
         self._queue = BatchQueue(BATCH_SIZE)
         self._running: list[ImportBatch] = []
         self._failure: BaseException | None = None
@@ -232,10 +236,13 @@ class _ImportRun:
             self._changed.wait_for(lambda: self._is_closed or self._queue)
             if self._is_closed:
                 return None
-            batch = self._queue.take()
+            batch = self._queue.take(self._pace.max_items())
             earlier = set(filter(batch.must_follow, self._running))
             self._running.append(batch)
             self._changed.wait_for(lambda: self._is_closed or earlier.isdisjoint(self._running))
+            rows = sum(len(part.rows) for _, part in batch.parts)
+            if pause_s := self._pace.reserve(rows, now_s=time.monotonic()):
+                self._changed.wait_for(lambda: self._is_closed, pause_s)
             return None if self._is_closed else batch
 
     def _finish(self, batch: ImportBatch, refused: Mapping[Writable, str]) -> None:

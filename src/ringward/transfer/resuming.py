@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.pace import JobPace
 from ringward.node_access.pages import listed_schemas
 from ringward.transfer.backup.catalog import parse_time
 from ringward.transfer.backup.schema_versions import VersionRules
@@ -68,12 +69,16 @@ class ResumableImport:
         if not schema_times.keys() >= set(definitions.versions):
             self.verify()
 
-    def write(self, source: ImportSource, rules: RowRules, *, calls: int, on_progress: Callable[[], None]) -> None:
+    def write(
+        self, source: ImportSource, rules: RowRules, *, calls: int, pace: JobPace, on_progress: Callable[[], None]
+    ) -> None:
         """Write the remaining rows as ``import_rows`` does, and then ``verify``."""
-        node = self.node
+        node = self.node.paced(pace)
         writer = BatchWriter(node, rules.version_for) if isinstance(rules, VersionRules) else BatchWriter(node)
         with self._handling_loss():
-            import_rows(source, rules, writer, self.log, calls=calls, on_progress=on_progress, journal=self._journal)
+            import_rows(
+                source, rules, writer, self.log, calls=calls, on_progress=on_progress, journal=self._journal, pace=pace
+            )
         self.verify()
 
     def verify(self) -> None:

@@ -22,6 +22,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem
+from ringward.node_access.pace import JobPace
 from ringward.schema.syntax.printer import shown_text
 from ringward.text.documents import STANDARD_INPUT
 from ringward.text.text_file import Emit, open_text_writer
@@ -52,7 +53,8 @@ Examples:
     help="Export only these bundles. Permify cannot list its own, so name them. May be given often.",
 )
 @click.option("--all-tenants", is_flag=True, help="Export all tenants, registered or not; FILE is a folder.")
-def export_file(node: NodeClient, place: str, bundles: Sequence[str], all_tenants: bool) -> None:
+@click.option("--full-speed", is_flag=True, help="Do not give way to the node's checks.")
+def export_file(node: NodeClient, place: str, bundles: Sequence[str], all_tenants: bool, full_speed: bool) -> None:
     """Write a tenant's schema versions, bundles, relationships and attributes to a file, the data of one moment.
 
     A file is JSON lines, compressed if it ends in .gz, or a validation file with the latest schema if it ends in .yaml;
@@ -62,21 +64,22 @@ def export_file(node: NodeClient, place: str, bundles: Sequence[str], all_tenant
     """
     if all_tenants and place == STANDARD_INPUT:
         raise click.UsageError("--all-tenants writes a folder, not standard output")
+    pace = JobPace(is_marked=not full_speed)
     try:
         if all_tenants:
             warn_of_ignored("tenant", reason="with --all-tenants")
-            _export_all(node, Path(place), bundles)
+            _export_all(node, Path(place), bundles=bundles, pace=pace)
         else:
             if place.endswith(_VALIDATION_SUFFIXES):
                 warn_of_ignored("bundles", reason="for a validation file, which holds no bundles")
-            _export(node, place, bundles=bundles, run=None)
+            _export(node, place, bundles=bundles, pace=pace, run=None)
     except OSError as error:
         give_up(f"cannot write {place}: {(error.strerror or str(error)).lower()}", code=FAILED)
     except (NotPrintable, InvalidRequest) as error:
         give_up(f"tenant {node.tenant!r} cannot be exported: {error}", code=FAILED)
 
 
-def _export_all(node: NodeClient, folder: Path, bundles: Sequence[str]) -> None:
+def _export_all(node: NodeClient, folder: Path, *, bundles: Sequence[str], pace: JobPace) -> None:
     """Export each tenant to its own file in the folder.
 
     A tenant that fails does not stop the others, unless the node is unavailable. The command then ends with FAILED.
@@ -96,7 +99,7 @@ def _export_all(node: NodeClient, folder: Path, bundles: Sequence[str]) -> None:
         if twin and file.exists() and file.samefile(twin):
             file = file.with_stem(f"{file.stem}~{number}")
         try:
-            _export(client_for(node, tenant), str(file), bundles=bundles, run=run)
+            _export(client_for(node, tenant), str(file), bundles=bundles, pace=pace, run=run)
             written.setdefault(tenant.lower(), file)
         except (CallFailed, NotPrintable, InvalidRequest) as error:
             problems.append(f"tenant {tenant!r} cannot be exported: {error}")
@@ -106,18 +109,18 @@ def _export_all(node: NodeClient, folder: Path, bundles: Sequence[str]) -> None:
         give_up(*problems, code=FAILED)
 
 
-def _export(node: NodeClient, file: str, *, bundles: Sequence[str], run: ExportRun | None) -> None:
+def _export(node: NodeClient, file: str, *, bundles: Sequence[str], pace: JobPace, run: ExportRun | None) -> None:
     """Write the node's tenant to a file.
 
     Args:
         run: The export of all tenants that this file belongs to; None for a single tenant, which must then exist.
     """
-    state = read_state(node, bundles)
+    state = read_state(node, bundles, pace=pace)
     if state.is_absent and run is None:
         raise InvalidRequest("it is not registered and has no schema")
     if Omission.SNAPSHOT in state.gaps:
         warn(f"{node.address} gives no snap token for tenant {state.id!r}: the export may not show a single moment")
-    counted = replace(state, read_rows=lambda: _with_progress(state.read_rows()))
+    counted = replace(state, read_rows=lambda: _with_progress(state.read_rows(), pace))
     with open_text_writer(file) as emit:
         if file.endswith(_VALIDATION_SUFFIXES):
             _write_yaml(counted, emit)
@@ -127,9 +130,9 @@ def _export(node: NodeClient, file: str, *, bundles: Sequence[str], run: ExportR
         write_export(counted, emit, run)
 
 
-def _with_progress(rows: Iterator[DataItem]) -> Iterator[DataItem]:
+def _with_progress(rows: Iterator[DataItem], pace: JobPace) -> Iterator[DataItem]:
     count = 0
-    with progress_shown(lambda: count, done="exported") as update_progress:
+    with progress_shown(lambda: count, done="exported", is_giving_way=pace.is_giving_way) as update_progress:
         for count, item in enumerate(rows, 1):
             yield item
             if count % _PROGRESS_EVERY_ROWS == 0:

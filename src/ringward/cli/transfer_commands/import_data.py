@@ -13,6 +13,7 @@ from click.core import ParameterSource
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.arguments import DOCUMENT_PATH, TextForm
+from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.import_report import rejected_path, report_rows, warn_of_ignored_input
 from ringward.cli.node_commands.command import FAILED, ClientCommand, tenant_in_folder
 from ringward.cli.node_commands.undo_id import say_undo_on_write
@@ -24,6 +25,7 @@ from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidSchema, LimitExceeded, RulesUnavailable
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.pace import JobPace
 from ringward.node_access.pages import read_schema, schema_versions
 from ringward.node_access.retries import TRANSIENT
 from ringward.node_access.schema_text import print_definition
@@ -51,6 +53,8 @@ from ringward.transfer.source import RowRules
 from ringward.transfer.writing import NoWriter
 
 REJECTED = 1
+
+_MAX_RATE = 1_000_000
 
 _FILE_OPTIONS = (
     "row",
@@ -123,6 +127,13 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
 )
 @click.option("--rejected", type=click.Path(path_type=Path), metavar="FILE", help="For rejected rows.")
 @click.option("--calls", type=click.IntRange(1, 64), default=4, show_default=True, help="How many at once.")
+@click.option("--full-speed", is_flag=True, help="Do not give way to the node's checks.")
+@click.option(
+    "--rate",
+    type=click.IntRange(1, _MAX_RATE),
+    metavar="ROWS",
+    help="Write at most this many rows a second, to spare the checks of other nodes.",
+)
 @click.option("--from-start", is_flag=True, help="Do not go on where an earlier run was broken off.")
 @click.option("--follow", is_flag=True, help="Keep up with further writes of a Permify, until Ctrl-C; then compare.")
 @click.option("--reconcile", is_flag=True, help="Delete the rows and bundles that Permify does not have.")
@@ -141,6 +152,9 @@ def import_file(
     """
     collect_garbage_rarely()
     say_undo_on_write(node)
+    if dry_run:
+        warn_of_ignored("full_speed", "rate", reason="with --dry-run")
+    pace = JobPace() if dry_run else JobPace(is_marked=not given["full_speed"], rate=given["rate"])
     if is_postgres_address(place) or _POSTGRES_PREFIX.match(place):
         from ringward.cli.transfer_commands.import_permify import MirrorOptions, import_permify  # noqa: PLC0415 - takes long
 
@@ -160,7 +174,7 @@ def import_file(
     if names := [name for name in ("follow", "reconcile") if given[name]]:
         raise click.UsageError(f"--{names[0]} is for the database of a Permify")
     run = _import_folder if Path(place).is_dir() else _import_single_file
-    run(node, place, rejected=rejected, calls=calls, from_start=from_start, dry_run=dry_run, **given)
+    run(node, place, rejected=rejected, calls=calls, pace=pace, from_start=from_start, dry_run=dry_run, **given)
 
 
 def _import_single_file(node: NodeClient, place: str, **given: Any) -> None:
@@ -228,7 +242,7 @@ def _import_one(
     place: str,
     *,
     rejected: Path | None,
-    calls: int,
+    pace: JobPace,
     from_start: bool,
     dry_run: bool,
     on_written: Callable[[ResumableImport], None],
@@ -239,6 +253,7 @@ def _import_one(
     Args:
         on_written: Called once all rows are written and verified.
     """
+    calls = given["calls"]
     options = _read_options(given)
     target = _ImportTarget(node)
     file = TextFile(place, given["encoding"])
@@ -280,11 +295,13 @@ def _import_one(
         log = run.log
         done = "would be written" if dry_run else "written"
         progress = log.progress
-        with progress_shown(lambda: progress.written, done=done, share=source.share_read) as on_progress:
+        with progress_shown(
+            lambda: progress.written, done=done, share=source.share_read, is_giving_way=pace.is_giving_way
+        ) as on_progress:
             if dry_run:
                 import_rows(source, rules, NoWriter(), log, calls=calls, on_progress=on_progress)
             else:
-                run.write(source, rules, calls=calls, on_progress=on_progress)
+                run.write(source, rules, calls=calls, pace=pace, on_progress=on_progress)
     except UnusableFile as error:
         if log and log.progress.written and not dry_run:
             warn("the import stopped midway; the earlier rows that it has written stay")

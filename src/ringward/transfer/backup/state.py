@@ -14,6 +14,7 @@ from ringward.convert import time_from_proto
 from ringward.model.errors import InvalidRequest
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern
+from ringward.node_access.pace import JobPace
 from ringward.node_access.pages import current_snap_token, pages, read_items
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -69,8 +70,11 @@ def client_for(node: NodeClient, tenant: str) -> NodeClient:
     return node.acting_for(node.access.token, tenant)
 
 
-def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantState:
+def read_state(node: NodeClient, bundle_names: Sequence[str] = (), *, pace: JobPace | None = None) -> TenantState:
     """Return the state of the node's tenant, with the named bundles or else all of them.
+
+    Args:
+        pace: That of the reads of rows; None for full speed.
 
     Raises:
         CallFailed: A call to the node failed.
@@ -92,12 +96,13 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantStat
     if bundles is None:
         bundles = [_read_bundle(node, name) for name in dict.fromkeys(bundle_names)]
         gaps.add(Omission.BUNDLES)
+    reader = node.paced(pace) if pace else node
     return TenantState(
         id=node.tenant,
         registration=Tenant(tenant.id, tenant.name, time_from_proto(tenant.created_at)) if tenant else None,
         versions=versions,
         bundles=bundles,
-        read_rows=partial(read_items, node, DataPattern(), snap_token=snap_token, page_size=_PAGE_SIZE),
+        read_rows=partial(read_items, reader, DataPattern(), snap_token=snap_token, page_size=_PAGE_SIZE),
         snap_token=snap_token,
         gaps=gaps,
     )
