@@ -30,10 +30,11 @@ from ringward.api.limits.cluster_limit import (
 )
 from ringward.api.settings import LimitSettings
 from ringward.cluster.redis_server import RedisServer
-from ringward.model.errors import LimitExceeded, Unavailable
+from ringward.model.errors import LimitExceeded
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
+from tests.api.fake_tokens import Tokens, kept
 from tests.support.client import Client
 from tests.support.eventually import wait_until
 from tests.support.leaping_loop import leaping
@@ -42,27 +43,6 @@ from tests.support.redis import OwnRedis, redis_cluster, redis_server
 
 RPC = "/base.v1.Permission/Check"
 KEY = "ringward:{ringward}:rate-limit"
-
-
-class Tokens:
-    """A shared bucket that gives what the test says, when it says so."""
-
-    def __init__(self, tokens: int = 0) -> None:
-        self.tokens = tokens
-        self.asked: list[int] = []
-        self.failures = 0.0
-        self.is_open = asyncio.Event()
-        self.is_open.set()
-
-    async def lease(self, tokens: int, *, within_s: float) -> LeasedTokens:
-        self.asked.append(tokens)
-        await self.is_open.wait()
-        if self.failures:
-            self.failures -= 1
-            raise Unavailable(f"gone for longer than {within_s} s")
-        given = min(tokens, self.tokens)
-        self.tokens -= given
-        return LeasedTokens(given, 0.02)
 
 
 class Bucket:
@@ -100,17 +80,6 @@ def redis() -> Iterator[OwnRedis]:
 
 
 @asynccontextmanager
-async def kept(limit: ClusterLimit) -> AsyncIterator[ClusterLimit]:
-    """The limit, with what must run beside it."""
-    async with asyncio.TaskGroup() as group:
-        task = group.create_task(limit.keep_filled())
-        try:
-            yield limit
-        finally:
-            task.cancel()
-
-
-@asynccontextmanager
 async def limit_over(tokens: SharedTokens, per_s: int = 100) -> AsyncIterator[ClusterLimit]:
     clock = asyncio.get_running_loop().time
     async with kept(ClusterLimit(tokens, per_s, clock=clock, pause_s=0.01)) as limit:
@@ -132,9 +101,14 @@ async def node_of(
         yield limit
 
 
+async def take(limit: ClusterLimit) -> None:
+    if (token := limit.take(RPC)) is not None:
+        await token
+
+
 async def passes(limit: ClusterLimit) -> bool:
     try:
-        await limit.take(RPC)
+        await take(limit)
     except LimitExceeded:
         return False
     return True
@@ -142,14 +116,7 @@ async def passes(limit: ClusterLimit) -> bool:
 
 def passes_at_once(limit: ClusterLimit) -> bool:
     """Whether a call is let in without waiting for anything."""
-    call = limit.take(RPC)
-    try:
-        call.send(None)
-    except StopIteration:
-        return True
-    finally:
-        call.close()
-    return False
+    return limit.take(RPC) is None
 
 
 async def assert_burst(limit: ClusterLimit, per_s: int) -> None:
@@ -207,14 +174,14 @@ async def test_demand_below_the_rate_is_fully_admitted_on_any_node() -> None:
 async def test_rejected_call_gets_a_retry_delay() -> None:
     async with limit_over(Bucket(2), 2) as limit:
         for _ in range(2):
-            await limit.take(RPC)
+            await take(limit)
         with pytest.raises(LimitExceeded, match=f"{RPC} is rejected: the cluster accepts 2 calls") as refused:
-            await limit.take(RPC)
+            await take(limit)
         retry_after_s = refused.value.retry_after_s
         assert retry_after_s is not None
         assert 0 < retry_after_s <= 0.5
         await asyncio.sleep(retry_after_s + 0.01)
-        await limit.take(RPC)
+        await take(limit)
 
 
 # --- the same with a real Redis ---
@@ -301,7 +268,7 @@ async def test_calls_bypass_the_shared_limit_without_waiting_during_an_outage(re
     with capture_logs() as events:
         async with node_of(redis, 3) as one:
             redis.stop()
-            await one.take(RPC)  # finds out, or was drawn before
+            await take(one)  # finds out, or was drawn before
             await wait_until(lambda: len(events) == 1)
             assert all(passes_at_once(one) for _ in range(1_000))
             redis.start()
@@ -335,7 +302,7 @@ async def test_an_outage_is_logged_once_however_long_and_one_slow_trip_not_at_al
             for failures, words in ((1, 0), (5, 2)):
                 tokens.failures = failures
                 await asyncio.sleep(LEASE_S)
-                await limit.take(RPC)
+                await take(limit)
                 await wait_until(lambda: not (tokens.failures or limit.is_unreachable))
                 assert len(events) == words
 
@@ -452,6 +419,18 @@ async def test_calls_the_cluster_refuses_cost_the_node_no_tokens() -> None:
         target = AdmissionControl(limits=LimitSettings(3), cluster_limit=limit)
         assert await let_in(target, 50) == 1
         assert "<TokenBucket 2 of 3>" in repr(target)
+        assert target.calls.taken == 0
+
+
+@leaps
+async def test_calls_without_a_slot_cost_no_tokens() -> None:
+    tokens = Tokens(3)
+    async with limit_over(tokens, 3) as limit:
+        target = AdmissionControl(limits=LimitSettings(3, calls_at_once=1), cluster_limit=limit)
+        async with target.admitted(CallOrigin(RPC)):
+            assert await let_in(target, 50) == 0
+        assert await let_in(target, 2) == 2
+    assert (target.calls.refused, target.bucket.refused, limit.refused) == (50, 0, 0)
 
 
 async def test_shared_limit_requires_redis_and_a_rate() -> None:

@@ -20,9 +20,9 @@ class Clock:
         return self.now_s
 
 
-def took(bucket: TokenBucket) -> bool:
+def took(limit: TokenBucket | ConcurrencyLimit, group: int = 0) -> bool:
     try:
-        bucket.take(RPC)
+        limit.take(RPC, group=group)
     except LimitExceeded:
         return False
     return True
@@ -77,15 +77,17 @@ def test_disabled_rate_limit_admits_all_calls(per_s: int) -> None:
 
 def test_tokens_for_several_calls_are_taken_together_or_not_at_all() -> None:
     bucket = TokenBucket(5, Clock())
-    assert [bucket.take_all(calls) for calls in (3, 3, 2, 1)] == [True, False, True, False]
-    assert TokenBucket(0, Clock()).take_all(1_000)
+    assert [took(bucket, calls) for calls in (3, 3, 2, 1)] == [True, False, True, False]
+    assert bucket.refused == 0
+    assert took(TokenBucket(0, Clock()), 1_000)
 
 
 def test_places_for_several_calls_are_acquired_atomically() -> None:
     places = ConcurrencyLimit(5, "calls")
-    assert [places.take_all(calls) for calls in (3, 3, 2, 1)] == [True, False, True, False]
+    assert [took(places, calls) for calls in (3, 3, 2, 1)] == [True, False, True, False]
     assert places.taken == 5
-    assert ConcurrencyLimit(0, "calls").take_all(1_000)
+    assert places.refused == 0
+    assert took(ConcurrencyLimit(0, "calls"), 1_000)
 
 
 def test_places_are_acquired_and_released() -> None:

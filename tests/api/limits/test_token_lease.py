@@ -35,6 +35,13 @@ def test_oldest_tokens_are_used_first() -> None:
     assert not stock.take(0.12)
 
 
+def test_a_group_takes_all_its_tokens_or_none_and_the_oldest_first() -> None:
+    stock = stocked(3)
+    stock.add_leased(3, asked=3, leased_at_s=0.05, next_in_s=0.0, now_s=0.05)
+    assert [stock.take(0.06, calls) for calls in (7, 4, 3)] == [False, True, False]
+    assert [stock.available(now_s) for now_s in (0.11, 0.16)] == [2, 0]
+
+
 def test_low_demand_leases_only_the_needed_tokens() -> None:
     stock = TokenLease(1_000, 0.0)
     for second in range(1, 10):

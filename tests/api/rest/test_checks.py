@@ -14,6 +14,7 @@ from ringward.api.health import Health
 from ringward.api.limits.admission import AdmissionControl
 from ringward.api.settings import LimitSettings, RestSettings
 from tests.api.fake_pipeline import OK, FakePipeline, Onlooker, check, has, serving
+from tests.api.fake_tokens import Tokens, frozen_limit
 from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
 from tests.support.rest import CAN, Answer, host_of, served
@@ -109,6 +110,17 @@ async def test_a_call_gets_the_same_response_with_and_without_a_task(
     assert (without.status, without.body) == (status, with_task.body)
     assert {**without.headers, "date": ""} == {**with_task.headers, "date": ""}
     assert len(set(client.onlooker.codes)) == 1
+
+
+async def test_the_shared_limit_applies_and_the_timeout_covers_the_wait_for_it() -> None:
+    tokens = Tokens(2)
+    async with frozen_limit(tokens) as limit, connected() as client:
+        client.admission.cluster_limit = limit
+        tokens.is_open.clear()
+        assert (await client.ask(post("new", b"grpc-timeout: 20m\r\n"))).status == 504
+        tokens.is_open.set()
+        assert (await client.ask(post("new", b"grpc-timeout: soon\r\n"))).status == 400
+        assert [(await client.ask(post())).status for _ in range(2)] == [200, 429]
 
 
 async def test_limits_apply() -> None:

@@ -7,9 +7,9 @@
 The steps are callbacks, which saves the cost of a task for each check. Every step runs in the call's own ``Context``,
 which holds what a task's context would: the caller, the span and the waiting times.
 
-A call that must wait before it is parsed (for authentication, the cluster's rate limit or a large body) has a task from
-the start, and enters the same batches through ``CheckHandler``. The checks that peers forward take the same steps, from
-the batch on (``api/rpc/peer_calls.py``).
+A call that must wait for authentication or a large body has a task from the start, and enters the same batches through
+``CheckHandler``. One that must wait for a token of the cluster's rate limit has a task only for that wait. The checks
+that peers forward take the same steps, from the batch on (``api/rpc/peer_calls.py``).
 """
 
 from __future__ import annotations
@@ -251,6 +251,8 @@ class ClientCheck(BatchedCall):
         self._context = Context()
         self._record = self._context.run(route.records.split, group, head)
         self._began_s = group.began_s
+        self._open(route.handler)
+        self._entered = None
         self._context.run(self._prepare)
         # The group passed the rate and concurrency limits, but not overload control, which works per flow.
         if route.admission.overload.is_busy:
@@ -304,6 +306,12 @@ class ClientCheck(BatchedCall):
     def _release(self) -> None:
         """Remove the ended call from its transport."""
 
+    def _start_timer(self) -> None:
+        """Start enforcing the call's timeout before ``_read``, unless the transport enforces it.
+
+        Raises InvalidRequest if the timeout is malformed.
+        """
+
     def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
         """Cache a response for replay, if the transport supports that.
 
@@ -336,7 +344,7 @@ class ClientCheck(BatchedCall):
             note_queue_wait(waited_s)
             route.admission.overload.note_busy()
         try:
-            route.admission.admit(route.rpc, self._caller, tenant)
+            token = route.admission.admit(route.rpc, self._caller, tenant)
         except AuthzError as error:
             if isinstance(error, LimitExceeded):
                 # The limits are fair only if they know the tenants, which are read only while the node is busy.
@@ -347,16 +355,49 @@ class ClientCheck(BatchedCall):
             self._release()
             self._record.end("")
             return
+        # Open first: the steps below can fail, and _fail() releases the slot only of an open call.
+        self._open(route.handler)
+        self._entered = None
+        if token is None:
+            self._join_batch()
+        else:
+            self._task = asyncio.get_running_loop().create_task(self._join_batch_later(token))
+            with suppress(InvalidRequest):  # _read() raises it again, if the call is admitted
+                self._start_timer()
+
+    async def _join_batch_later(self, token: Awaitable[None]) -> None:
+        """Wait for a token of the cluster's rate limit, and then continue without a task."""
+        try:
+            await token
+        except LimitExceeded as error:
+            self._context.run(self._refuse, error)
+            return
+        finally:
+            self._task = None
+        # _stop cancels this task one loop iteration late, so the token can arrive after the call has ended.
+        if self._is_open:
+            # The batch must not count the wait for Redis as its own.
+            self._began_s = perf_counter()
+            self._context.run(self._join_batch)
+
+    def _join_batch(self) -> None:
+        """Parse an admitted call, and add it to the next batch."""
+        route = self._route
         try:
             self._prepare()
         except Exception as error:
-            self._note_named_tenant()
-            self._fail(error)
+            self._refuse(error)
         else:
             # Counting every check in its flow is measurably slow, so an idle node counts only those that wait.
             if route.admission.overload.is_busy:
                 self._enter()
             self._batch = route.handler.batches.join(self, (self._request.tenant,), self._bound)
+
+    def _refuse(self, error: Exception) -> None:
+        """Fail a call whose request is unread or invalid, unless it has ended."""
+        if self._is_open:
+            self._note_named_tenant()
+            self._fail(error)
 
     def _note_named_tenant(self) -> None:
         """Attribute a call that ends before it is accepted to its tenant, if its caller may use that."""
@@ -365,9 +406,6 @@ class ClientCheck(BatchedCall):
 
     def _prepare(self) -> None:
         """Read the headers and the request of an admitted call."""
-        # Open first: the steps below can raise, and _fail() releases the slot only of an open call.
-        self._open(self._route.handler)
-        self._entered = None
         set_caller(self._caller)
         want_reason(self._head)
         self._bound = staleness_bound_of(self._head, self._route.admission.staleness)

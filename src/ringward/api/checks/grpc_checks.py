@@ -30,7 +30,7 @@ from ringward.cluster.invoker.results import CheckResults
 from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import CurrentCall, StalenessBound, note_origin, set_call
-from ringward.model.errors import InvalidRequest, PermissionDenied
+from ringward.model.errors import InvalidRequest, LimitExceeded, PermissionDenied
 from ringward.transport.calls import Metadata
 from ringward.transport.native_calls import NativeCall
 
@@ -68,7 +68,7 @@ class GrpcChecks:
         if len(message) <= SMALL_REQUEST_BYTES:
             caller = route.admission.known_caller(call)
         if caller is None:
-            # The call needs a task: it may have to wait for memory, authentication or the cluster's rate limit.
+            # The call needs a task: it may have to wait for memory or authentication.
             self.transport.start(call, message)
             return
         tenant = ""
@@ -115,13 +115,21 @@ class GrpcChecks:
             if caller and self._is_authorized(caller, parts):
                 must_see_each = self.route.records.must_see_each(calls, count)
                 # Admit last: it takes slots and tokens, which the calls would take again one by one.
-                if not must_see_each and admission.admit_all(count):
+                if not must_see_each and self._admit_group(caller, count):
                     for group in [parts] if len(parts) == 1 else self._by_lane(parts, bound):
                         self.transport.groups.add(_ReplayedCalls(self, group, bound=bound, caller=caller))
                     return
         for part in parts:
             for call, message in part.take():
                 self.handle(call, message)
+
+    def _admit_group(self, caller: Caller, count: int) -> bool:
+        """Admit all calls of a group or none, and return whether they were admitted."""
+        try:
+            self.route.admission.admit(self.route.rpc, caller, group=count)
+        except LimitExceeded:
+            return False
+        return True
 
     def _by_lane(self, parts: Sequence[native.KnownCalls], bound: StalenessBound) -> Iterable[list[native.KnownCalls]]:
         """Group the parts that may share a batch."""

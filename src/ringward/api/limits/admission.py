@@ -1,8 +1,10 @@
 """Admits calls: authentication, roles and limits, applied on every transport before the request is read.
 
-The order is: authentication, the caller's role, overload (``overload.py``), the node's rate limit, the cluster's rate
-limit if there is one, and the limit of concurrent calls. So refused callers use up no limit, and their requests are
+The order is: authentication, the caller's role, overload (``overload.py``), the node's rate limit, the limit of
+concurrent calls, and the cluster's rate limit if there is one. A refused call uses up no limit, and its request is
 neither parsed nor validated. ``api/services.py`` refuses a tenant that the caller may not use, after parsing.
+
+``AdmissionControl.admit`` applies the three limits to every call: with a task or without, alone or in a group.
 """
 
 from __future__ import annotations
@@ -10,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from math import inf
 from types import TracebackType
 from typing import NamedTuple
@@ -124,50 +126,71 @@ class AdmissionControl:
         Entering it raises Unauthenticated, PermissionDenied or LimitExceeded, or Unavailable if the caller cannot be
         authenticated right now.
         """
-        return Admission(call, self, self.concurrency_limit_of(call.rpc))
+        return Admission(call, self)
 
     def concurrency_limit_of(self, rpc: str) -> ConcurrencyLimit:
         """Return the concurrency limit that applies to an RPC."""
         return self.streams if rpc in self._streaming else self.calls
 
-    def admit(self, rpc: str, caller: Caller, tenant: str = "") -> None:
-        """Admit a check of a ``known_caller`` that ``overload`` accepts.
+    def admit(self, rpc: str, caller: Caller, tenant: str = "", *, group: int = 0) -> Awaitable[None] | None:
+        """Admit a call, or a group of calls, from the tokens that this node has.
 
-        The check takes a slot in ``calls``, which must be released. Raises PermissionDenied or LimitExceeded.
+        Once this returns, each call holds a slot in ``concurrency_limit_of(rpc)``, which must be released.
+
+        Args:
+            group: The number of calls, if they form a group. A group is admitted whole and at once, or not at all. Its
+                refusal is not counted, since its calls then try one by one.
+
+        Returns:
+            Normally None. If the node must first lease a token of the cluster's rate limit, as after a quiet period,
+            an awaitable that the call must await before it is parsed. That may raise LimitExceeded too.
+
+        Raises:
+            PermissionDenied: If the caller lacks the role.
+            LimitExceeded: If a limit is reached. Nothing is taken then.
         """
         authorize(caller, rpc)
-        if self.bucket.per_s > 0:
-            self.bucket.take(rpc, tenant)
-        self.calls.take(rpc, tenant)
-
-    def admit_all(self, calls: int) -> bool:
-        """Admit several authorized calls, either all or none, and return whether they were admitted."""
-        if not self.calls.take_all(calls):
-            return False
-        if self.bucket.take_all(calls):
-            return True
-        self.calls.release(calls)
-        return False
+        calls = group or 1
+        slots = self.concurrency_limit_of(rpc)
+        self.bucket.take(rpc, tenant, group=group)
+        try:
+            slots.take(rpc, tenant, group=group)
+        except LimitExceeded:
+            self.bucket.release(calls)
+            raise
+        if self.cluster_limit is None:
+            return None
+        # The cluster's limit comes last, since a token cannot be returned to Redis.
+        try:
+            token = self.cluster_limit.take(rpc, group=group)
+        except LimitExceeded:
+            self.bucket.release(calls)
+            slots.release(calls)
+            raise
+        return None if token is None else self._wait_for(token)
 
     def known_caller(self, call: CallHead) -> Caller | None:
-        """Return the caller if admission needs no waiting, else None.
-
-        It needs none if the token is known to be valid, and all limits are local.
-        """
-        if self.cluster_limit is not None:
-            return None
+        """Return the caller if authentication needs no waiting, else None."""
         return self._anonymous or self.authenticator.known(call.header("authorization"))
+
+    async def _wait_for(self, token: Awaitable[None]) -> None:
+        """Wait for a token of the cluster, and return the node's own token if the call gets none."""
+        try:
+            await token
+        except BaseException:
+            self.bucket.release()
+            raise
 
 
 class Admission:
-    """The admission of one call, as a context."""
+    """The admission of a call that has a task, as a context."""
 
     __slots__ = ("_began_s", "_call", "_concurrency_limit", "_control", "_deadline_s", "_flow")
 
-    def __init__(self, call: CallOrigin, control: AdmissionControl, concurrency_limit: ConcurrencyLimit) -> None:
+    def __init__(self, call: CallOrigin, control: AdmissionControl) -> None:
         self._call = call
         self._control = control
-        self._concurrency_limit = concurrency_limit
+        self._concurrency_limit = control.concurrency_limit_of(call.rpc)
 
     async def __aenter__(self) -> None:
         control = self._control
@@ -180,6 +203,7 @@ class Admission:
         except Unauthenticated:
             control.unauthenticated += 1
             raise
+        # Ahead of admit(), so that a caller without the role is not told to retry by overload control.
         authorize(caller, rpc)
         set_caller(caller)
         note_queue_wait(waited_s)
@@ -190,10 +214,13 @@ class Admission:
             note_origin(flow_tenant, caller.name)
         if rpc in _SHED_RPCS and control.overload.refuses(flow):
             raise OVERLOADED.error
-        control.bucket.take(rpc, flow_tenant)
-        if control.cluster_limit is not None:
-            await self._take_of_cluster(control.cluster_limit)
-        self._concurrency_limit.take(rpc, flow_tenant)
+        token = control.admit(rpc, caller, flow_tenant)
+        if token is not None:
+            try:
+                await token
+            except BaseException:
+                self._concurrency_limit.release()
+                raise
         self._flow: Flow | None = control.overload.enter(flow, self._began_s) if rpc in _SHED_RPCS else None
 
     async def __aexit__(
@@ -205,17 +232,6 @@ class Admission:
         if self._flow is not None:
             is_given_up = isinstance(error, asyncio.CancelledError)
             self._control.overload.leave(self._flow, self._began_s, 0.0 if is_given_up else self._deadline_s)
-
-    async def _take_of_cluster(self, limit: ClusterLimit) -> None:
-        """Take a token of the cluster's rate limit.
-
-        If that fails, the node's own token is returned, so that the call does not count against the node's limit.
-        """
-        try:
-            await limit.take(self._call.rpc)
-        except BaseException:
-            self._control.bucket.release()
-            raise
 
 
 def _streaming_rpcs() -> frozenset[str]:
@@ -275,32 +291,25 @@ class TokenBucket:
     def __repr__(self) -> str:
         return f"<TokenBucket {self._tokens:.0f} of {self.per_s}>"
 
-    def take(self, rpc: str, tenant: str = "") -> None:
-        """Take a token.
+    def take(self, rpc: str, tenant: str = "", *, group: int = 0) -> None:
+        """Take a token, or one for each call of a ``group``; see ``AdmissionControl.admit``.
 
         Raises LimitExceeded, with the time until the next token, if there is none.
         """
         if self.per_s <= 0:
             return
         tokens = self._refill()
+        if group and tokens < group:
+            raise LimitExceeded(f"this node has no tokens for {group} calls")
         if tokens < _ONE_TOKEN and tokens + self._contenders.allowance(rpc, tenant, self.per_s) < _ONE_TOKEN:
             self.refused += 1
             text = f"{rpc} is rejected: this node accepts {self.per_s} calls per second, please retry later"
             raise LimitExceeded(text, retry_after_s=(1 - tokens) / self.per_s)
-        self._tokens = tokens - 1
+        self._tokens -= group or 1
 
-    def take_all(self, tokens: int) -> bool:
-        """Take this many tokens, either all or none, and return whether they were taken."""
-        if self.per_s <= 0:
-            return True
-        if self._refill() < tokens:
-            return False
-        self._tokens -= tokens
-        return True
-
-    def release(self) -> None:
-        """Return the token of a call that another limit has refused."""
-        self._tokens = min(self.per_s, self._tokens + 1)
+    def release(self, tokens: int = 1) -> None:
+        """Return the tokens of calls that another limit has refused."""
+        self._tokens = min(self.per_s, self._tokens + tokens)
 
     def _refill(self) -> float:
         """Add the tokens that have accrued since the last refill, and return the new total."""
@@ -336,25 +345,20 @@ class ConcurrencyLimit:
         """The number of slots in use."""
         return self._taken
 
-    def take(self, rpc: str, tenant: str = "") -> None:
-        """Take a slot.
+    def take(self, rpc: str, tenant: str = "", *, group: int = 0) -> None:
+        """Take a slot, or one for each call of a ``group``; see ``AdmissionControl.admit``.
 
         Raises LimitExceeded at once if all are in use.
         """
+        if group and 0 < self.max_calls < self._taken + group:
+            raise LimitExceeded(f"this node has no slots for {group} {self._what}")
         if 0 < self.max_calls <= self._taken:
             allowance = self._contenders.allowance(rpc, tenant, self.max_calls)
             if self._taken - self.max_calls >= allowance:
                 self.refused += 1
                 text = f"{rpc} is rejected: this node has {self.max_calls} {self._what} in progress, please retry later"
                 raise LimitExceeded(text, retry_after_s=SLOT_RETRY_S)
-        self._taken += 1
-
-    def take_all(self, slots: int) -> bool:
-        """Take this many slots, either all or none, and return whether they were taken."""
-        if 0 < self.max_calls < self._taken + slots:
-            return False
-        self._taken += slots
-        return True
+        self._taken += group or 1
 
     def release(self, slots: int = 1) -> None:
         """Release slots."""

@@ -20,10 +20,10 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from itertools import count
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, NoReturn, Protocol
 
 import structlog
 
@@ -116,27 +116,34 @@ class ClusterLimit:
         """Whether the shared bucket is unreachable, so that each node limits calls by itself."""
         return self._is_unreachable
 
-    async def take(self, rpc: str) -> None:
-        """Take a token.
+    def take(self, rpc: str, *, group: int = 0) -> Awaitable[None] | None:
+        """Take a leased token, or one for each call of a ``group``; see ``AdmissionControl.admit``.
 
-        Raises LimitExceeded, with the time until the next token may be available, if the cluster has none.
+        Returns:
+            None if the node had the tokens, else an awaitable that waits for the shared bucket, and raises like this.
+
+        Raises:
+            LimitExceeded: If the cluster has no token, with the time until the next may be available.
         """
         if self._is_unreachable:
             # Fail open: the call has passed this node's own limit.
-            return
+            return None
         now_s = self._clock()
-        if self._lease.ask(now_s):
+        # Before ask(): the calls of a refused group come again one by one, and must count as demand only once.
+        if group and self._lease.available(now_s) < group:
+            raise LimitExceeded(f"this node has leased no tokens for {group} calls")
+        if self._lease.ask(now_s, group or 1):
             if self._lease.is_low(now_s):
                 self._is_needed.set()
-            return
+            return None
         # During a pause the bucket is known to be empty, so refuse without asking it.
-        retry_after_s = self._lease.pause_s(now_s)
-        if not retry_after_s:
-            retry_after_s = await self._answer_from_bucket()
-        if retry_after_s:
-            self.refused += 1
-            text = f"{rpc} is rejected: the cluster accepts {self._per_s} calls per second, please retry later"
-            raise LimitExceeded(text, retry_after_s=retry_after_s)
+        if retry_after_s := self._lease.pause_s(now_s):
+            self._refuse(rpc, retry_after_s)
+        # Queue now: the next lease may arrive before the caller starts to await.
+        waiter: asyncio.Future[float] = asyncio.get_running_loop().create_future()
+        self._waiting.append(waiter)
+        self._is_needed.set()
+        return self._wait_for_token(rpc, waiter)
 
     async def connect(self) -> None:
         """Try the shared bucket once, so that the limit applies to the first calls too.
@@ -160,15 +167,14 @@ class ClusterLimit:
                 self._is_unreachable = True
                 self._release_waiting()
 
-    async def _answer_from_bucket(self) -> float:
-        """Wait for a token from the shared bucket.
+    async def _wait_for_token(self, rpc: str, waiter: asyncio.Future[float]) -> None:
+        if retry_after_s := await waiter:
+            self._refuse(rpc, retry_after_s)
 
-        Returns 0 if the call is admitted, else the seconds until the next token.
-        """
-        waiter: asyncio.Future[float] = asyncio.get_running_loop().create_future()
-        self._waiting.append(waiter)
-        self._is_needed.set()
-        return await waiter
+    def _refuse(self, rpc: str, retry_after_s: float) -> NoReturn:
+        self.refused += 1
+        text = f"{rpc} is rejected: the cluster accepts {self._per_s} calls per second, please retry later"
+        raise LimitExceeded(text, retry_after_s=retry_after_s)
 
     async def _renew_lease(self) -> None:
         leased_at_s = self._clock()
@@ -289,24 +295,29 @@ class TokenLease:
     def __repr__(self) -> str:
         return f"<TokenLease {self._tokens} tokens, {self._demand_per_s:.0f} asked for per second>"
 
-    def ask(self, now_s: float) -> bool:
-        """Count a new call as demand, take a token for it, and return whether there was one."""
-        self._asked += 1
-        return self.take(now_s)
-
-    def take(self, now_s: float) -> bool:
-        """Take a token for a call that is already counted, and return whether there was one."""
+    def available(self, now_s: float) -> int:
+        """Drop the expired tokens, and return how many are left."""
         batches = self._batches
         while batches and batches[0][0] <= now_s:
             self._tokens -= batches.popleft()[1]
-        if not batches:
+        return self._tokens
+
+    def ask(self, now_s: float, calls: int = 1) -> bool:
+        """Count new calls as demand, and ``take`` tokens for them."""
+        self._asked += calls
+        return self.take(now_s, calls)
+
+    def take(self, now_s: float, calls: int = 1) -> bool:
+        """Take the oldest tokens for calls that are already counted, all or none, and return whether it did."""
+        if self.available(now_s) < calls:
             return False
-        ends_at_s, tokens = batches[0]
-        self._tokens -= 1
-        if tokens == 1:
-            batches.popleft()
-        else:
-            batches[0] = (ends_at_s, tokens - 1)
+        self._tokens -= calls
+        missing = calls
+        while missing > 0:
+            ends_at_s, tokens = self._batches.popleft()
+            if tokens > missing:
+                self._batches.appendleft((ends_at_s, tokens - missing))
+            missing -= tokens
         return True
 
     def is_low(self, now_s: float) -> bool:

@@ -119,12 +119,15 @@ class _RestCheck(ClientCheck):
         checks.limits.running.add(self)
 
     def _read(self) -> CheckRequest:
-        exchange = self._exchange
-        if (timeout_s := exchange.timeout_s()) is not None:
+        self._start_timer()
+        return self._checks.read(self._exchange)
+
+    def _start_timer(self) -> None:
+        timeout_s = self._exchange.timeout_s()
+        if timeout_s is not None and self._timer is None:
             loop = asyncio.get_running_loop()
             self._timer_at_s = loop.time() + timeout_s
             self._timer = loop.call_later(timeout_s, self._time_out)
-        return self._checks.read(exchange)
 
     def _named_tenant(self) -> str:
         return self._exchange.tenant
