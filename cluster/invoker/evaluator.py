@@ -21,6 +21,7 @@ from ringward.engine.records import EntityKey
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context
 from ringward.model.current_call import wants_reasons
 from ringward.model.errors import AuthzError
+from ringward.model.room import Room
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
 from ringward.model.turns import give_way
@@ -53,11 +54,12 @@ class Evaluator:
         entities_read: The entities read in each evaluation.
     """
 
-    def __init__(self, store: IndexedStore, indexes: Indexes, cache: AnswerCache) -> None:
+    def __init__(self, store: IndexedStore, indexes: Indexes, cache: AnswerCache, room: Room) -> None:
         self.rounds = Histogram(_ROUND_BUCKETS)
         self.reads = Histogram(_ROUND_BUCKETS)
         self.entities_read = Histogram(_ENTITY_BUCKETS)
         self.store = store
+        self.room = room
         self._indexes = indexes
         self._cache = cache
         self._next_warning_at = 0.0
@@ -83,6 +85,7 @@ class Evaluator:
         await gap.wait(GAP_WAIT_S)
         # All checks that waited for the gap resume at once. Yield, so that they don't block the event loop together.
         await give_way()
+        self.room.note_wait(monotonic() - gap.noticed_at)
         return await completed(self._run(request, at))
 
     def _run(self, request: CheckRequest, at: ResolvedRequest) -> Checked:

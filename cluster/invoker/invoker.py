@@ -91,6 +91,7 @@ class Invoker:
         self.now = resolver.heads.now
         self.writing = partial(writes.writing, router=router)
         self.commit_wait = commit_wait
+        self.room = evaluator.room
         self.read_back = writes.read_back
         self.forget = resolver.catalog.forget
         self.head_needed = resolver.head_needed

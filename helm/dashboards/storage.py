@@ -399,6 +399,29 @@ _LEASE = PanelRow(
     ),
 )
 
+_BACKGROUND = PanelRow(
+    "Background work",
+    (
+        Panel(
+            "Share of the time for a job",
+            "All of it without checks, and a quarter beside steady checks until a job begins.",
+            "It stays at an eighth: checks wait too long, so imports, exports and loads are slow. Add CPU or nodes.",
+            (PanelQuery("ringward_background_share_ratio{<nodes>}", "{{instance}}"),),
+            Unit.RATIO,
+            width=12,
+            highest=1,
+        ),
+        Panel(
+            "Time in which jobs give way",
+            "Above 0 while an import, export, load, merge or garbage collection runs beside checks.",
+            "It stays at 0 while bulk writes slow the checks down: their client does not mark them as background work.",
+            (PanelQuery(summed_rate("ringward_background_paused_seconds_total", "instance"), "{{instance}}"),),
+            Unit.RATIO,
+            width=12,
+        ),
+    ),
+)
+
 _REPLICA = PanelRow(
     "The replica",
     (
@@ -459,5 +482,5 @@ STORAGE = Dashboard(
     "storage",
     "Ringward: storage",
     "What checks cost, what the cache spares, and how the database bears it.",
-    (_CHECKS, _INDEX, _CACHE, _WRITES, _DATABASE, _LEASE, _REPLICA, _WATCHING, SIZE, GARBAGE),
+    (_CHECKS, _INDEX, _CACHE, _WRITES, _DATABASE, _LEASE, _BACKGROUND, _REPLICA, _WATCHING, SIZE, GARBAGE),
 )

@@ -7,6 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from ringward.model.history import HistoryEntry, HistoryFilter
+from ringward.model.room import paced_step
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo
@@ -79,7 +80,8 @@ class SqliteHistory:
                     is_marked = True
                 removed += await self._runner.execute(Sql(_HIDE, (tenant, end_us)))
                 async for window in windows_between(self._runner, tenant, start_us, end_us):
-                    removed += await self._runner.execute(window.after(_REMOVE))
+                    async with paced_step():
+                        removed += await self._runner.execute(window.after(_REMOVE))
             await give_way()
         self._progress.finish_pass(start_us, end_us)
         return removed

@@ -13,6 +13,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.erasure import Erasure
 from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
+from ringward.model.room import paced_step
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import (
@@ -206,7 +207,11 @@ class SqliteStorage:
             partial(changes.raise_horizon, until_us=until_us), publish=self._commit_range.publish_horizon
         )
         tuples_removed = attributes_removed = 0
-        while any(removed := await self._remove_expired(horizon)):
+        while True:
+            async with paced_step():
+                removed = await self._remove_expired(horizon)
+            if not any(removed):
+                break
             tuples_removed += removed.tuples
             attributes_removed += removed.attributes
         return CollectionReport(Snapshot.at_commit(horizon), tuples_removed, attributes_removed)

@@ -25,6 +25,7 @@ from ringward.cluster.invoker.state.state import State
 from ringward.model.check import CheckAnswer, CheckRequest, Verdict
 from ringward.model.current_call import time_left_s
 from ringward.model.errors import NotFound
+from ringward.model.room import Room
 from ringward.model.snapshot import Snapshot
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.base.v1.base_pb2 import Entity, Subject
@@ -61,6 +62,7 @@ class FakePipeline:
         self.may_read.set()
         self.error: BaseException | None = None
         self.state = object()
+        self.room = Room()
         self.handler = CheckHandler(check_request_of, batches=CheckBatches(self), pipeline=self)
         self.endpoint = check_by(self.handler)
         self._ticks = count(1)

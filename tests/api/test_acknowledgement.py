@@ -10,10 +10,12 @@ from types import SimpleNamespace
 import pytest
 
 from ringward.api.auth.roles import REQUIREMENTS
+from ringward.api.limits.background import BackgroundCalls
 from ringward.api.services import Rpc, Services
 from ringward.api.settings import DecisionLogSettings, RestSettings, WatchSettings
 from ringward.model import errors
 from ringward.model.caller import Role
+from ringward.model.room import Room
 from ringward.node.node import open_node
 from ringward.proto.served import SERVICE_FILES
 from tests.api.feed_calls import feed
@@ -67,7 +69,9 @@ async def steps_of(name, error=None):
     method = RPCS[name].descriptor
     attribute = re.sub(r"\B([A-Z])", r"_\1", method.name).lower()
     service = SimpleNamespace(**{attribute: stream if method.server_streaming else answer})
-    services = Services.of({method.containing_service.name: service}, SimpleNamespace(wait=wait))
+    services = Services.of(
+        {method.containing_service.name: service}, SimpleNamespace(wait=wait), BackgroundCalls(Room())
+    )
     with pytest.raises(error) if error else nullcontext():
         result = services.endpoints[name].handler(None)
         if method.server_streaming:

@@ -14,5 +14,6 @@ background jobs, and *chores* is the lane for those that can wait.
     rows       tenant_index.py, versioned_records.py and former_holders.py as Python objects; packed/ as arrays
     loading    loader.py decides what to load, part_builder.py scans it, and building.py packs it on a thread
     changes    gaps.py fetches large ones, unread.py keeps them in order, and journal.py queues them for a part
-    resources  budget.py and estimates.py account for memory; lanes.py runs the background jobs
+    resources  budget.py and estimates.py account for memory; lanes.py runs the background jobs, and pacing.py
+               lets them give way to checks
 """

@@ -6,6 +6,7 @@ import asyncio
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Future
+from contextvars import copy_context
 from functools import partial
 from itertools import accumulate, groupby
 from threading import Thread
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.model.errors import LimitExceeded
+from ringward.model.room import paced_step
 from ringward.storage.versions import VersionPage
 
 if TYPE_CHECKING:  # NumPy is loaded with the first large tenant
@@ -96,7 +98,7 @@ def merged(index: PackedIndex, pages: Sequence[VersionPage], *, horizon: int) ->
 def on_thread(work: Callable[[], T]) -> asyncio.Future[T]:
     """Start work on a daemon thread, which does not delay the end of the process.
 
-    Any failure becomes LimitExceeded.
+    The thread belongs to the current job of ``Room``, if there is one. Any failure becomes LimitExceeded.
     """
     result: Future[T] = Future()
 
@@ -108,14 +110,15 @@ def on_thread(work: Callable[[], T]) -> asyncio.Future[T]:
                 # No memory, or no NumPy for this processor. The database can still answer.
                 result.set_exception(LimitExceeded(f"packing failed: {error!r}"))
 
-    Thread(target=run, name="index-packer", daemon=True).start()
+    Thread(target=copy_context().run, args=(run,), name="index-packer", daemon=True).start()
     return asyncio.wrap_future(result)
 
 
 async def _next_batch(pages: AsyncIterator[VersionPage], size_bytes: int) -> Sequence[VersionPage]:
     batch = []
     while size_bytes > 0:
-        page = await anext(pages, None)
+        async with paced_step():
+            page = await anext(pages, None)
         if page is None:
             break
         batch.append(page)

@@ -21,6 +21,7 @@ from ringward.cluster.invoker.index.gaps import GapReader
 from ringward.cluster.invoker.index.lanes import Chores
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.cluster.invoker.index.loader import Loader
+from ringward.cluster.invoker.index.pacing import LoadPacing
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.unread import UnreadGap
 from ringward.cluster.invoker.state.events import (
@@ -36,6 +37,7 @@ from ringward.cluster.invoker.state.events import (
 )
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
+from ringward.model.room import Room
 from ringward.model.turns import give_way
 from ringward.storage.versions import VersionReader
 
@@ -55,6 +57,8 @@ class Indexes:
     Args:
         is_placed_here: Returns whether a tenant should be loaded on this node.
         fills_room: Whether to load other tenants in use too, as long as there is free room.
+        room: Paces loads and merges.
+        snapshot_lifetime_s: How long garbage collection keeps a snapshot readable, as far as this node knows.
 
     Attributes:
         hot: Recently used entities of the types that are not loaded.
@@ -68,6 +72,8 @@ class Indexes:
         *,
         is_placed_here: Callable[[str], bool],
         fills_room: bool,
+        room: Room,
+        snapshot_lifetime_s: float,
     ) -> None:
         self._heads = heads
         self._chores = chores = Chores()
@@ -75,7 +81,13 @@ class Indexes:
             max_bytes, is_placed_here=is_placed_here, is_idle=self._is_idle, on_drop=self._on_drop, clock=heads.now
         )
         self._loader = loader = Loader(
-            store, heads, budget=budget, chores=chores, fills_room=fills_room, on_change=self._update
+            store,
+            heads,
+            budget=budget,
+            chores=chores,
+            fills_room=fills_room,
+            pacing=LoadPacing(room, snapshot_lifetime_s),
+            on_change=self._update,
         )
         self._gaps = GapReader(
             store, heads, budget=budget, chores=chores, on_change=self._update, on_outdated=loader.note_interruption

@@ -24,6 +24,7 @@ from ringward.cluster.invoker.index.budget import IndexBudget
 from ringward.cluster.invoker.index.estimates import PACKED, RECORDS, MissingType
 from ringward.cluster.invoker.index.lanes import Chores, Lane
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
+from ringward.cluster.invoker.index.pacing import LoadPacing
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.part_builder import PartBuilder
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
@@ -83,6 +84,7 @@ class Loader:
         budget: IndexBudget,
         chores: Chores,
         fills_room: bool,
+        pacing: LoadPacing,
         on_change: Callable[[LoadedTenant], None],
     ) -> None:
         self.loading = Lane()
@@ -94,8 +96,9 @@ class Loader:
         self._budget = budget
         self._chores = chores
         self._fills_room = fills_room
+        self._pacing = pacing
         self._on_change = on_change
-        self._builder = PartBuilder(store, heads, budget=budget, chores=chores, on_change=on_change)
+        self._builder = PartBuilder(store, heads, budget=budget, chores=chores, pacing=pacing, on_change=on_change)
         self._next_warning_at = -inf
         self._next_attempt_at: dict[str, float] = {}
         self._interrupted: dict[str, None] = {}  # see ``note_interruption``
@@ -108,7 +111,9 @@ class Loader:
         # A load ends with a head read, so it cannot succeed without the writer.
         if self._heads.outage.is_lost:
             return
-        if budget.max_bytes and name not in self.wanted and self._next_attempt_at.get(name, -inf) <= self._heads.now():
+        if name in self.wanted:
+            self._pacing.note_demand()
+        elif budget.max_bytes and self._next_attempt_at.get(name, -inf) <= self._heads.now():
             # Every request for an incomplete tenant gets here, so look up its placement at most once a second.
             self._next_attempt_at[name] = self._heads.now() + _RETRY_S
             self._interrupted.pop(name, None)
@@ -139,6 +144,7 @@ class Loader:
     def forget(self, name: str) -> None:
         """Forget the attempts to load a tenant."""
         self.end_pause(name)
+        self._pacing.forget(name)
         self._wasted_s.pop(name, None)
         self._interrupted.pop(name, None)
 
@@ -230,7 +236,8 @@ class Loader:
         missing_types = len(loaded.missing)
         self._budget.add(loaded)
         try:
-            await self._builder.fill_shared(loaded)
+            with self._pacing.scan(attempt.name):
+                await self._builder.fill_shared(loaded)
         except AuthzError:
             self._budget.drop(loaded)
             raise

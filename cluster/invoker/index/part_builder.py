@@ -16,11 +16,13 @@ from ringward.cluster.invoker.index.estimates import PACKED, MemoryEstimate
 from ringward.cluster.invoker.index.journal import Journal
 from ringward.cluster.invoker.index.lanes import Chores
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
+from ringward.cluster.invoker.index.pacing import LoadPacing
 from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.model.errors import Unavailable
+from ringward.model.room import paced_step
 from ringward.model.turns import give_way
 from ringward.storage.versions import TypeRange, VersionReader
 
@@ -45,12 +47,14 @@ class PartBuilder:
         *,
         budget: IndexBudget,
         chores: Chores,
+        pacing: LoadPacing,
         on_change: Callable[[LoadedTenant], None],
     ) -> None:
         self._store = store
         self._heads = heads
         self._budget = budget
         self._chores = chores
+        self._pacing = pacing
         self._on_change = on_change
 
     async def fill_shared(self, loaded: LoadedTenant) -> None:
@@ -66,8 +70,9 @@ class PartBuilder:
                     for versions in page.versions().parts(part.ROWS_PER_TURN):
                         if loaded not in self._budget:
                             return
-                        loaded.records.apply(versions)
-                        self._budget.update(loaded)
+                        async with paced_step():
+                            loaded.records.apply(versions)
+                            self._budget.update(loaded)
                         await give_way()
         # This read drops the tenant if the pages may be of another timeline.
         await self._heads.read([name])
@@ -93,7 +98,8 @@ class PartBuilder:
             scan = self._store.scan_versions(name, head.snapshot, size, TypeRange.only(entity_type))
             async with aclosing(scan) as pages:
                 reserve = partial(self._reserve, loaded, packed)
-                index = await building.pack_scan(pages, expected_rows=rows, reserve=reserve)
+                with self._pacing.scan(name):
+                    index = await building.pack_scan(pages, expected_rows=rows, reserve=reserve)
             # Only a head read after the scan proves that all pages were of one timeline.
             if (await self._heads.read([name]))[0].database.timeline != head.timeline:
                 raise Unavailable("the database was restarted or replaced meanwhile")
@@ -121,6 +127,9 @@ class PartBuilder:
         assert isinstance(old, PackedIndex)
         journal.make_room(packed.rows)
         packed.build_bytes = 0
+        # A paced merge takes a while, and checks would read the store for every change that is not applied meanwhile.
+        spare_bytes = min(self._budget.unmerged_bytes, part.ROOMY_MERGED_BYTES)
+        packed.max_changed_bytes = max(part.merged_bytes(old), old.changed_bytes + spare_bytes)
         changes = journal.pages
         horizon = loaded.head.reading.head.horizon
         # A failover that loses a garbage collection moves the horizon back, but the part's rows don't come back.
@@ -128,7 +137,8 @@ class PartBuilder:
             horizon = packed.horizon
         try:
             if self._reserve(loaded, packed, building.merge_bytes(old, journal.page_bytes)):
-                index = await building.merged(old, changes, horizon=horizon.xmin)
+                with self._pacing.merge(is_overdue=lambda: packed.is_full):
+                    index = await building.merged(old, changes, horizon=horizon.xmin)
                 if self.holds(loaded, packed):
                     packed.index = index
                     packed.horizon = horizon

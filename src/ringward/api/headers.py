@@ -1,7 +1,7 @@
-"""Reads the staleness and reason headers of a call, and writes those of its response.
+"""Reads the staleness, reason and background headers of a call, and writes those of its response.
 
-They say how old an answer may be, how old it is, and what decided a check. The same names serve gRPC metadata and HTTP
-headers.
+They say how old an answer may be, how old it is, what decided a check, and whether a call gives way to checks. The same
+names serve gRPC metadata and HTTP headers.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from ringward.api.observation.observation import CallHead
 from ringward.cluster.invoker.state.state import State
 from ringward.engine.decisions import Reason
 from ringward.model.caller import Role, current_caller
-from ringward.model.current_call import EXACT, StalenessBound, set_wants_reasons
+from ringward.model.current_call import EXACT, StalenessBound, current_call, set_wants_reasons
 from ringward.model.errors import InvalidRequest
 from ringward.model.history import CHANGE_REASON
 from ringward.transport.calls import Metadata
@@ -34,6 +34,12 @@ SNAP_TOKEN = "ringward-snap-token"  # noqa: S105 - a header
 
 WRITE_LOCKS = "ringward-write-locks"
 """``stripes`` in the answer to a large write, if writes of different stripes run side by side. Imports read it."""
+
+BACKGROUND = "ringward-background"
+"""``true`` from a client whose call may wait, so that checks don't."""
+
+BATCH_SIZE = "ringward-batch-size"
+"""In the answer to a background call that gave way: how many items the next write should have at most."""
 
 REASON = "ringward-reason"
 """``true`` from a client that wants to know what decided its check, for which it needs the role insight.
@@ -77,6 +83,7 @@ class CallStaleness:
 _staleness: ContextVar[CallStaleness | None] = ContextVar("staleness", default=None)
 _is_token_replaced: ContextVar[bool] = ContextVar("is_token_replaced", default=False)
 _locks_stripes: ContextVar[bool] = ContextVar("locks_stripes", default=False)
+_batch_size: ContextVar[int] = ContextVar("batch_size", default=0)
 
 
 def staleness_bound() -> StalenessBound:
@@ -103,9 +110,28 @@ def note_stripe_locks() -> None:
     _locks_stripes.set(True)
 
 
+def is_background() -> bool:
+    """Return whether the current call is marked as background work."""
+    call = current_call()
+    text = call.headers.header(BACKGROUND) if call and call.headers else None
+    if text is None:
+        return False
+    text = text.strip().lower()
+    if text not in ("true", "false"):
+        warn_ignored("", "the value of the header", "send true to let the call give way to checks", name=BACKGROUND)
+    return text == "true"
+
+
+def note_batch_size(items: int) -> None:
+    """Have the answer to the current call say that it gave way, and how large the next write may be."""
+    _batch_size.set(items)
+
+
 def write_headers() -> Metadata:
-    """Return the headers of the answer to a write."""
-    return ((WRITE_LOCKS, "stripes"),) if _locks_stripes.get() else ()
+    """Return the headers that tell a client how to send bulk writes."""
+    headers = ((WRITE_LOCKS, "stripes"),) if _locks_stripes.get() else ()
+    items = _batch_size.get()
+    return (*headers, (BATCH_SIZE, str(items))) if items else headers
 
 
 def staleness_headers(state: State | None = None) -> Metadata:

@@ -21,6 +21,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from ringward.api.acknowledgement import stream_with_wait, unary_with_wait
 from ringward.api.auth.roles import tenant_field_of
+from ringward.api.limits.background import BackgroundCalls
 from ringward.api.observation.traces import describe
 from ringward.api.streams import Responses, ResponseStream, send_all
 from ringward.api.validation import check_fields
@@ -37,6 +38,7 @@ MAX_CACHED_REQUESTS = min(10_000, usable_memory_bytes() // 100_000)
 MAX_CACHED_REQUEST_BYTES = 512  # of a cached request; larger ones carry contexts, which rarely repeat
 MAX_INLINE_PARSE_BYTES = 16 * 1024  # parsed on the event loop, in five milliseconds at most
 _VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply", "Add", "Erase")
+_UNPACED_SERVICES = ("Permission", "Checks", "Lookup")  # checks and lookups are never background work
 
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
@@ -220,14 +222,16 @@ class Services:
     endpoints: Mapping[str, Endpoint]
 
     @classmethod
-    def of(cls, handlers: Mapping[str, object], commit_wait: CommitWait) -> Services:
+    def of(cls, handlers: Mapping[str, object], commit_wait: CommitWait, background: BackgroundCalls) -> Services:
         """Build the endpoints from handler objects, given by service name.
 
         An RPC without a handler is not served.
         """
         described = {name: service for file in SERVICE_FILES for name, service in file.services_by_name.items()}
         endpoints = (
-            each for name, service in handlers.items() for each in endpoints_of(described[name], service, commit_wait)
+            each
+            for name, service in handlers.items()
+            for each in endpoints_of(described[name], service, commit_wait=commit_wait, background=background)
         )
         return cls({endpoint.rpc.name: endpoint for endpoint in endpoints})
 
@@ -243,7 +247,9 @@ class Services:
         return await endpoint.answer(request)
 
 
-def endpoints_of(service: ServiceDescriptor, handlers: object, commit_wait: CommitWait) -> Iterator[Endpoint]:
+def endpoints_of(
+    service: ServiceDescriptor, handlers: object, *, commit_wait: CommitWait, background: BackgroundCalls
+) -> Iterator[Endpoint]:
     """Yield the endpoints of one service; each RPC is handled by the attribute with its name in snake case."""
     for method in service.methods:
         name = _handler_name(method)
@@ -254,6 +260,9 @@ def endpoints_of(service: ServiceDescriptor, handlers: object, commit_wait: Comm
         if method.server_streaming:
             yield StreamEndpoint(rpc, stream_with_wait(handler, commit_wait) if rpc.acknowledges else handler)
         else:
+            # Inside the wait for the lease, so that this wait takes no turn.
+            if service.name not in _UNPACED_SERVICES:
+                handler = background.paced(handler, writes=rpc.writes)
             yield UnaryEndpoint(rpc, unary_with_wait(handler, commit_wait) if rpc.acknowledges else handler)
 
 

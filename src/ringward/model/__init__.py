@@ -12,6 +12,7 @@ This package imports no other layer.
     context_mask.py, erasure.py                            masking context data, and erasing a subject
     undo.py                                                what an undo does with a row
     turns.py                                               sharing the event loop among tenants
+    room.py                                                pacing background work by how long checks wait
     backoff.py, suggestions.py, xid.py                     retry pauses, "did you mean", and sortable ids
 
 Start at tuples.py, then read check.py.

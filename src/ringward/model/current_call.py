@@ -41,8 +41,15 @@ class CallHeaders(Protocol):
         """Return the value of a header or of gRPC metadata, given its name in lower case."""
 
 
-Phase = Literal["queue", "head", "peer", "store", "lock", "lease"]
-"""What a call waits for: its turn, a head read, another node, other work of the store, a lock there, or the lease."""
+Phase = Literal["queue", "head", "peer", "store", "lock", "lease", "room"]
+"""What a call waits for.
+
+That is its turn, a head read, another node, other work of the store, a lock there, the read lease, or room for
+background work.
+"""
+
+INTENDED_PHASES: tuple[Phase, ...] = ("lease", "room")
+"""The waits that the operator or the client has asked for, which don't make a call slow."""
 
 
 class CurrentCall:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from math import inf
 
 from ringward.cluster.invoker.cache import AnswerCache
 from ringward.cluster.invoker.commit_wait import CommitWait
@@ -17,6 +18,7 @@ from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.current_call import EXACT
+from ringward.model.room import Room
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import replica_of
 from ringward.storage.base import Storage
@@ -37,6 +39,7 @@ class CheckStack:
     writes: OwnWrites
     follower: Follower
     commit_wait: CommitWait
+    room: Room
 
     @classmethod
     def over(
@@ -62,8 +65,16 @@ class CheckStack:
         )
         # A node that answers cheap checks itself also benefits from tenants that are placed on other nodes.
         fills_room = settings.cluster is not None and not settings.cluster.forwards_all
+        room = Room(lambda: heads.lease.round_trip_s, clock=heads.now)
+        collection = settings.database.garbage_collection
         indexes: Indexes = Indexes(
-            storage, heads, settings.index_bytes, is_placed_here=is_placed_here, fills_room=fills_room
+            storage,
+            heads,
+            settings.index_bytes,
+            is_placed_here=is_placed_here,
+            fills_room=fills_room,
+            room=room,
+            snapshot_lifetime_s=collection.window_s if collection else inf,
         )
         catalog = SchemaCatalog(
             storage.schemas,
@@ -80,12 +91,12 @@ class CheckStack:
             has_peers=settings.cluster is not None,
         )
         cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
-        evaluator = Evaluator(TracedReads(storage) if is_traced else storage, indexes, cache)
+        evaluator = Evaluator(TracedReads(storage) if is_traced else storage, indexes, cache, room)
         accepts_staleness = settings.staleness != EXACT
         writes = OwnWrites(heads, catalog, indexes, reads_all_back=accepts_staleness)
         follower = Follower(heads, catalog, indexes, follows_tenants=accepts_staleness)
         commit_wait = CommitWait(heads, is_needed=storage.lease is not None)
-        return cls(heads, catalog, resolver, indexes, cache, Flights(), evaluator, writes, follower, commit_wait)
+        return cls(heads, catalog, resolver, indexes, cache, Flights(), evaluator, writes, follower, commit_wait, room)
 
     def size_bytes(self) -> int:
         """Return the estimated memory of the index and the caches."""

@@ -17,6 +17,7 @@ from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health
 from ringward.api.limits.admission import AdmissionControl
+from ringward.api.limits.background import BackgroundCalls
 from ringward.api.limits.cluster_limit import opened_cluster_limit
 from ringward.api.limits.send_budget import SendBudget
 from ringward.api.observation.observation import CallIds, CallObserver, Observation
@@ -219,7 +220,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         if cluster_limit is not None:
             background.append(cluster_limit.keep_filled)
         if retention_s := settings.database.history_retention_s:
-            background.append(partial(remove_old_history, storage, retention_s))
+            background.append(partial(remove_old_history, storage, retention_s, check_stack.room))
         collections = CollectionCounts()
         collector = ShortCollections(check_stack.size_bytes)
         parts = MeasuredParts(
@@ -232,7 +233,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             kept_running(authenticator.keep_current, playground.serve, load.activity.run, *background),
             cluster.running() if cluster else nullcontext(),
             _listening(hosts, health, settings.grace_s),
-            garbage_collected(storage, settings.database.garbage_collection, collections),
+            garbage_collected(storage, settings.database.garbage_collection, collections, check_stack.room),
             tails.running(),  # ends before the listeners, which would otherwise wait for the watchers
             decisions.streams.running(),
             _leaving(cluster, health, settings.drain_s),
@@ -393,4 +394,5 @@ def _services(  # noqa: PLR0913 - the composition root
             ),
         },
         invoker.commit_wait,
+        BackgroundCalls(invoker.room, settings.limits),
     )

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 
+from ringward.api.limits.background import BackgroundCalls
 from ringward.api.rpc.data import ChangesService, DataService
 from ringward.api.rpc.schema import SchemaService
 from ringward.api.services import Services
@@ -42,6 +43,6 @@ async def open_simulation(clock: Callable[[], float]) -> AsyncIterator[Services]
         )
         schema = SchemaService(storage, invoker)
         handlers = {"Schema": schema, "Data": data, "Changes": ChangesService(data), "Insight": insight}
-        yield Services.of(handlers, invoker.commit_wait)
+        yield Services.of(handlers, invoker.commit_wait, BackgroundCalls(invoker.room))
     finally:
         await storage.close()

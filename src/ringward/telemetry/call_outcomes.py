@@ -14,7 +14,7 @@ from contextvars import ContextVar
 from typing import Literal, NamedTuple
 
 from ringward.model import errors
-from ringward.model.current_call import current_call
+from ringward.model.current_call import INTENDED_PHASES, current_call
 
 CallKind = Literal["check", "write", "other"]
 CallOutcome = Literal["ok", "failed", "refused", "invalid"]
@@ -89,6 +89,7 @@ _WAITED_FOR = {
     "lock": "a lock in the database",
     "peer": "another node",
     "lease": "the read lease to run out",
+    "room": "other background work",
 }
 _MAX_CAUSE_CHARACTERS = 400
 
@@ -197,9 +198,8 @@ def _was_patient(rpc: str, taken_s: float) -> bool:
     """Return whether the caller of the current call gave the service enough time before it gave up."""
     call = current_call()
     waits_s = dict(call.waits_s()) if call else {}
-    # The wait for the read lease is intended, and begins only after the commit.
-    lease_s = waits_s.pop("lease", 0.0)
-    if taken_s - lease_s >= MIN_DURATION_S:
+    intended_s = sum(waits_s.pop(phase, 0.0) for phase in INTENDED_PHASES)
+    if taken_s - intended_s >= MIN_DURATION_S:
         return rpc not in _LONG_RPCS
     # A busy node notices a deadline late, when the caller has long stopped waiting.
     waited_s = min(sum(waits_s.values()), call.timeout_s) if call else 0.0

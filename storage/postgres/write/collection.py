@@ -26,6 +26,7 @@ from typing import NamedTuple
 
 import asyncpg
 
+from ringward.model.room import paced_step
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import CollectionReport
 from ringward.storage.postgres.epochs import CONCURRENT
@@ -102,7 +103,8 @@ class Collector:
         horizon = await self._writer.run(partial(_move_horizon, window_s=window_s))
         tuples = attributes = 0
         while True:
-            removed = await self._writer.run(partial(_remove, limit=self._rows_per_step))
+            async with paced_step():
+                removed = await self._writer.run(partial(_remove, limit=self._rows_per_step))
             tuples += removed.tuples
             attributes += removed.attributes
             if max(removed) < self._rows_per_step:

@@ -11,6 +11,7 @@ import asyncpg
 
 from ringward.model.errors import Conflict
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
+from ringward.model.room import paced_step
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo, plan_lost
@@ -188,7 +189,7 @@ class PostgresHistory:
             removed += await self._runner.execute(Sql(_HIDE, (tenant, end)))
             async for window in windows_between(self._runner, tenant, time_of(start_us), end):
                 text, arguments = window.after(_REMOVE).then(_UNLESS_LOCKED)
-                async with self._pool.transaction(USE_INDEXES) as connection:
+                async with paced_step(), self._pool.transaction(USE_INDEXES) as connection:
                     if not await connection.fetchval(_TRY_LOCK):
                         return removed
                     # If a failover has lost the watermark, an undo would take the history for complete.

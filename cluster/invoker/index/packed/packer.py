@@ -26,6 +26,7 @@ from ringward.cluster.invoker.index.packed.packer_columns import (
     zeros,
 )
 from ringward.engine.records import slot_of
+from ringward.model.room import pace_thread
 from ringward.storage.versions import VersionPage
 
 _Table = dict[str, Array]
@@ -250,6 +251,7 @@ def _max_expired(*live_rows: int) -> int:
 
 def _extend(columns: dict[str, GrowingArray], *values: Array) -> None:
     for column, more in zip(columns.values(), values, strict=True):
+        pace_thread()
         column.extend(more.astype(np.min_scalar_type(more.max(initial=0))))
 
 

@@ -11,6 +11,7 @@ from numpy.typing import DTypeLike, NDArray
 
 from ringward.cluster.invoker.index.packed.packed_keys import KEYS_PER_BLOCK, KeyRun, PackedKeys, width_of, zeroed
 from ringward.cluster.invoker.index.versioned_records import untrack
+from ringward.model.room import pace_thread
 
 Array = NDArray[Any]
 
@@ -57,6 +58,7 @@ class KeyCollector:
         numbers = np.empty(len(run), np.uint32)
         order = np.argsort(run, kind="stable")
         for rows in np.split(order, np.flatnonzero(np.diff(run[order])) + 1):
+            pace_thread()
             width, place = divmod(int(run[rows[0]]), len(types))
             padded = ids.padded(rows, width).view(f"S{width}").ravel()
             distinct, _, inverse = np.unique(padded, return_index=True, return_inverse=True)  # which sorts stably
@@ -105,6 +107,7 @@ class TextColumn:
     """Some rows of a column of a ``VersionPage``."""
 
     def __init__(self, column: bytes, rows: Array) -> None:
+        pace_thread()
         ends = np.flatnonzero(np.frombuffer(column, np.uint8) == 0)
         self.lengths = np.diff(ends, prepend=-1)[rows] - 1
         self.longest = int(self.lengths.max())
@@ -172,9 +175,11 @@ def mapped(function: Callable[..., Array], kind: DTypeLike, *columns: Array) -> 
 
 
 def blocks(count: int, item_bytes: int = 8) -> Iterator[slice]:
-    """Return slices that divide an array into blocks."""
+    """Yield slices that divide an array into blocks, and give way to checks before each."""
     step = max(1, _BLOCK_BYTES // item_bytes)
-    return (slice(start, min(count, start + step)) for start in range(0, count, step))
+    for start in range(0, count, step):
+        pace_thread()
+        yield slice(start, min(count, start + step))
 
 
 def zeros(count: int, kind: DTypeLike) -> Array:

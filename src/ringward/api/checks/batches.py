@@ -31,6 +31,7 @@ from ringward.api.headers import staleness_bound
 from ringward.api.limits.overload import NOTED_WAIT_S, FlowKey, flow_key
 from ringward.model import turns
 from ringward.model.current_call import StalenessBound, current_call, time_left_s
+from ringward.model.room import Room
 from ringward.model.turns import as_check, give_way, note_checks
 from ringward.telemetry.spans import Span, current_span, set_span
 
@@ -43,7 +44,13 @@ _Lane = tuple[StalenessBound, Hashable]
 
 
 class HeadRefresher(Protocol):
-    """Reads the head for a batch; see ``Invoker``."""
+    """Reads the head for a batch; see ``Invoker``.
+
+    Attributes:
+        room: Gets the longest wait of each batch.
+    """
+
+    room: Room
 
     def now(self) -> float:
         """Return the current time on the clock that head reads use."""
@@ -78,14 +85,16 @@ class Batch:
 
     Attributes:
         entries: The waiting entries in order of arrival, each with its tenants.
+        began_s: When its first call joined, by ``perf_counter``.
         span: The span of a traced entry, whose trace shows the read.
         read_until_s: When the head read ended, by ``perf_counter``; infinite until then.
     """
 
-    __slots__ = ("_arrived", "_reader", "entries", "read_until_s", "span")
+    __slots__ = ("_arrived", "_reader", "began_s", "entries", "read_until_s", "span")
 
     def __init__(self) -> None:
         self.entries: dict[BatchEntry, Sequence[str]] = {}
+        self.began_s = perf_counter()
         self.span: Span | None = None
         self.read_until_s = self._arrived = inf
         self._reader: asyncio.Task[None] | None = None
@@ -215,6 +224,7 @@ class CheckBatches:
             if (batch := self._gathering.pop(lane)).entries:
                 await batch.read_head(self._heads, bound=lane[0])
                 await self._run_entries(batch)
+                self._heads.room.note_wait(perf_counter() - batch.began_s)
         finally:
             del self._running[lane]
             if lane in self._gathering:

@@ -9,7 +9,7 @@ from time import monotonic
 import structlog
 
 from ringward.api.observation.observation import CallHead, CallsByTenant, EdgeTransport, Ended
-from ringward.model.current_call import current_call
+from ringward.model.current_call import INTENDED_PHASES, current_call
 
 log = structlog.get_logger(__name__)
 
@@ -68,10 +68,10 @@ class _SlowCallsOfRpc:
     def _ended(self, code: str, _error: Exception | None, taken_s: float) -> None:
         if taken_s < self._slow_s:
             return
-        # The operator has chosen the read lease, and a long one would make every write slow.
         call = current_call()
-        lease_s = call.waits_s().get("lease", 0.0) if call else 0.0
-        if taken_s - lease_s >= self._slow_s:
+        waits_s = call.waits_s() if call else {}
+        intended_s = sum(waits_s.get(phase, 0.0) for phase in INTENDED_PHASES)
+        if taken_s - intended_s >= self._slow_s:
             self._log(code, taken_s)
 
     def _log(self, code: str, taken_s: float) -> None:

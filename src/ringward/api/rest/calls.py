@@ -17,7 +17,14 @@ from google.protobuf.message import Message
 from grpc import StatusCode
 
 from ringward.api.errors import code_of
-from ringward.api.headers import CallStaleness, reason_headers, staleness_bound_of, staleness_headers, want_reason
+from ringward.api.headers import (
+    CallStaleness,
+    reason_headers,
+    staleness_bound_of,
+    staleness_headers,
+    want_reason,
+    write_headers,
+)
 from ringward.api.ignored_input import warn_ignored
 from ringward.api.limits.admission import AdmissionControl, CallOrigin
 from ringward.api.limits.request_memory import Reservation
@@ -93,7 +100,7 @@ class UnaryCall(HttpCall):
         async with self._context.opened(exchange, self._endpoint.rpc, self._binding) as request:
             want_reason(exchange.request)
             response = await self._endpoint.answer(request)
-            headers = (*staleness_headers(), *reason_headers(exchange.request))
+            headers = (*staleness_headers(), *write_headers(), *reason_headers(exchange.request))
             return await converted_off_loop(to_json, response, size_bytes=response.ByteSize()), headers
 
 

@@ -209,7 +209,7 @@ class Cors(CORSMiddleware):
             allow_methods=_METHODS,
             allow_headers=headers,
             allow_credentials=not is_open,
-            expose_headers=("Retry-After", "Ringward-Staleness", "Ringward-Snap-Token"),
+            expose_headers=("Retry-After", "Ringward-Staleness", "Ringward-Snap-Token", "Ringward-Batch-Size"),
         )
         for own_headers in (self.simple_headers, self.preflight_headers):
             own_headers["Access-Control-Allow-Credentials"] = "true"

@@ -98,6 +98,7 @@ class PeerCalls:
         self.count_received = count_received
         self.is_loading = is_loading
         self.holds = holds
+        self.room = invoker.room
         self.read_back = invoker.read_back
         self.new_call = partial(_IncomingCall, self)
         self._me = me
@@ -184,6 +185,7 @@ class _IncomingCall(BatchedCall):
         if not (must_wait or backlog_s):
             known = calls.known(tenant)
             if known and has_reached(known, terms, request.snap_token):
+                calls.room.note_wait(0.0)
                 self._submit(None)
                 return
         # If the called node has chosen the snapshot, only a fresh head read can catch up with it. If it could not read

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from ringward.api.health import Health
 from ringward.cluster.invoker.state.lease import LeaseTracker
+from ringward.model.room import Room
 from ringward.node.housekeeping import CollectionCounts, TableSampler
 from ringward.telemetry.metrics import Metrics, Numbers
 
@@ -114,6 +115,16 @@ def declare_lease(metrics: Metrics, lease: LeaseTracker) -> None:
         "ringward_read_lease_waits_total",
         "Checks and lookups that waited for a head read despite the read lease.",
         lambda: lease.waited,
+    )
+
+
+def declare_room(metrics: Metrics, room: Room) -> None:
+    """Declare the metrics of background work."""
+    metrics.gauge(
+        "ringward_background_share_ratio", "The part of the time in which a job may work.", lambda: room.share
+    )
+    metrics.counter(
+        "ringward_background_paused_seconds_total", "How long jobs have paused for checks.", lambda: room.paused_s
     )
 
 

@@ -1,0 +1,119 @@
+"""The share follows the waits of checks, and jobs pause by it."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from ringward.model import room as room_module
+from ringward.model.room import FIRST_SHARE, MIN_SHARE, Room, pace_thread, paced_step
+from tests.support.leaping_loop import leaping
+from tests.support.rooms import FixedRoom
+
+
+class Checks:
+    def __init__(self, round_trip_s=0.0):
+        self.now = 0.0
+        self.room = Room(lambda: round_trip_s, clock=lambda: self.now)
+
+    def run(self, seconds, *, wait_s, has_job=True):
+        for _ in range(round(seconds * 100)):
+            self.now += 0.01
+            self.room.note_wait(wait_s)
+            if has_job:
+                list(self.room.pauses_s(0, began_at=self.now))
+        return self.room.share
+
+
+async def duration_of_step(work_s):
+    now = asyncio.get_running_loop().time
+    began_at = now()
+    async with paced_step():
+        await asyncio.sleep(work_s)
+    return now() - began_at
+
+
+def test_share_falls_while_checks_wait_and_recovers_afterwards():
+    checks = Checks()
+    assert checks.run(1, wait_s=0.05) == MIN_SHARE
+    assert checks.run(10, wait_s=0.001) == 1
+
+
+def test_without_checks_there_is_all_the_room_and_one_check_does_not_take_it():
+    checks = Checks()
+    checks.run(1, wait_s=0.05)
+    checks.now += 2
+    assert (checks.room.has_checks, checks.room.share) == (False, 1)
+    checks.room.note_wait(0.05)
+    assert (checks.room.has_checks, checks.room.share) == (True, 1)
+
+
+def test_a_job_begins_slowly_beside_steady_checks():
+    assert Checks().run(10, wait_s=0.001, has_job=False) == FIRST_SHARE
+
+
+def test_the_distance_to_the_database_is_no_wait():
+    checks = Checks(round_trip_s=0.02)
+    assert checks.run(2, wait_s=0.041) == 1
+    assert checks.run(2, wait_s=0.08) == MIN_SHARE
+
+
+@given(st.lists(st.tuples(st.floats(0, 2), st.floats(0, 1), st.booleans())))
+def test_share_stays_within_its_bounds(periods):
+    checks = Checks()
+    for seconds, wait_s, has_job in periods:
+        assert MIN_SHARE <= checks.run(seconds, wait_s=wait_s, has_job=has_job) <= 1
+
+
+def test_only_the_steps_of_a_job_pause():
+    async def story():
+        room = FixedRoom()
+        with room.job():
+            assert await duration_of_step(0.1) == pytest.approx(0.8)
+        assert room.paused_s == pytest.approx(0.7)
+        assert await duration_of_step(0.1) == pytest.approx(0.1)
+
+    leaping(story())
+
+
+def test_a_pause_is_bounded_and_ends_when_there_is_room():
+    async def story():
+        room = FixedRoom()
+        with room.job():
+            assert await duration_of_step(60) == pytest.approx(62, abs=0.11)
+            asyncio.get_running_loop().call_later(1.25, setattr, room, "share", 1)
+            assert await duration_of_step(1) == pytest.approx(1.3)
+
+    leaping(story())
+
+
+def test_a_timeout_counts_work_but_not_pauses():
+    steps = []
+
+    async def story():
+        async with asyncio.timeout(1.05) as timeout:
+            with FixedRoom().job(timeout=timeout):
+                while True:
+                    steps.append(await duration_of_step(0.1))
+
+    with pytest.raises(TimeoutError):
+        leaping(story())
+    assert len(steps) == 10
+
+
+def test_a_thread_pauses_for_its_cpu_time_less_what_it_has_waited(monkeypatch):
+    async def story():
+        loop = asyncio.get_running_loop()
+        clock = SimpleNamespace(thread_time=lambda: 5.0, sleep=loop.leap)
+        monkeypatch.setattr(room_module, "time", clock)
+        room = FixedRoom()
+        with room.job():
+            pace_thread()
+            clock.thread_time = lambda: 5.01
+            loop.leap(0.03)
+            pace_thread()
+        assert room.paused_s == pytest.approx(0.05)
+
+    leaping(story())
