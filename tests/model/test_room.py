@@ -13,6 +13,11 @@ from tests.support.leaping_loop import leaping
 from tests.support.rooms import FixedRoom
 
 
+@pytest.fixture(autouse=True)
+def _usual_memory(monkeypatch):
+    monkeypatch.setattr(room_module, "RECENT_S", 1.0)
+
+
 class Checks:
     def __init__(self, round_trip_s=0.0):
         self.now = 0.0

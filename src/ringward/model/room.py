@@ -34,11 +34,13 @@ FIRST_SHARE = 1 / 4
 WINDOW_S = 0.1
 """How often the share changes."""
 
+RECENT_S = 1.0
+"""For this long, a check or a job counts as present."""
+
 # These balance if one window in twelve has a slow check.
 _FALL = 0.65
 _RISE = 1.04
 
-_RECENT_S = 1.0  # for this long, a check or a job counts as present
 _MIN_THREAD_STEP_S = 0.001
 _MAX_PAUSE_S = 2.0  # a step can also be long because the database stalled
 _MIN_PAUSE_S = 0.001  # timers are no finer
@@ -67,7 +69,7 @@ class Room:
     @property
     def has_checks(self) -> bool:
         """Whether there was a check in the last second."""
-        return self.now() - self._checked_at <= _RECENT_S
+        return self.now() - self._checked_at <= RECENT_S
 
     @property
     def share(self) -> float:
@@ -127,7 +129,7 @@ class Room:
         if self._longest_wait_s > TARGET_WAIT_S + 2 * self._round_trip_s():
             return max(self._share * _FALL, MIN_SHARE)
         # Quick checks prove nothing about a share that no job uses. The next job would begin too fast.
-        if now - self._used_at > _RECENT_S:
+        if now - self._used_at > RECENT_S:
             return max(self._share / _RISE**2, FIRST_SHARE)
         return min(self._share * _RISE, 1.0)
 
