@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import AsyncExitStack
+from threading import current_thread
 
 import pytest
 from structlog.testing import capture_logs
@@ -276,3 +277,16 @@ async def test_an_index_outlasts_a_restart_only_if_nothing_was_lost(meanwhile, l
         pipeline.skipped_s += IDLE_S
         assert await pipeline.load()
         assert (pipeline.indexes.loads, await pipeline.can("ann", "bob")) == (loads, verdicts)
+
+
+async def test_scans_and_the_packing_thread_ask_for_room(storage, pipeline, monkeypatch):
+    threads = set()
+    monkeypatch.setattr("ringward.model.room._MIN_THREAD_STEP_S", 0)
+    monkeypatch.setattr(pipeline.stack.room, "pauses_s", lambda *_, **__: threads.add(current_thread().name) or ())
+    await write(storage, *viewers(300))
+    await pipeline.load()
+    assert threads == {current_thread().name, "index-packer"}
+    threads.clear()
+    await write(storage, *viewers(140, "new"))
+    await pipeline.load()
+    assert (pipeline.indexes.merges, threads) == (1, {"index-packer"})
