@@ -6,6 +6,7 @@ import csv
 import random
 import shutil
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Condition, Event
@@ -19,6 +20,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.periods import Period, Relationship
 from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import parse_item
+from ringward.node_access.pace import JobPace
 from ringward.storage.stripes import BANDS, MAX_STRIPES, band_of, stripe_of
 from ringward.text.documents import UnusableFile
 from ringward.transfer import batch_queue, import_log, importing
@@ -147,7 +149,7 @@ def small_batches(*, batch_size, bands):
         yield
 
 
-def run(source, node, folder, *, calls=4, on_progress=lambda _: None):
+def run(source, node, folder, *, calls=4, on_progress=lambda _: None, pace=None):
     with patch.dict("os.environ", XDG_STATE_HOME=str(folder)), ExitStack() as stack:
         if isinstance(node, SlowNode):
             stack.enter_context(node.pacing())
@@ -163,6 +165,7 @@ def run(source, node, folder, *, calls=4, on_progress=lambda _: None):
             calls=calls,
             on_progress=lambda: on_progress(log.progress),
             journal=journal,
+            pace=pace,
         )
     return log.progress
 
@@ -213,8 +216,12 @@ def random_rows(choose, count):
     bands=st.integers(2, 4),
     calls=st.integers(1, 5),
     killed_at=st.integers(0, 60),
+    max_items=st.none() | st.integers(1, 5),
 )
-def test_a_killed_and_resumed_import_equals_writing_row_by_row(seed, batch_size, bands, calls, killed_at):
+def test_a_killed_and_resumed_import_equals_writing_row_by_row(seed, batch_size, bands, calls, killed_at, max_items):
+    # Checks come and go, so banded batches are cut too.
+    pace = JobPace()
+    pace.max_items = partial(random.Random(seed).choice, [None, None, None, max_items])
     rows = random_rows(random.Random(seed), 300)
     model = ModelNode()
     written = skipped = 0
@@ -242,9 +249,9 @@ def test_a_killed_and_resumed_import_equals_writing_row_by_row(seed, batch_size,
                 raise KeyboardInterrupt
 
         with suppress(KeyboardInterrupt):
-            run(ListedRows(rows), node, first, calls=calls, on_progress=kill)
+            run(ListedRows(rows), node, first, calls=calls, on_progress=kill, pace=pace)
         folder = left if left.exists() else first
-        progress = run(ListedRows(rows), node, folder, calls=calls)
+        progress = run(ListedRows(rows), node, folder, calls=calls, pace=pace)
         assert node.stored == model.stored
         assert rejected_lines(folder) == rejected
     assert (progress.read, progress.written, progress.skipped) == (len(rows), written, skipped)

@@ -1,6 +1,7 @@
 """No command succeeds after a failover has lost some of its writes."""
 
 import asyncio
+import math
 import re
 import sqlite3
 from contextlib import ExitStack, closing
@@ -9,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from ringward.cli.node_commands import data
-from ringward.transfer import importing
+from ringward.transfer import importing, resuming
 from ringward.transfer.backup import state
 from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.state import client_for
@@ -20,6 +21,7 @@ from tests.support.programs import read_until, started
 from tests.support.releases import RELEASE_0_4, RELEASE_0_6, program_of
 from tests.transfer.failovers import WRITE, PromotedStandby, RestoredFile, after_calls, interrupt
 from tests.transfer.nodes import NEW, OLD, command, create, rows_of, serving, write_bundle
+from tests.transfer.paced_calls import READ, STARTS_AGAIN, answered_calls
 
 ROWS = tuple(f"doc:{number}#banned@user:ann" for number in range(10))
 LOST = "the database has lost"
@@ -345,3 +347,42 @@ def test_a_copy_whose_source_has_lost_writes_offers_no_token(start, source):
     site.fail_over()
     messages = copy_once(site.node, source, since, code=2)
     assert ("to go on" in messages, "ringward compare" in messages) == (False, True)
+
+
+@pytest.mark.extended
+def test_a_job_that_outlasts_its_snapshot_while_it_gives_way_starts_again(start, table, run, tmp_path, monkeypatch):
+    site = start(*COLLECTING)
+    imported(site, table)
+    monkeypatch.setattr(state, "_PAGE_SIZE", 4)
+    file = tmp_path / "all.jsonl"
+    expiry = {1: lambda: expire_tokens(site, run)}
+    for verb in ("export", "compare"):
+        with answered_calls(100) as calls, after_calls(READ, expiry):
+            assert STARTS_AGAIN in command(site.node, verb, file).stderr
+        assert sum(call.is_marked for call in calls) == 1
+    with answered_calls(), after_calls(READ, expiry):
+        assert "is too old" in command(site.node, "export", file, code=2).stderr
+
+
+@pytest.mark.extended
+def test_the_finished_tenants_of_a_paced_restore_stay_verifiable(start, source, table, run, tmp_path, monkeypatch):
+    site = start(*COLLECTING, "--database-garbage-collection-window=15s")
+    monkeypatch.setattr(resuming, "_MIN_RENEWAL_PAUSE_S", 0)
+    monkeypatch.setattr(resuming, "_RENEWAL_SHARE_OF_TIME", math.inf)
+    folder = tmp_path / "backup"
+    for tenant in "ab":
+        node = client_for(source, tenant)
+        write_version(node, OLD)
+        command(node, "import", table)
+        command(node, "export", folder / f"{tenant}.jsonl")
+    renew = resuming.FinishedImports.renew_if_due
+    events = [site.restart, lambda: expire_tokens(site, run)]
+
+    def renew_after_event(finished):
+        if finished.runs and events:
+            events.pop()()
+        renew(finished)
+
+    monkeypatch.setattr(resuming.FinishedImports, "renew_if_due", renew_after_event)
+    command(site.node, "import", folder, "--rate=1000", "--calls=1")
+    assert not events

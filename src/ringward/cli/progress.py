@@ -14,7 +14,6 @@ _UPDATE_EVERY_S = 0.2
 _SPINNER_AFTER_S = 1.0
 _FIRST_LINE_AFTER_S = 10.0
 _LINE_EVERY_S = 30.0
-_GIVING_WAY = "giving way to checks"
 
 
 @contextmanager
@@ -31,31 +30,23 @@ def progress_shown(
         count: Returns the number of items so far.
         done: What has been done to the items, such as ``written``.
         share: Returns the finished fraction from 0 to 1, or None if it is unknown.
-        is_giving_way: Returns whether the node slows the work down. Without a terminal, one line says so.
+        is_giving_way: Returns whether the node slows the work down.
 
     Yields:
         A function that updates the bar. It is rate-limited, so it may be called often.
     """
     begun_s = time.monotonic()
     before = count()
-    needs_line = not console(is_error=True).is_interactive
 
     def text() -> str:
         rate = (count() - before) / max(time.monotonic() - begun_s, 0.001)
         return f"{done}: {count()}, {rate:.0f}/s"
 
     def bar_text() -> str:
-        return f"{text()}, {_GIVING_WAY}" if is_giving_way() else text()
-
-    def update_progress() -> None:
-        nonlocal needs_line
-        if needs_line and is_giving_way():
-            needs_line = False
-            say(f"{_GIVING_WAY}; --full-speed turns that off", is_error=True)
-        update_bar()
+        return f"{text()}, giving way to checks" if is_giving_way() else text()
 
     try:
-        with progress_bar(bar_text, share=share) as update_bar:
+        with progress_bar(bar_text, share=share) as update_progress:
             yield update_progress
     finally:
         say(text(), is_error=True)

@@ -2,12 +2,21 @@
 
 The job marks its calls as background work. A node that has checks to answer delays such calls, and names a batch size
 in its answers. It knows nothing of the checks of other nodes, which only a fixed rate protects.
+
+A slow job may outlast its snapshot, and nothing tells how long that is kept: any node may collect garbage, with a
+window of its own, and an erasure ends it at once. So a job that loses its snapshot starts again at full speed.
 """
 
 from __future__ import annotations
 
+import logging
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from typing import TypeVar
+
+from ringward.sdk.errors import CallFailed
+
+_log = logging.getLogger(__name__)
 
 BACKGROUND_MARK = ("ringward-background", "true")
 
@@ -17,6 +26,10 @@ SMALL_BATCH = 100
 # At a fixed rate, batches are small unless that would take fewer or more calls than these.
 _MIN_CALLS_PER_S = 10
 _MAX_CALLS_PER_S = 50
+
+_EXPIRED = "is too old: "  # all refusals of a snap token have the same status and reason
+
+_T = TypeVar("_T")
 
 
 class JobPace:
@@ -31,12 +44,39 @@ class JobPace:
         self.is_marked = is_marked
         self._rate = rate
         self._has_answer = False
+        self._has_given_way = False
         self._asked_size: int | None = None
         self._next_write_s = -math.inf
 
     def is_giving_way(self) -> bool:
         """Return whether the node's last answer said that it delays the calls."""
         return self.is_marked and self._asked_size is not None
+
+    def has_slowed(self) -> bool:
+        """Return whether the job may have taken longer than at full speed."""
+        return self._has_given_way or self._rate is not None
+
+    def stop_giving_way(self) -> bool:
+        """Mark no further calls if the job has given way so far, and return whether it has."""
+        if not (self.is_marked and self._has_given_way):
+            return False
+        self.is_marked = False
+        _log.warning(
+            "the job lost its snapshot while it gave way to checks, so it takes a new one and runs at full speed"
+        )
+        return True
+
+    def repeat_if_expired(self, work: Callable[[], _T]) -> _T:
+        """Run work that takes a snapshot and reads it; if that expires after giving way, repeat it at full speed."""
+        try:
+            return work()
+        except CallFailed as error:
+            if _EXPIRED not in str(error):
+                raise
+            had_given_way = self.stop_giving_way()
+            if not had_given_way:
+                raise
+        return work()
 
     def max_items(self) -> int | None:
         """Return the most items for the next write, or None if any number will do."""
@@ -66,3 +106,6 @@ class JobPace:
         else:
             self._asked_size = max(int(size), 1) if size.isdecimal() else SMALL_BATCH
         self._has_answer = True
+        if self.is_giving_way() and not self._has_given_way:
+            self._has_given_way = True
+            _log.info("giving way to checks; --full-speed turns that off")

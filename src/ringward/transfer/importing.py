@@ -228,6 +228,9 @@ class _ImportRun:
             self.close()
 
     def _uses_bands(self) -> bool:
+        # A paced import gains nothing from bands, and their backlog would hold its position back for minutes.
+        if (self._pace.max_items() or BATCH_SIZE) < BATCH_SIZE:
+            return False
         # Where they don't run side by side, bands only scatter the rows of a sorted file, which slows SQLite down.
         return self._calls > 1 and self._writer.takes_bands()
 

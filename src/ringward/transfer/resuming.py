@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from ringward.node_access.connection import CallFailed, NodeClient
@@ -20,6 +21,9 @@ from ringward.transfer.source import ImportSource, RowRules
 from ringward.transfer.writing import BatchWriter
 
 _log = logging.getLogger(__name__)
+
+_MIN_RENEWAL_PAUSE_S = 5.0
+_RENEWAL_SHARE_OF_TIME = 0.02
 
 
 class ResumableImport:
@@ -86,6 +90,11 @@ class ResumableImport:
         with self._handling_loss():
             self._ledger.verify()
 
+    def renew_checkpoint(self) -> None:
+        """Verify the writes while their tokens are valid, and leave it to ``verify`` to report a loss or an outage."""
+        with suppress(CallFailed):
+            self._ledger.look_for_loss(retries=False)
+
     def finish(self) -> None:
         """Delete the saved state, so that the next run is a new import."""
         self.log.finish()
@@ -148,3 +157,25 @@ class ResumableImport:
             )
         elif self._saved_id.is_kept:
             _log.warning("rows whose write was lost or got no answer are sent again, even if they were revoked since")
+
+
+class FinishedImports:
+    """Keeps the finished imports of a folder verifiable while the later ones are paced.
+
+    Once their tokens have expired, a mere restart of the database would leave their fate unknown.
+    """
+
+    def __init__(self, pace: JobPace) -> None:
+        self.runs: list[ResumableImport] = []
+        self._pace = pace
+        self._renew_at_s = time.monotonic() + _MIN_RENEWAL_PAUSE_S
+
+    def renew_if_due(self) -> None:
+        """Renew all checkpoints now and then; it may be called often."""
+        begun_s = time.monotonic()
+        if begun_s < self._renew_at_s or not self._pace.has_slowed():
+            return
+        for run in self.runs:
+            run.renew_checkpoint()
+        ended_s = time.monotonic()
+        self._renew_at_s = ended_s + max(_MIN_RENEWAL_PAUSE_S, (ended_s - begun_s) / _RENEWAL_SHARE_OF_TIME)

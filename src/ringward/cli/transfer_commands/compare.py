@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import click
@@ -20,6 +21,7 @@ from ringward.model.periods import Relationship
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataItem
+from ringward.node_access.pace import JobPace
 from ringward.storage.base import Tenant
 from ringward.text.text_file import TextFile
 from ringward.transfer.backup.catalog import list_tenant_ids
@@ -66,7 +68,8 @@ class _ComparedSource:
 @click.argument("place", type=DOCUMENT_PATH, metavar="[FILE|FOLDER]", required=False)
 @click.option("--source", "other", metavar="CONTEXT|HOST:PORT", help="A node to compare with, instead of an export.")
 @click.option("--all-tenants", is_flag=True, help="Compare all tenants. A folder without --tenant implies it.")
-def compare_node(node: NodeClient, place: str | None, other: str | None, all_tenants: bool) -> None:
+@click.option("--full-speed", is_flag=True, help="Do not give way to the nodes' checks.")
+def compare_node(node: NodeClient, place: str | None, other: str | None, all_tenants: bool, full_speed: bool) -> None:
     """Compare a node's tenants, schema versions, bundles, relationships and attributes with those of its source.
 
     The source is what `ringward export` wrote, or another node. "missing" marks what only the source has, and "surplus"
@@ -76,12 +79,13 @@ def compare_node(node: NodeClient, place: str | None, other: str | None, all_ten
         raise click.UsageError("give either an export or --source")
     if all_tenants:
         warn_of_ignored("tenant", reason="with --all-tenants")
+    pace = JobPace(is_marked=not full_speed)
     try:
         with ExitStack() as stack:
             if not place:
                 second = stack.enter_context(connected_to(str(other), tenant="" if all_tenants else node.tenant))
                 listed = list_tenant_ids(second) if all_tenants else ([node.tenant], True)
-                source = _ComparedSource(*listed, lambda tenant: read_state(client_for(second, tenant)))
+                source = _ComparedSource(*listed, lambda tenant: read_state(client_for(second, tenant), pace=pace))
             elif Path(place).is_dir():
                 all_tenants = all_tenants or tenant_in_folder(node) is None
                 files, is_complete = read_folder(place, only=None if all_tenants else node.tenant)
@@ -92,7 +96,7 @@ def compare_node(node: NodeClient, place: str | None, other: str | None, all_ten
                 raise click.UsageError(f"--all-tenants needs a folder or --source, and {place} is no folder")
             else:
                 source = _ComparedSource([node.tenant], is_complete=True, read=lambda _: _read_file(place))
-            _compare_tenants(node, source, all_tenants=all_tenants)
+            _compare_tenants(node, source, all_tenants=all_tenants, pace=pace)
     except (InvalidRequest, NotPrintable) as error:
         give_up(str(error), code=FAILED)
 
@@ -104,24 +108,30 @@ def _read_file(place: str) -> TenantState:
     return export.state
 
 
-def _compare_tenants(node: NodeClient, source: _ComparedSource, *, all_tenants: bool) -> None:
+def _compare_tenants(node: NodeClient, source: _ComparedSource, *, all_tenants: bool, pace: JobPace) -> None:
     """Print the differences, and end the command with its exit code unless everything is equal."""
     tenants, is_complete = list_tenant_ids(node) if all_tenants else ([], True)
     unknown = [] if is_complete and source.is_complete else ["cannot tell whether both sides list all their tenants"]
     surplus = sorted(set(tenants).difference(source.tenants))
     for tenant in surplus:
         say_line(f"{tenant}: surplus tenant")
-    is_equal = not surplus
-    for tenant in source.tenants:
+
+    def has_differences(tenant: str) -> bool:
         expected = source.read(tenant)
-        found = read_state(client_for(node, tenant))
+        found = read_state(client_for(node, tenant), pace=pace)
         # The name is probably misspelt, so don't report the two sides as equal.
         if expected.is_absent and found.is_absent:
             unknown.append(f"tenant {tenant!r} exists on neither side")
-            continue
+            return False
         gaps = expected.gaps | found.gaps
-        is_equal &= _compare_tenant(expected, found, gaps)
-        unknown += [f"tenant {tenant!r}: cannot compare {text}" for gap, text in _NOT_COMPARED.items() if gap in gaps]
+        is_same = _compare_tenant(expected, found, gaps)
+        unknown.extend(
+            f"tenant {tenant!r}: cannot compare {text}" for gap, text in _NOT_COMPARED.items() if gap in gaps
+        )
+        return not is_same
+
+    different = [tenant for tenant in source.tenants if pace.repeat_if_expired(partial(has_differences, tenant))]
+    is_equal = not (surplus or different)
     if unknown or not is_equal:
         # A difference is certain, so its exit code takes precedence over that for what could not be compared.
         give_up(*unknown, code=FAILED if is_equal else DIFFERENT)

@@ -25,7 +25,7 @@ from ringward.node_access.data_text import DataItem
 from ringward.node_access.pace import JobPace
 from ringward.schema.syntax.printer import shown_text
 from ringward.text.documents import STANDARD_INPUT
-from ringward.text.text_file import Emit, open_text_writer
+from ringward.text.text_file import Emit, is_stream, open_text_writer
 from ringward.transfer.backup.catalog import list_tenant_ids
 from ringward.transfer.backup.export_file import ExportRun, write_export
 from ringward.transfer.backup.state import Omission, TenantState, client_for, read_state
@@ -115,6 +115,16 @@ def _export(node: NodeClient, file: str, *, bundles: Sequence[str], pace: JobPac
     Args:
         run: The export of all tenants that this file belongs to; None for a single tenant, which must then exist.
     """
+    if file == STANDARD_INPUT or is_stream(Path(file)):
+        # A stream cannot start again if its snapshot expires.
+        warn_of_ignored("full_speed", reason="for a pipe or a device, where an export always runs at full speed")
+        pace = JobPace()
+    pace.repeat_if_expired(lambda: _write_snapshot(node, file, bundles=bundles, pace=pace, run=run))
+
+
+def _write_snapshot(
+    node: NodeClient, file: str, *, bundles: Sequence[str], pace: JobPace, run: ExportRun | None
+) -> None:
     state = read_state(node, bundles, pace=pace)
     if state.is_absent and run is None:
         raise InvalidRequest("it is not registered and has no schema")

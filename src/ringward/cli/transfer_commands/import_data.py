@@ -48,8 +48,8 @@ from ringward.transfer.importing import import_rows
 from ringward.transfer.ledger import WrittenDefinitions
 from ringward.transfer.opening import open_source
 from ringward.transfer.orphans import report_orphans
-from ringward.transfer.resuming import ResumableImport
-from ringward.transfer.source import RowRules
+from ringward.transfer.resuming import FinishedImports, ResumableImport
+from ringward.transfer.source import ImportSource, RowRules
 from ringward.transfer.writing import NoWriter
 
 REJECTED = 1
@@ -169,7 +169,7 @@ def import_file(
             is_dry_run=dry_run,
             reconciles=given["reconcile"],
         )
-        import_permify(node, place, wanted, follow=given["follow"], from_start=from_start)
+        import_permify(node, place, wanted, pace=pace, follow=given["follow"], from_start=from_start)
         return
     if names := [name for name in ("follow", "reconcile") if given[name]]:
         raise click.UsageError(f"--{names[0]} is for the database of a Permify")
@@ -204,11 +204,14 @@ def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
     saved_id = SavedRequestId((_absolute_place(place), node.address, list(folder.files), given["dry_run"]), version)
     node = node.with_request_id(saved_id.choose(node.access.request_id, from_start=given["from_start"]))
     codes: dict[str, int] = {}
-    written: list[ResumableImport] = []
+    finished = FinishedImports(given["pace"])
+    written = finished.runs
     for tenant, file in folder.files.items():
         say(f"tenant {tenant!r}", is_error=True)
         with _noting_exit_code(codes, tenant):
-            _import_one(client_for(node, tenant), file, on_written=written.append, **given)
+            _import_one(
+                client_for(node, tenant), file, on_written=written.append, on_progress=finished.renew_if_due, **given
+            )
     if written and not given["dry_run"]:
         node.wait_for_read_lease()
     # A failover during a later tenant may have lost the writes of an earlier one.
@@ -242,18 +245,18 @@ def _import_one(
     place: str,
     *,
     rejected: Path | None,
-    pace: JobPace,
     from_start: bool,
     dry_run: bool,
     on_written: Callable[[ResumableImport], None],
+    on_progress: Callable[[], None] = lambda: None,
     **given: Any,
 ) -> None:
     """Import one file into the node's tenant, resuming an interrupted run if possible.
 
     Args:
         on_written: Called once all rows are written and verified.
+        on_progress: Called whenever more rows are written.
     """
-    calls = given["calls"]
     options = _read_options(given)
     target = _ImportTarget(node)
     file = TextFile(place, given["encoding"])
@@ -294,14 +297,7 @@ def _import_one(
         )
         log = run.log
         done = "would be written" if dry_run else "written"
-        progress = log.progress
-        with progress_shown(
-            lambda: progress.written, done=done, share=source.share_read, is_giving_way=pace.is_giving_way
-        ) as on_progress:
-            if dry_run:
-                import_rows(source, rules, NoWriter(), log, calls=calls, on_progress=on_progress)
-            else:
-                run.write(source, rules, calls=calls, pace=pace, on_progress=on_progress)
+        _write_rows(run, source, rules, done=done, on_progress=on_progress, dry_run=dry_run, **given)
     except UnusableFile as error:
         if log and log.progress.written and not dry_run:
             warn("the import stopped midway; the earlier rows that it has written stay")
@@ -315,6 +311,33 @@ def _import_one(
         raise click.exceptions.Exit(REJECTED)
     if options.filters and 0 < log.progress.read == log.progress.skipped:
         give_up("every row was skipped; check the columns and values of --where", code=FAILED)
+
+
+def _write_rows(
+    run: ResumableImport,
+    source: ImportSource,
+    rules: RowRules,
+    *,
+    done: str,
+    pace: JobPace,
+    calls: int,
+    on_progress: Callable[[], None],
+    **given: Any,
+) -> None:
+    """Write the rows, or only check them in a dry run, and show the progress."""
+    progress = run.log.progress
+    with progress_shown(
+        lambda: progress.written, done=done, share=source.share_read, is_giving_way=pace.is_giving_way
+    ) as update_bar:
+
+        def advance() -> None:
+            update_bar()
+            on_progress()
+
+        if given["dry_run"]:
+            import_rows(source, rules, NoWriter(), run.log, calls=calls, on_progress=advance)
+        else:
+            run.write(source, rules, calls=calls, pace=pace, on_progress=advance)
 
 
 def _open_checked(

@@ -6,6 +6,7 @@ import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
+from functools import partial
 from threading import Event
 from types import FrameType
 
@@ -15,6 +16,7 @@ from ringward.cli.node_commands.command import FAILED
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, say_line, warn
 from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.pace import JobPace
 from ringward.node_access.retries import PAUSES_S, TRANSIENT
 from ringward.text.documents import UnusableFile
 from ringward.transfer.comparing import SetComparison
@@ -33,11 +35,14 @@ DIFFERENT = 1
 _ROUND_S = 1.0
 _MAX_PAUSE_S = 10.0
 _SHARE_OF_TIME = 0.1  # the pause is ten times as long as the last round, to limit the load on Permify's database
+_PACED_ROUND_S = 60.0  # how long a paced copy runs before the changes are applied
 _PRINT_EVERY_S = 10.0
 _MAX_LISTED = 1000
 
 
-def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, follow: bool, from_start: bool) -> None:
+def import_permify(
+    node: NodeClient, address: str, options: MirrorOptions, *, pace: JobPace, follow: bool, from_start: bool
+) -> None:
     """Import everything in Permify's database, and optionally follow its changes.
 
     Ends the command with an exit code unless the result is complete and equal.
@@ -53,7 +58,7 @@ def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, fo
             subject = (database.place, node.address, options.tenant, options.is_dry_run)
             saved_id = SavedRequestId(subject, version=1, tenant=options.tenant)
             node = node.with_request_id(saved_id.choose(node.access.request_id, from_start=from_start))
-            mirror = Mirror(node, database.place, options, progress=progress_shown)
+            mirror = Mirror(node, database.place, options, pace=pace, progress=progress_shown)
             retrier = _Retrier(database, mirror)
             if not options.is_dry_run:
                 retrier.run(lambda snapshot: mirror.resume(snapshot, from_start=from_start))
@@ -111,6 +116,7 @@ class _Retrier:
         """
         failures = 0
         while True:
+            position = self._mirror.position
             try:
                 with self._database.snapshot() as snapshot:
                     work(snapshot)
@@ -120,6 +126,11 @@ class _Retrier:
                     self._mirror.forget_writes()
                 elif isinstance(error, CallFailed) and error.code not in TRANSIENT:
                     raise
+                elif isinstance(error, PermifyUnavailable):
+                    # A timeout or a replica may have ended the transaction because it was slow.
+                    self._mirror.pace.stop_giving_way()
+                    # At a fixed rate that recurs, so the count begins anew whenever the copy has advanced.
+                    failures = 0 if self._mirror.position > position else failures
                 if failures >= len(PAUSES_S) and not self.retries_forever:
                     raise
                 if failures == 0 or isinstance(error, WritesLost):
@@ -133,7 +144,9 @@ class _Retrier:
 
 def _follow(mirror: Mirror, retrier: _Retrier) -> Sequence[TenantReport]:
     """Import, copy further changes until a signal arrives, then compare; end early if lost writes leave differences."""
-    retrier.run(mirror.update)
+    _copy_in_rounds(mirror, retrier)
+    # From here on, any delay would hold back revocations, even that of a new tenant's copy or of a comparison.
+    mirror.pace = JobPace()
     retrier.retries_forever = True
     with _stopped_by_signal(retrier.stopped):
         say("following: Ctrl-C ends it with a comparison", is_error=True)
@@ -163,6 +176,14 @@ def _follow(mirror: Mirror, retrier: _Retrier) -> Sequence[TenantReport]:
         retrier.stopped.clear()
         say("stopping: taking over the last changes, then comparing; Ctrl-C again leaves at once", is_error=True)
         return _finish(mirror, retrier, compares_all=True)
+
+
+def _copy_in_rounds(mirror: Mirror, retrier: _Retrier) -> None:
+    """Copy all rows; if that is paced, apply the changes in between, before Permify's garbage collection drops them."""
+    copy_some = partial(mirror.update, max_paced_s=_PACED_ROUND_S)
+    retrier.run(copy_some)
+    while not mirror.is_copied:
+        retrier.run(copy_some)
 
 
 def _finish(mirror: Mirror, retrier: _Retrier, *, compares_all: bool) -> Sequence[TenantReport]:

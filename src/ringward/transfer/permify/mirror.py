@@ -11,6 +11,8 @@ Only a comparison then finds what differs.
 from __future__ import annotations
 
 import logging
+import math
+import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from pathlib import Path
@@ -18,6 +20,7 @@ from typing import Protocol
 from urllib.parse import quote
 
 from ringward.node_access.connection import NodeClient
+from ringward.node_access.pace import JobPace
 from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
 from ringward.transfer.backup.catalog import list_tenant_ids
@@ -33,7 +36,12 @@ class ProgressDisplay(Protocol):
     """Shows the progress of a copy while the context lasts; it yields a function to call after each batch."""
 
     def __call__(
-        self, count: Callable[[], int], *, done: str, share: Callable[[], float | None]
+        self,
+        count: Callable[[], int],
+        *,
+        done: str,
+        share: Callable[[], float | None],
+        is_giving_way: Callable[[], bool],
     ) -> AbstractContextManager[Callable[[], None]]:
         """Return the context.
 
@@ -41,6 +49,7 @@ class ProgressDisplay(Protocol):
             count: Returns the number of rows so far.
             done: What was done to them, such as ``written``.
             share: Returns their share of all rows, from 0 to 1.
+            is_giving_way: Returns whether the node slows the copy down.
         """
 
 
@@ -52,9 +61,14 @@ class Mirror:
 
     Attributes:
         needs_comparison: Whether either database may have lost writes since the last ``verify``.
+        pace: That of copies and comparisons. Changes are always applied at full speed.
     """
 
-    def __init__(self, node: NodeClient, place: str, options: MirrorOptions, *, progress: ProgressDisplay) -> None:
+    def __init__(
+        self, node: NodeClient, place: str, options: MirrorOptions, *, pace: JobPace, progress: ProgressDisplay
+    ) -> None:
+        self.pace = pace
+        self._was_round_paced = False
         self.needs_comparison = False
         self._ledger = WriteLedger(node)
         self._ledger.track(node)
@@ -85,6 +99,16 @@ class Mirror:
         """Whether there is a moment up to which all changes are applied."""
         return bool(self._moment)
 
+    @property
+    def is_copied(self) -> bool:
+        """Whether no tenant has rows left to copy."""
+        return all(tenant.is_copied for tenant in self._tenants.values())
+
+    @property
+    def position(self) -> int:
+        """A number that grows as the copy advances."""
+        return sum(tenant.log.progress.position for tenant in self._tenants.values())
+
     def resume(self, snapshot: PermifySnapshot, *, from_start: bool) -> None:
         """Load the state that an earlier run saved, if there is any.
 
@@ -114,14 +138,21 @@ class Mirror:
             if from_start or (is_begun and tenant in collected):
                 mirror.log.begin_anew()
 
-    def update(self, snapshot: PermifySnapshot) -> None:
-        """Bring all tenants to the state of the snapshot, or raise WritesLost."""
+    def update(self, snapshot: PermifySnapshot, *, max_paced_s: float = math.inf) -> None:
+        """Bring all tenants to the state of the snapshot, or raise WritesLost.
+
+        Args:
+            max_paced_s: After this long, a paced copy leaves the rows that it has not read to the next round.
+        """
         self._ledger.poll()
         server_start = snapshot.server_start()
         if self._server_start not in ("", server_start):
             _log.warning(f"{self._place} has restarted or failed over, so all tenants are compared")
             self.needs_comparison = True
         self._server_start = server_start
+        if self._was_round_paced and snapshot.garbage_collected_tenants(self._moment) & self._tenants.keys():
+            _log.warning(f"{self._place} may no longer tell what was deleted during the copy, so all rows are compared")
+            self.needs_comparison = True
         names = snapshot.tenants()
         definitions = snapshot.definitions()
         changed = snapshot.changed_tenants(self._moment) if self._moment else frozenset()
@@ -143,13 +174,16 @@ class Mirror:
             bundles = {tenant: sorted(mirror.bundles) for tenant, mirror in self._tenants.items()}
             state = {"database": self._identity, "moment": self._moment, "bundles": bundles}
             save_state(state_file(self._subject), state)
-        self._copy(snapshot, [mirror for mirror in self._tenants.values() if not mirror.is_copied])
+        try:
+            self._copy(snapshot, max_paced_s)
+        finally:
+            self._was_round_paced = self.pace.has_slowed()
 
     def verify(self, snapshot: PermifySnapshot, *, compares_all: bool) -> Iterator[TenantReport]:
         """Verify each tenant against the snapshot it was brought to; see ``TenantMirror.verify``."""
         for tenant, mirror in self._tenants.items():
             self._node.tenant = tenant
-            yield mirror.verify(snapshot, compares_all=compares_all)
+            yield mirror.verify(snapshot, compares_all=compares_all, pace=self.pace)
         self._ledger.verify()
         self.needs_comparison = False
 
@@ -166,20 +200,32 @@ class Mirror:
             return []
         return sorted(set(list_tenant_ids(self._node)[0]) - self._tenants.keys())
 
-    def _copy(self, snapshot: PermifySnapshot, mirrors: Sequence[TenantMirror]) -> None:
+    def _copy(self, snapshot: PermifySnapshot, max_paced_s: float) -> None:
+        mirrors = [mirror for mirror in self._tenants.values() if not mirror.is_copied]
         if not mirrors:
             return
         logs = [mirror.log for mirror in mirrors]
         total = snapshot.count([mirror.tenant for mirror in mirrors])
+        stop_at_s = time.monotonic() + max_paced_s
+
+        def must_stop() -> bool:
+            return self.pace.has_slowed() and time.monotonic() >= stop_at_s
 
         def share() -> float:
             return min(sum(log.progress.written + log.progress.rejected for log in logs) / max(total, 1), 1.0)
 
         done = "would be written" if self._options.is_dry_run else "written"
-        with self._progress(lambda: sum(log.progress.written for log in logs), done=done, share=share) as on_progress:
+        with self._progress(
+            lambda: sum(log.progress.written for log in logs),
+            done=done,
+            share=share,
+            is_giving_way=self.pace.is_giving_way,
+        ) as on_progress:
             for mirror in mirrors:
                 self._node.tenant = mirror.tenant
-                mirror.copy(snapshot, on_progress)
+                mirror.copy(snapshot, pace=self.pace, on_progress=on_progress, must_stop=must_stop)
+                if must_stop():
+                    return
 
     def _selected(self, there: Collection[str]) -> Sequence[str]:
         """Return the tenants to import, sorted, or raise UnusableFile if the chosen one is not among them."""

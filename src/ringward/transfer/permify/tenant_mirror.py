@@ -12,6 +12,7 @@ from ringward.model.attributes import Attribute
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern, without_times
+from ringward.node_access.pace import JobPace
 from ringward.node_access.pages import current_snap_token, read_items
 from ringward.proto.base.v1.base_pb2 import DataBundle
 from ringward.schema.compiled import CompiledSchema
@@ -33,7 +34,7 @@ from ringward.transfer.permify.definitions import (
     write_schemas,
 )
 from ringward.transfer.permify.tenant_rows import COPIED, PermifyRows, deleted_items, describe_outdated_rows, live_items
-from ringward.transfer.source import Rejected, Row, RowRules, Writable
+from ringward.transfer.source import ImportSource, Rejected, Row, RowRules, Writable
 from ringward.transfer.writing import BatchOutcome, BatchWriter, NoWriter
 
 _log = logging.getLogger(__name__)
@@ -167,24 +168,40 @@ class TenantMirror:
         import_rows(source, self._rules, writer, log, calls=self._options.calls, on_progress=lambda: None)
         self.written += log.progress.written
 
-    def copy(self, snapshot: PermifySnapshot, on_progress: Callable[[], None]) -> None:
-        """Copy the rows that are not yet copied."""
+    def copy(
+        self,
+        snapshot: PermifySnapshot,
+        *,
+        pace: JobPace,
+        on_progress: Callable[[], None],
+        must_stop: Callable[[], bool],
+    ) -> None:
+        """Copy the rows that are not yet copied.
+
+        Args:
+            must_stop: Returns whether to leave the unread rows to a later call.
+        """
         if self._rules is None:
             return
-        writer: Writer = NoWriter() if self._options.is_dry_run else BatchWriter(self._node, self._rules.version_for)
+        node = self._node.paced(pace)
+        writer: Writer = NoWriter() if self._options.is_dry_run else BatchWriter(node, self._rules.version_for)
         is_from_start = not (self.log.progress.position or self._former)
         # A tenant that starts empty can have no surplus rows, so ``verify`` may skip its comparison.
         if is_from_start and next(read_items(self._node, DataPattern(), page_size=1), None) is None:
             self._filled_from = snapshot
         if self._former:
             writer = _NewlyAdmittedWriter(writer, self._former)
-        source = PermifyRows.live(snapshot, self.tenant)
-        import_rows(source, self._rules, writer, self.log, calls=self._options.calls, on_progress=on_progress)
+        source = _StoppableSource(PermifyRows.live(snapshot, self.tenant), must_stop)
+        import_rows(
+            source, self._rules, writer, self.log, calls=self._options.calls, on_progress=on_progress, pace=pace
+        )
+        if source.is_stopped:
+            return
         self._former = None
         self.log.progress.position = COPIED
         self.log.save()
 
-    def verify(self, snapshot: PermifySnapshot, *, compares_all: bool) -> TenantReport:
+    def verify(self, snapshot: PermifySnapshot, *, compares_all: bool, pace: JobPace) -> TenantReport:
         """Report all that differs from the snapshot, after reconciling if that is asked for.
 
         Permify keeps no lasting trace of deletions, so only a comparison finds every revoked row. It is skipped, unless
@@ -202,7 +219,7 @@ class TenantMirror:
         problems += self._verify_bundles(snapshot)
         if self._rules is None or (self._filled_from is snapshot and not compares_all):
             return TenantReport(self.tenant, problems=problems)
-        return TenantReport(self.tenant, problems=problems, rows=self._verify_rows(snapshot, self._rules))
+        return TenantReport(self.tenant, problems=problems, rows=self._verify_rows(snapshot, self._rules, pace=pace))
 
     def _update_schemas(self, snapshot: PermifySnapshot) -> None:
         found = find_schemas(self._node, snapshot, self._options.schema)
@@ -250,14 +267,17 @@ class TenantMirror:
             return []
         return [f"only here: bundle {name!r}; --reconcile deletes it" for name in surplus]
 
-    def _verify_rows(self, snapshot: PermifySnapshot, rules: VersionRules) -> SetComparison:
+    def _verify_rows(self, snapshot: PermifySnapshot, rules: VersionRules, *, pace: JobPace) -> SetComparison:
         """Compare the rows, and repair the differences if reconciling.
 
         One comparison finds a bounded number of differences, so the repair repeats while that makes progress.
         """
+        if not self._options.reconciles:
+            return pace.repeat_if_expired(lambda: self._compare(snapshot, rules, reader=self._node.paced(pace)))
+        # A repair may revoke access, so nothing that it waits for gives way.
         writer = BatchWriter(self._node, rules.version_for)
-        found = self._compare(snapshot, rules)
-        while self._options.reconciles and not found.is_equal:
+        found = self._compare(snapshot, rules, reader=self._node)
+        while not found.is_equal:
             # An attribute with another value is both missing and surplus. Writing it is enough, and leaves no gap.
             replaced = {item.key for item in found.missing if isinstance(item, Attribute)}
             surplus = [
@@ -272,12 +292,12 @@ class TenantMirror:
                 batch = found.missing[start : start + BATCH_SIZE]
                 self.written += len(batch) - len(writer.write(batch).refused)
             before = found
-            found = self._compare(snapshot, rules)
+            found = self._compare(snapshot, rules, reader=self._node)
             if before.is_complete or found == before:
                 break
         return found
 
-    def _compare(self, snapshot: PermifySnapshot, rules: VersionRules) -> SetComparison:
+    def _compare(self, snapshot: PermifySnapshot, rules: VersionRules, *, reader: NodeClient) -> SetComparison:
         """Compare Permify's rows, except the rejected ones, with all that the node has."""
         token = current_snap_token(self._node)
 
@@ -285,7 +305,30 @@ class TenantMirror:
             items = live_items(snapshot, self.tenant)
             return (item for item in items if not (isinstance(item, Rejected) or rules.fault_of(item)))
 
-        return compare(admitted, lambda: read_items(self._node, DataPattern(), snap_token=token, page_size=_PAGE_SIZE))
+        return compare(admitted, lambda: read_items(reader, DataPattern(), snap_token=token, page_size=_PAGE_SIZE))
+
+
+class _StoppableSource:
+    """An ``ImportSource`` that ends early on request, but only after a batch, so that each round makes progress."""
+
+    def __init__(self, source: ImportSource, must_stop: Callable[[], bool]) -> None:
+        self.is_stopped = False
+        self.columns = source.columns
+        self.schemas = source.schemas
+        self.share_read = source.share_read
+        self._source = source
+        self._must_stop = must_stop
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """See ``ImportSource``."""
+        rows = self._source.rows(after)
+        yield from islice(rows, BATCH_SIZE)
+        for first in rows:
+            if self._must_stop():
+                self.is_stopped = True
+                return
+            yield first
+            yield from islice(rows, BATCH_SIZE - 1)
 
 
 class _ChangeLog:
