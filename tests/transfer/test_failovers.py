@@ -376,7 +376,7 @@ def test_the_finished_tenants_of_a_paced_restore_stay_verifiable(start, source, 
         command(node, "import", table)
         command(node, "export", folder / f"{tenant}.jsonl")
     renew = resuming.FinishedImports.renew_if_due
-    events = [site.restart, lambda: expire_tokens(site, run)]
+    events = [site.restart, list]
 
     def renew_after_event(finished):
         if finished.runs and events:
@@ -384,5 +384,6 @@ def test_the_finished_tenants_of_a_paced_restore_stay_verifiable(start, source, 
         renew(finished)
 
     monkeypatch.setattr(resuming.FinishedImports, "renew_if_due", renew_after_event)
-    command(site.node, "import", folder, "--rate=1000", "--calls=1")
+    with after_calls("/ringward.v1.Backup/WriteSchemas", {2: lambda: expire_tokens(site, run)}):
+        command(site.node, "import", folder, "--rate=1000", "--calls=1")
     assert not events
