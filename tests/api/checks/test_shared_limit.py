@@ -7,8 +7,10 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from ringward.api.limits.admission import AdmissionControl
+from tests.api.cycles.garbage import no_cycles
 from tests.api.fake_pipeline import DEADLINE, EXHAUSTED, INVALID, OK, Counter, FakePipeline, ask, check, serving
 from tests.api.fake_tokens import Tokens, frozen_limit
+from tests.support import http2
 from tests.support.eventually import wait_until
 from tests.support.http2 import Wire
 
@@ -77,3 +79,51 @@ async def test_stopping_ends_a_check_that_waits_for_a_token() -> None:
         await wire.send(check(1, "new"))
         await wait_until(lambda: any(tokens.asked))
     assert not pipeline.submitted
+
+
+async def begin_waiting_group(wire: Wire, tokens: Tokens, admission: AdmissionControl) -> range:
+    """Send more repeated checks than the node has tokens for, while the bucket hangs. Return their streams."""
+    assert await ask(wire, "cached") == [OK]
+    tokens.is_open.clear()
+    streams = range(3, 23, 2)
+    await wire.send(*(check(stream, "cached") for stream in streams))
+    await wait_until(lambda: admission.calls.taken >= 8)
+    return streams
+
+
+async def test_a_group_that_waits_for_tokens_is_still_replayed() -> None:
+    tokens = Tokens(100)
+    async with limited_by(tokens) as (wire, pipeline, admission):
+        streams = await begin_waiting_group(wire, tokens, admission)
+        tokens.is_open.set()
+        assert [(await wire.answer(stream)).code for stream in streams] == [OK] * 10
+    assert len(pipeline.replayed) == 10
+
+
+async def test_a_waiting_group_uses_the_tokens_that_are_left_and_leaves_no_cycle() -> None:
+    tokens = Tokens(5)
+    async with limited_by(tokens) as (wire, _, admission):
+        with no_cycles():
+            streams = await begin_waiting_group(wire, tokens, admission)
+            tokens.is_open.set()
+            codes = [(await wire.answer(stream)).code for stream in streams]
+    assert sorted(codes) == [OK] * 4 + [EXHAUSTED] * 6
+
+
+async def test_cancelling_one_call_of_a_waiting_group_admits_no_other_without_a_token() -> None:
+    tokens = Tokens(5)
+    async with limited_by(tokens) as (wire, _, admission):
+        with no_cycles():
+            *streams, last = await begin_waiting_group(wire, tokens, admission)
+            await wire.send(http2.reset(last), check(last + 2, "not a name", (b"grpc-timeout", b"20m")))
+            await wire.answer(last + 2)
+            tokens.is_open.set()
+            codes = [(await wire.answer(stream)).code for stream in streams]
+    assert set(codes) == {OK, EXHAUSTED}
+    assert codes.count(OK) <= 4
+
+
+async def test_stopping_ends_a_waiting_group() -> None:
+    tokens = Tokens(100)
+    async with limited_by(tokens) as (wire, _, admission):
+        await begin_waiting_group(wire, tokens, admission)

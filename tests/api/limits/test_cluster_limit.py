@@ -393,6 +393,21 @@ async def test_waiters_are_admitted_when_the_round_trip_fails() -> None:
         assert [await task for task in tasks] == [True] * 3
 
 
+@leaps
+async def test_a_group_waits_only_while_the_cluster_has_tokens_to_spare() -> None:
+    tokens = Tokens(1)
+    async with limit_over(tokens, per_s=10) as limit:
+        with pytest.raises(LimitExceeded):
+            await limit.take(RPC, group=2)
+        await asyncio.sleep(1)
+        with pytest.raises(LimitExceeded):
+            limit.take(RPC, group=2)
+        tokens.tokens = 3
+        await take(limit)
+        await limit.take(RPC, group=2)
+    assert (tokens.tokens, limit.refused) == (0, 0)
+
+
 # --- at admission control ---
 
 

@@ -226,12 +226,22 @@ class ClientCheck(BatchedCall):
 
     _entered: Flow | None
 
-    def begin(self, route: CheckRoute, head: CallHead, caller: Caller, tenant: str, waited_s: float = 0.0) -> None:
+    def begin(
+        self,
+        route: CheckRoute,
+        head: CallHead,
+        caller: Caller,
+        tenant: str,
+        waited_s: float = 0.0,
+        *,
+        group: GroupRecord | None = None,
+    ) -> None:
         """Observe, admit and parse the call, and join a batch.
 
         Args:
             tenant: The tenant of its flow, not validated yet; empty unless the node is busy.
             waited_s: How long the call has waited in the transport.
+            group: The record of a group with which the call was observed, but not admitted.
         """
         self._route = route
         self._head = head
@@ -239,7 +249,7 @@ class ClientCheck(BatchedCall):
         # The call opens only once it is admitted: until then cancel() and _fail() have no slot to release.
         self._is_open = False
         self._context = Context()
-        self._context.run(self._begin, tenant, waited_s)
+        self._context.run(self._begin, tenant, waited_s, group)
 
     def begin_from_group(
         self, route: CheckRoute, head: CallHead, *, caller: Caller, group: GroupRecord, batch: Batch
@@ -334,9 +344,9 @@ class ClientCheck(BatchedCall):
             self._deadline_s = 0.0
         return is_dropped
 
-    def _begin(self, tenant: str, waited_s: float) -> None:
+    def _begin(self, tenant: str, waited_s: float, group: GroupRecord | None) -> None:
         route = self._route
-        self._record = route.records.begin(self._head)
+        self._record = route.records.begin(self._head) if group is None else route.records.split(group, self._head)
         self._began_s = self._record.began_s
         if waited_s >= NOTED_WAIT_S:
             # The record covers the wait in the transport too. _began_s does not, or the batch would count it again.
@@ -370,8 +380,12 @@ class ClientCheck(BatchedCall):
         try:
             await token
         except LimitExceeded as error:
+            self._route.admission.bucket.release()
             self._context.run(self._refuse, error)
             return
+        except asyncio.CancelledError:
+            self._route.admission.bucket.release()
+            raise
         finally:
             self._task = None
         # _stop cancels this task one loop iteration late, so the token can arrive after the call has ended.

@@ -9,7 +9,7 @@ Otherwise the group is split into ordinary calls.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
 from contextvars import Context
 from time import perf_counter
 from typing import TYPE_CHECKING
@@ -24,7 +24,7 @@ from ringward.api.headers import MAX_STALENESS, REASON, asks_for_reason, stalene
 from ringward.api.limits.admission import flow_of, tenant_in
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED
 from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
-from ringward.api.observation.observation import CallRecord, CallsByTenant
+from ringward.api.observation.observation import CallRecord, CallsByTenant, GroupRecord
 from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS, ParsedRequest
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.caller import Caller
@@ -112,24 +112,32 @@ class GrpcChecks:
         # A reason travels in a header, which a replayed response lacks.
         if bound is not None and not asks_for_reason(calls):
             caller = admission.known_caller(calls)
-            if caller and self._is_authorized(caller, parts):
-                must_see_each = self.route.records.must_see_each(calls, count)
-                # Admit last: it takes slots and tokens, which the calls would take again one by one.
-                if not must_see_each and self._admit_group(caller, count):
-                    for group in [parts] if len(parts) == 1 else self._by_lane(parts, bound):
-                        self.transport.groups.add(_ReplayedCalls(self, group, bound=bound, caller=caller))
-                    return
+            if caller and self._is_authorized(caller, parts) and not self.route.records.must_see_each(calls, count):
+                for group in [parts] if len(parts) == 1 else self._by_lane(parts, bound):
+                    self._admit_group(group, bound=bound, caller=caller)
+                return
+        self._handle_each(parts)
+
+    def _admit_group(self, parts: Sequence[native.KnownCalls], *, bound: StalenessBound, caller: Caller) -> None:
+        route = self.route
+        count = sum(map(len, parts))
+        try:
+            tokens = route.admission.admit(route.rpc, caller, group=count)
+        except LimitExceeded:
+            self._handle_each(parts)
+            return
+        record = route.records.begin_together(count)
+        if tokens is None:
+            self.transport.groups.add(_ReplayedCalls(self, parts, bound=bound, caller=caller, record=record))
+        else:
+            self.transport.groups.add(
+                _CallsAwaitingTokens(self, parts, tokens=tokens, bound=bound, caller=caller, record=record)
+            )
+
+    def _handle_each(self, parts: Sequence[native.KnownCalls]) -> None:
         for part in parts:
             for call, message in part.take():
                 self.handle(call, message)
-
-    def _admit_group(self, caller: Caller, count: int) -> bool:
-        """Admit all calls of a group or none, and return whether they were admitted."""
-        try:
-            self.route.admission.admit(self.route.rpc, caller, group=count)
-        except LimitExceeded:
-            return False
-        return True
 
     def _by_lane(self, parts: Sequence[native.KnownCalls], bound: StalenessBound) -> Iterable[list[native.KnownCalls]]:
         """Group the parts that may share a batch."""
@@ -200,6 +208,61 @@ class _GrpcCheck(ClientCheck):
             answers.put(self._message, response, request.tenant, revision, mark)
 
 
+class _CallsAwaitingTokens:
+    """Repeated calls that wait for tokens of the cluster's rate limit, and then become ``_ReplayedCalls``.
+
+    Implements ``CallGroup``.
+    """
+
+    def __init__(
+        self,
+        checks: GrpcChecks,
+        parts: Sequence[native.KnownCalls],
+        *,
+        tokens: Awaitable[None],
+        bound: StalenessBound,
+        caller: Caller,
+        record: GroupRecord,
+    ) -> None:
+        self.parts = parts
+        self._checks = checks
+        self._caller = caller
+        self._record = record
+        # None once the group has ended.
+        self._task: asyncio.Task[None] | None = asyncio.create_task(self._wait(tokens, bound))
+
+    def split(self) -> None:
+        """Undo the group's admission, and admit its calls one by one; see ``CallGroup``."""
+        if self._task is None:
+            return
+        # Deferred until the task has started, so that the wait for the tokens is cancelled too.
+        self._task.get_loop().call_soon(self._task.cancel)
+        self._end()
+        route = self._checks.route
+        count = sum(map(len, self.parts))
+        route.admission.bucket.release(count)
+        route.admission.calls.release(count)
+        for calls in self.parts:
+            for call, message in calls.take():
+                check = _GrpcCheck(self._checks, call, message)
+                check.begin(route, call, self._caller, calls.tenant, group=self._record)
+
+    async def _wait(self, tokens: Awaitable[None], bound: StalenessBound) -> None:
+        try:
+            await tokens
+        except LimitExceeded:
+            self.split()
+        # The tokens can also arrive between a split and the cancellation of this task.
+        if self._task is not None:
+            self._end()
+            group = _ReplayedCalls(self._checks, self.parts, bound=bound, caller=self._caller, record=self._record)
+            self._checks.transport.groups.add(group)
+
+    def _end(self) -> None:
+        self._task = None
+        self._checks.transport.groups.discard(self)
+
+
 class _ReplayedCalls:
     """Admitted calls whose responses may be replayed.
 
@@ -214,12 +277,18 @@ class _ReplayedCalls:
     flow = None
 
     def __init__(
-        self, checks: GrpcChecks, parts: Sequence[native.KnownCalls], *, bound: StalenessBound, caller: Caller
+        self,
+        checks: GrpcChecks,
+        parts: Sequence[native.KnownCalls],
+        *,
+        bound: StalenessBound,
+        caller: Caller,
+        record: GroupRecord,
     ) -> None:
         self._caller = caller
         self._checks = checks
         self.parts = parts
-        self._record = checks.route.records.begin_together(sum(map(len, parts)))
+        self._record = record
         self._batch = checks.route.handler.batches.join(self, [calls.tenant for calls in parts], bound)
         # Only the first entry of a batch starts the hold, which lasts until the batch runs.
         if len(self._batch.entries) == 1:

@@ -138,12 +138,13 @@ class AdmissionControl:
         Once this returns, each call holds a slot in ``concurrency_limit_of(rpc)``, which must be released.
 
         Args:
-            group: The number of calls, if they form a group. A group is admitted whole and at once, or not at all. Its
-                refusal is not counted, since its calls then try one by one.
+            group: The number of calls, if they form a group. A group is admitted whole or not at all. Its refusal is
+                not counted, since its calls then try one by one.
 
         Returns:
-            Normally None. If the node must first lease a token of the cluster's rate limit, as after a quiet period,
-            an awaitable that the call must await before it is parsed. That may raise LimitExceeded too.
+            Normally None. If the node must first lease tokens of the cluster's rate limit, as after a quiet period, an
+            awaitable that must be awaited before the calls go on. If it raises LimitExceeded or is cancelled, release
+            the calls' tokens in ``bucket`` too.
 
         Raises:
             PermissionDenied: If the caller lacks the role.
@@ -162,24 +163,15 @@ class AdmissionControl:
             return None
         # The cluster's limit comes last, since a token cannot be returned to Redis.
         try:
-            token = self.cluster_limit.take(rpc, group=group)
+            return self.cluster_limit.take(rpc, group=group)
         except LimitExceeded:
             self.bucket.release(calls)
             slots.release(calls)
             raise
-        return None if token is None else self._wait_for(token)
 
     def known_caller(self, call: CallHead) -> Caller | None:
         """Return the caller if authentication needs no waiting, else None."""
         return self._anonymous or self.authenticator.known(call.header("authorization"))
-
-    async def _wait_for(self, token: Awaitable[None]) -> None:
-        """Wait for a token of the cluster, and return the node's own token if the call gets none."""
-        try:
-            await token
-        except BaseException:
-            self.bucket.release()
-            raise
 
 
 class Admission:
@@ -219,6 +211,7 @@ class Admission:
             try:
                 await token
             except BaseException:
+                control.bucket.release()
                 self._concurrency_limit.release()
                 raise
         self._flow: Flow | None = control.overload.enter(flow, self._began_s) if rpc in _SHED_RPCS else None

@@ -3,6 +3,7 @@
 Every call has passed the limit of its node before. So while Redis cannot be reached, calls are let through, each node
 keeps the limit by itself, and the log says so once. Nodes lease tokens ahead, so that few calls wait for Redis. A call
 that finds none waits for at most two requests to Redis: the one in progress when it arrives, and the one made for it.
+A group of calls waits like one call. If it does not get all its tokens, its calls try again one by one.
 
 A leased token lets this node admit one call, and expires after ``LEASE_S``. So every call admitted in a period used
 a token leased in that period or at most ``LEASE_S`` before it. The shared bucket gives out at most one burst and what
@@ -80,7 +81,7 @@ class ClusterLimit:
     ``keep_filled`` must run in the background.
 
     Args:
-        trip_s: The timeout of a request to the bucket; no call waits longer than twice that.
+        trip_s: The timeout of a request to the bucket; no ``take`` waits longer than twice that.
         pause_s: The first backoff after the bucket has failed to answer; it doubles up to half a minute.
 
     Attributes:
@@ -102,8 +103,7 @@ class ClusterLimit:
         self._trip_s = trip_s
         self._backoff = Backoff(pause_s, _MAX_PAUSE_S, jitter=(0.75, 1.25))
         self._lease = TokenLease(per_s, clock())
-        # Each future gets the seconds after which its call may retry, or 0 if the call is admitted.
-        self._waiting: deque[asyncio.Future[float]] = deque()
+        self._waiting: deque[_TokenWaiter] = deque()
         self._is_needed = asyncio.Event()
         self._is_unreachable = True
         self.refused = 0
@@ -129,21 +129,23 @@ class ClusterLimit:
             # Fail open: the call has passed this node's own limit.
             return None
         now_s = self._clock()
-        # Before ask(): the calls of a refused group come again one by one, and must count as demand only once.
-        if group and self._lease.available(now_s) < group:
-            raise LimitExceeded(f"this node has leased no tokens for {group} calls")
-        if self._lease.ask(now_s, group or 1):
+        calls = group or 1
+        # While tokens are scarce, a group must not wait: single calls behind it would get all of each small lease.
+        # This precedes ask(), since the calls count as demand when they try one by one.
+        if group and self._lease.is_scarce and self._lease.available(now_s) < group:
+            self._refuse(rpc, PAUSE_S, group=group)
+        if self._lease.ask(now_s, calls):
             if self._lease.is_low(now_s):
                 self._is_needed.set()
             return None
         # During a pause the bucket is known to be empty, so refuse without asking it.
         if retry_after_s := self._lease.pause_s(now_s):
-            self._refuse(rpc, retry_after_s)
+            self._refuse(rpc, retry_after_s, group=group)
         # Queue now: the next lease may arrive before the caller starts to await.
-        waiter: asyncio.Future[float] = asyncio.get_running_loop().create_future()
+        waiter = _TokenWaiter(calls, asyncio.get_running_loop().create_future())
         self._waiting.append(waiter)
         self._is_needed.set()
-        return self._wait_for_token(rpc, waiter)
+        return self._wait_for_tokens(rpc, waiter, group=group)
 
     async def connect(self) -> None:
         """Try the shared bucket once, so that the limit applies to the first calls too.
@@ -167,18 +169,20 @@ class ClusterLimit:
                 self._is_unreachable = True
                 self._release_waiting()
 
-    async def _wait_for_token(self, rpc: str, waiter: asyncio.Future[float]) -> None:
-        if retry_after_s := await waiter:
-            self._refuse(rpc, retry_after_s)
+    async def _wait_for_tokens(self, rpc: str, waiter: _TokenWaiter, *, group: int) -> None:
+        if retry_after_s := await waiter.answer:
+            self._refuse(rpc, retry_after_s, group=group)
 
-    def _refuse(self, rpc: str, retry_after_s: float) -> NoReturn:
-        self.refused += 1
+    def _refuse(self, rpc: str, retry_after_s: float, *, group: int) -> NoReturn:
+        if not group:
+            self.refused += 1
         text = f"{rpc} is rejected: the cluster accepts {self._per_s} calls per second, please retry later"
         raise LimitExceeded(text, retry_after_s=retry_after_s)
 
     async def _renew_lease(self) -> None:
         leased_at_s = self._clock()
-        asked = self._lease.tokens_to_lease(len(self._waiting), leased_at_s)
+        waiting = sum(waiter.calls for waiter in self._waiting if not waiter.answer.done())
+        asked = self._lease.tokens_to_lease(waiting, leased_at_s)
         if asked:
             leased = await self._tokens.lease(asked, within_s=self._trip_s)
             self._lease.add_leased(
@@ -193,20 +197,20 @@ class ClusterLimit:
         """
         now_s = self._clock()
         while self._waiting:
-            if self._waiting[0].done():  # it has been cancelled
+            if self._waiting[0].answer.done():  # it has been cancelled
                 self._waiting.popleft()
-            elif self._lease.take(now_s):
-                self._waiting.popleft().set_result(0.0)
+            elif self._lease.take(now_s, self._waiting[0].calls):
+                self._waiting.popleft().answer.set_result(0.0)
             elif pause_s := self._lease.pause_s(now_s):
-                self._waiting.popleft().set_result(pause_s)
+                self._waiting.popleft().answer.set_result(pause_s)
             else:
                 self._is_needed.set()
                 return
 
     def _release_waiting(self) -> None:
         for waiter in self._waiting:
-            if not waiter.done():
-                waiter.set_result(0.0)
+            if not waiter.answer.done():
+                waiter.answer.set_result(0.0)
         self._waiting.clear()
 
     async def _wait_for_bucket(self) -> None:
@@ -239,6 +243,17 @@ async def opened_cluster_limit(settings: LimitSettings) -> AsyncIterator[Cluster
         limit = ClusterLimit(RedisTokens(settings.shared_in, redis, settings.calls_per_s), settings.calls_per_s)
         await limit.connect()
         yield limit
+
+
+class _TokenWaiter(NamedTuple):
+    """A call or a group that waits for tokens.
+
+    Attributes:
+        answer: Gets 0 if the calls are admitted, else the seconds after which they may retry.
+    """
+
+    calls: int
+    answer: asyncio.Future[float]
 
 
 class LeasedTokens(NamedTuple):
@@ -281,6 +296,9 @@ class TokenLease:
 
     Args:
         per_s: The refill rate of the shared bucket.
+
+    Attributes:
+        is_scarce: Whether the last lease got fewer tokens than it asked for.
     """
 
     def __init__(self, per_s: int, now_s: float) -> None:
@@ -291,6 +309,7 @@ class TokenLease:
         self._last_lease_at_s = now_s
         self._demand_per_s = 0.0
         self._pauses_until_s = now_s
+        self.is_scarce = False
 
     def __repr__(self) -> str:
         return f"<TokenLease {self._tokens} tokens, {self._demand_per_s:.0f} asked for per second>"
@@ -339,7 +358,7 @@ class TokenLease:
         self._demand_per_s = self._demand_per_s * old_weight + self._asked / max(elapsed_s, AHEAD_S)
         self._asked = 0
         self._last_lease_at_s = now_s
-        return waiting + max(0, self._ahead() - self._tokens)
+        return waiting + max(0, self._ahead() - self.available(now_s))
 
     def add_leased(self, tokens: int, *, asked: int, leased_at_s: float, next_in_s: float, now_s: float) -> None:
         """Add tokens that the shared bucket has granted.
@@ -352,7 +371,8 @@ class TokenLease:
         if tokens:
             self._batches.append((leased_at_s + LEASE_S, tokens))
             self._tokens += tokens
-        if tokens < asked:
+        self.is_scarce = tokens < asked
+        if self.is_scarce:
             self._pauses_until_s = now_s + max(PAUSE_S, next_in_s)
 
     def _ahead(self) -> int:
