@@ -4,7 +4,8 @@ They measure only Ringward and its baseline, and report named figures instead of
 Start at large_tenant.py, beside_jobs.py, many_tenants.py, read_lease.py or application.py; each runs one benchmark.
 
     --large      large_tenant.py measures how cost grows with a tenant's size; large_node.py measures one node for it
-    --jobs       beside_jobs.py measures how much each job of jobs.py, such as an import, delays checks
+    --jobs       beside_jobs.py measures how much each job of jobs.py, such as an import, delays checks;
+                 job_callers.py sends these checks
     both         large_database.py fills PostgreSQL with one large tenant, and changes it by SQL
     --tenants    many_tenants.py compares the cost of a check with many small tenants and with one
     --lease      read_lease.py compares checks with and without the read lease, at three distances from the database

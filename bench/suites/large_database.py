@@ -86,6 +86,13 @@ VACUUM ANALYZE ringward.tuples;
 CHECKPOINT;
 """
 
+_REMOVE_ADDED_ROWS = f"""
+SET session_replication_role = replica;
+DELETE FROM ringward.tuples WHERE tenant = '{TENANT}' AND created > (TABLE filled);
+VACUUM (INDEX_CLEANUP ON) ringward.tuples;
+CHECKPOINT;
+"""
+
 # Undoes all changes since the fill: removes later rows and transactions, and revives deleted rows.
 _RESTORE = f"""
 SET enable_seqscan = off;
@@ -156,6 +163,10 @@ class LargeDatabase:
     async def add_tenant(self, tenant: str, *, rows: int) -> None:
         """Create a tenant with the schema and the first rows of the large one."""
         await _run(self.server, _ADD_TENANT.format(tenant=tenant, rows=rows))
+
+    async def remove_added_rows(self) -> None:
+        """Remove the rows that the large tenant has got since the fill. Nodes don't notice that, so restart them."""
+        await _run(self.server, _REMOVE_ADDED_ROWS)
 
 
 @asynccontextmanager

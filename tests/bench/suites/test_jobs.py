@@ -10,6 +10,8 @@ from click.testing import CliRunner
 from ringward.bench.report.plots import draw_overview
 from ringward.bench.report.targets import Outcome, compare_with_targets, read_targets
 from ringward.bench.results import BenchRun, from_json
+from ringward.bench.suites.beside_jobs import JobSamples
+from ringward.bench.suites.job_callers import rate_for_half_a_core
 from ringward.bench.suites.jobs import JOBS
 from ringward.bench.suites.large_database import large_database
 from ringward.bench.workloads.large import LargeData
@@ -46,12 +48,35 @@ def test_one_target_limits_each_job_and_the_chart_has_each():
     assert all(f">{text}<" in draw_overview(run) for text in ("export", "import", "12", "31"))
 
 
+@pytest.mark.parametrize("expected", [100, 500, 3_000])
+def test_the_chosen_rate_takes_half_of_a_core_although_checks_get_cheaper_with_it(expected):
+    async def cores_at(rate_per_s):
+        return 0.5 * (rate_per_s / expected) ** 0.5
+
+    assert asyncio.run(rate_for_half_a_core(cores_at)) == pytest.approx(expected, rel=0.05)
+
+
+def test_latency_is_judged_by_the_median_run_and_failures_by_the_worst():
+    run = BenchRun("a machine", "", "")
+    samples = JobSamples(run.measures)
+    for p99_ms, failed in ((90, 0), (10, 5), (20, 0)):
+        samples.add("ringward-postgres: import", {"p99, ms": p99_ms, "failed checks, %": failed})
+    assert next(samples.summary()) == "ringward-postgres: import: p99, ms 20.00 (10.00 to 90.00)"
+    compared = compare_with_targets(run, read_targets().of_benchmark("jobs"))
+    assert {each.figure: each.outcome for each in compared if each.outcome is not Outcome.NOT_MEASURED} == {
+        "import: p99, ms": Outcome.MET,
+        "import: failed checks, % (highest)": Outcome.MISSED,
+    }
+
+
 @pytest.mark.extended
 def test_prepared_rows_have_the_size_asked_for_and_reach_each_type():
     data = LargeData(5_000)
 
     async def prepare(parent):
         async with large_database(parent, data) as database:
+            await database.insert(100, offset=0)
+            await database.remove_added_rows()
             await database.add_to_all_types("leaver", rows=300)
             await database.add_tenant("other", rows=2_000)
             connection = await asyncpg.connect(database.server.uri())
@@ -73,8 +98,21 @@ def test_a_run_measures_each_job(tmp_path):
     result = CliRunner().invoke(bench, arguments)
     assert result.exit_code == 0, result.output
     run = from_json((tmp_path / "results.json").read_text(encoding="utf-8"))
-    assert {name.split(": ")[1] for name in run.measures} == {*JOBS, "import alone", "export alone"}
+    assert {name.split(": ")[1] for name in run.measures} == {*JOBS, "import alone", "export alone", "load alone"}
+    with_rate = {name.split(": ")[1] for name in run.measures if name.endswith(" a second")}
+    assert set(JOBS) - with_rate == {"nothing", "busy-loops"}
     compared = compare_with_targets(run, read_targets().of_benchmark("jobs"))
     missing = [each.figure for each in compared if each.outcome is Outcome.NOT_MEASURED]
     assert missing == ["* alone: time, relative to the baseline"]
     assert (tmp_path / "overview.svg").exists()
+
+
+@pytest.mark.extended
+def test_each_run_loads_the_tenants_again_and_the_chosen_rate_is_reported(tmp_path):
+    arguments = "--jobs --tuples=20000 --runs=2 -s ringward-postgres -w load-other-tenant -w rates"
+    result = CliRunner().invoke(bench, [*arguments.split(), "-o", str(tmp_path)])
+    assert result.exit_code == 0, result.output
+    assert "run 2: ringward-postgres: load-other-tenant: p99, ms" in result.output
+    assert "run 2: ringward-postgres: load alone: rows a second" in result.output
+    run = from_json((tmp_path / "results.json").read_text(encoding="utf-8"))
+    assert "half of a core" in run.conditions["checks"]

@@ -58,7 +58,12 @@ _DEFAULT_RATE = 1_000.0
 _MIN_CPU_LIMIT = 0.01  # the smallest quota of Linux, 1 ms
 _COMPANY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 7, "duration": 1.0, "warm_up": 0.2, "generators": 1}
 _LARGE_DEFAULTS = {"systems": ("ringward-postgres",), "tuples": (100_000, 5_000_000, 50_000_000), "runs": 5}
-_JOBS_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "tuples": (1_100_000,)}
+_JOBS_DEFAULTS = {
+    "systems": ("ringward-postgres", "ringward-cluster"),
+    "nodes": (3,),
+    "tuples": (1_100_000,),
+    "runs": 5,
+}
 _TENANTS_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 5, "duration": 10.0, "warm_up": 2.0, "generators": 1}
 _LEASE_DEFAULTS = {
     "systems": ("ringward-postgres", "ringward-cluster"),
@@ -147,7 +152,10 @@ def bench() -> None:
 )
 @click.option("--large", is_flag=True, help="Measure one tenant with UUIDs; by default 0.1, 5 and 50 million tuples.")
 @click.option(
-    "--jobs", is_flag=True, help="Measure checks of one node and 3 beside large jobs; by default 1.1 million tuples."
+    "--jobs",
+    is_flag=True,
+    help="Measure checks of one node and 3 beside large jobs; by default 5 runs with 1.1 million tuples, and checks "
+    "that take half of a core.",
 )
 @click.option(
     "--tenants",
