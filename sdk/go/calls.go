@@ -116,6 +116,14 @@ func (c *Client) withHeaders(ctx context.Context, isChange bool) (context.Contex
 	return metadata.NewOutgoingContext(ctx, headers), nil
 }
 
+// withMark marks a call as background work if the client asks for that. Checks, lookups and watches never use it.
+func (c *Client) withMark(ctx context.Context) context.Context {
+	if !c.isBackground {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, "ringward-background", "true")
+}
+
 func (c *Client) currentToken(ctx context.Context) (string, error) {
 	if c.tokenFunc == nil {
 		return c.token, nil

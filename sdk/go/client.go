@@ -50,10 +50,11 @@ type connection struct {
 }
 
 type settings struct {
-	tenant  string
-	timeout time.Duration
-	depth   int32
-	reason  string
+	tenant       string
+	timeout      time.Duration
+	depth        int32
+	reason       string
+	isBackground bool
 }
 
 // Option configures a client in [New].
@@ -80,6 +81,10 @@ func WithDepth(levels int32) Setting { return func(s *settings) { s.depth = leve
 
 // WithReason sets the reason that the history records with each change.
 func WithReason(reason string) Setting { return func(s *settings) { s.reason = reason } }
+
+// WithBackground sets whether a node may delay reads and changes of relationships and attributes in favour of checks.
+// That includes deletions, so don't revoke access with such a client.
+func WithBackground(enabled bool) Setting { return func(s *settings) { s.isBackground = enabled } }
 
 // WithToken sends a key or an OIDC token with each call.
 func WithToken(token string) Option {

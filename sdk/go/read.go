@@ -54,7 +54,7 @@ func (c *Client) RelationshipsWith(ctx context.Context, match Match, options ...
 			TenantId: c.tenant, SnapToken: r.metadata.SnapToken, PageSize: pageSize, ContinuousToken: token,
 			Filter: filter, EntityIdPrefix: r.idPrefix, Relations: r.relations,
 		}
-		page, err := ask[wire.ReadRelationshipsResponse](ctx, c, r.query, "/ringward.v1.Relationships/Read", request)
+		page, err := ask[wire.ReadRelationshipsResponse](c.withMark(ctx), c, r.query, "/ringward.v1.Relationships/Read", request)
 		isIgnored := (err == nil && !page.IsNarrowed) || failureIn(err).Reason == "ERROR_CODE_INVALID_CONTINUOUS_TOKEN"
 		if (r.idPrefix != "" || r.relations != nil) && isIgnored {
 			return nil, "", c.tooOld("read by an id prefix or several relations")
@@ -74,7 +74,7 @@ func (c *Client) Count(ctx context.Context, match Match, options ...ReadOption) 
 		TenantId: c.tenant, SnapToken: r.metadata.SnapToken,
 		Filter: r.tupleFilter(match), EntityIdPrefix: r.idPrefix, Relations: r.relations,
 	}
-	response, err := ask[wire.CountRelationshipsResponse](ctx, c, r.query, "/ringward.v1.Relationships/Count", request)
+	response, err := ask[wire.CountRelationshipsResponse](c.withMark(ctx), c, r.query, "/ringward.v1.Relationships/Count", request)
 	switch {
 	case failureIn(err).Code == codes.Unimplemented:
 		return 0, c.tooOld("count relationships")
@@ -101,7 +101,7 @@ func (c *Client) AttributesWith(ctx context.Context, match Match, options ...Que
 			TenantId: c.tenant, Filter: filter, PageSize: pageSize, ContinuousToken: token,
 			Metadata: &wire.AttributeReadRequestMetadata{SnapToken: r.metadata.SnapToken},
 		}
-		page, err := ask[wire.AttributeReadResponse](ctx, c, r.query, "/base.v1.Data/ReadAttributes", request)
+		page, err := ask[wire.AttributeReadResponse](c.withMark(ctx), c, r.query, "/base.v1.Data/ReadAttributes", request)
 		if err != nil {
 			return nil, "", err
 		}

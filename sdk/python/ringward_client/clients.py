@@ -95,8 +95,15 @@ class _ClientBase:
         self._blocking = Connection(channels, access, token_function)
         self._async = AsyncConnection(channels, access, token_function)
 
-    def using(self, *, tenant: str = _KEEP_TENANT, timeout: float | None = None) -> Self:
-        """Return a client for another tenant or with another timeout, on the same connections."""
+    def using(
+        self, *, tenant: str = _KEEP_TENANT, timeout: float | None = None, background: bool | None = None
+    ) -> Self:
+        """Return a client with other settings, on the same connections.
+
+        Args:
+            background: Whether a node may delay its reads and changes of relationships and attributes in favour of
+                checks. That includes deletions, so don't revoke access with such a client.
+        """
         other = copy.copy(self)
         # None is often a missing claim or header. Earlier releases accept it, so it only warns.
         if cast("str | None", tenant) is None:
@@ -107,6 +114,8 @@ class _ClientBase:
             other._scope = other._scope._replace(tenant=tenant)
         if timeout is not None:
             other._scope = other._scope._replace(timeout_s=timeout)
+        if background is not None:
+            other._scope = other._scope._replace(is_background=background)
         return other
 
 

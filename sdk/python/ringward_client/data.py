@@ -59,7 +59,8 @@ def relationships(
         return map(encoding.changed_fact_of, page.relationships)
 
     with narrowed_read(scope.address) if is_narrowed else nullcontext():
-        yield from paged(scope, new_call(scope, *_READ, tenant_id=scope.tenant, **state, **fields), items_of)
+        call = new_call(scope, *_READ, tenant_id=scope.tenant, **state, **fields)
+        yield from paged(scope, _with_mark(scope, call), items_of)
 
 
 def count(
@@ -79,7 +80,7 @@ def count(
     scope, state = _state(scope, **options)
     fields = {"tenant_id": scope.tenant, **state, **_selection(entity, relation, subject, id_prefix)}
     call = new_call(scope, "/ringward.v1.Relationships/Count", "ringward.v1.CountRelationships", **fields)
-    response = yield from retried(call, read_policy, scope.read_budget)
+    response = yield from retried(_with_mark(scope, call), read_policy, scope.read_budget)
     ensure_complete(scope, bool(response.snap_token), "a count")
     return int(response.count)
 
@@ -89,7 +90,7 @@ def attributes(scope: Scope, entity: str, **options: Unpack[ReadOptions]) -> Ite
     scope, state = _state(scope, **options)
     fields = {"tenant_id": scope.tenant, "filter": encoding.filters_of(Match(entity))[1]["attribute_filter"]}
     call = new_call(scope, "/base.v1.Data/ReadAttributes", "base.v1.AttributeRead", metadata=state, **fields)
-    yield from paged(scope, call, lambda page: map(encoding.attribute_of, page.attributes))
+    yield from paged(scope, _with_mark(scope, call), lambda page: map(encoding.attribute_of, page.attributes))
 
 
 def current_token(scope: Scope) -> Steps[str]:
@@ -123,7 +124,7 @@ def add(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
     request = message("ringward.v1.AddRequest")(tenant_id=scope.tenant, relationships=written, attributes=attributes)
     call = Call("/ringward.v1.Changes/Add", request, message("ringward.v1.ApplyResponse"), scope.timeout_s, reason)
     _notify_listeners(scope, request)
-    token = SnapToken((yield from retried(call, write_policy, scope.write_budget)).snap_token)
+    token = SnapToken((yield from retried(_with_mark(scope, call), write_policy, scope.write_budget)).snap_token)
     ensure_complete(scope, bool(token), "a snap token")
     token.deleted = 0
     return token
@@ -178,13 +179,22 @@ def apply(
         not_after=None if not_after is None else encoding.exact_timestamp(not_after),
     )
     _notify_listeners(scope, call.request)
-    response = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
+    call = call._replace(reason=reason)
+    response = yield from retried(_with_mark(scope, call), write_policy, scope.write_budget)
     token = SnapToken(response.snap_token)
     ensure_complete(scope, bool(token), "a snap token")
     # If the request has deletions and the node does not report their count, it stays None.
     if response.HasField("deleted") or not call.request.deletes:
         token.deleted = response.deleted
     return token
+
+
+def _with_mark(scope: Scope, call: Call) -> Call:
+    """Return the call, marked as background work if the client asks for that.
+
+    ``new_call`` must not do this: it also serves checks, and the outbox, whose writes may revoke access.
+    """
+    return call._replace(is_background=scope.is_background)
 
 
 def _state(

@@ -50,6 +50,7 @@ class Scope(NamedTuple):
         write_budget: Limits the retries of writes. It is separate, so that a flood of checks does not fail a
             revocation.
         max_staleness: The value of the staleness header, for one operation.
+        is_background: Whether the operations of ``data.py`` mark their calls as background work.
     """
 
     address: str
@@ -60,6 +61,7 @@ class Scope(NamedTuple):
     read_budget: RetryBudget | None = None
     write_budget: RetryBudget | None = None
     max_staleness: str = ""
+    is_background: bool = False
 
 
 class Options(TypedDict, total=False):

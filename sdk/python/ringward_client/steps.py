@@ -34,6 +34,7 @@ class Call(NamedTuple):
         timeout_s: Overrides the connection's timeout.
         reason: Overrides the connection's reason for changes.
         max_staleness: The value of the staleness header, if any.
+        is_background: Whether the node may delay the call in favour of checks.
     """
 
     method: str
@@ -42,6 +43,7 @@ class Call(NamedTuple):
     timeout_s: float | None = None
     reason: str = ""
     max_staleness: str = ""
+    is_background: bool = False
 
 
 class Pause(NamedTuple):

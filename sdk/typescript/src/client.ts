@@ -46,6 +46,7 @@ import { Subjects } from "./values.js";
 import { commits } from "./watch.js";
 
 const LIST_ATTEMPTS = 5;
+const SCOPE_OPTIONS = ["tenant", "timeoutMs", "background"];
 const CHECK_OPTIONS = ["context", "contextual", "schemaVersion"];
 
 /** A client of one tenant. Make one for the application and share it. */
@@ -53,20 +54,24 @@ export class Client<S extends Schema = Schema> {
   readonly #options: ClientOptions<S>;
   readonly #tenant: string;
   readonly #timeoutMs: number;
+  readonly #isBackground: boolean;
   #connection: Connection;
 
   constructor(options: ClientOptions<S> = {}) {
-    withKeys(options, ["address", "addresses", "schema", "tenant", "token", "timeoutMs", "depth", "fetch"]);
+    withKeys(options, ["address", "addresses", "schema", "token", "depth", "fetch", ...SCOPE_OPTIONS]);
     this.#options = { tenant: "t1", ...options, depth: atLeast(0, options.depth ?? 100, "depth") };
     this.#tenant = encode.tenantSegment(this.#options.tenant);
     this.#timeoutMs = atLeast(1, options.timeoutMs ?? 5000, "timeoutMs");
+    this.#isBackground = flag(options.background, "background");
     this.#connection = new Connection(options);
   }
 
-  /** Returns a client with another tenant or timeout, which shares the retry budgets. */
+  /** Returns a client with other settings, which shares the retry budgets. */
   using(scope: Scope): Client<S> {
-    withKeys(scope, ["tenant", "timeoutMs"]);
-    const client = new Client({ ...this.#options, ...scope, timeoutMs: scope.timeoutMs ?? this.#timeoutMs });
+    withKeys(scope, SCOPE_OPTIONS);
+    const timeoutMs = scope.timeoutMs ?? this.#timeoutMs;
+    const background = scope.background ?? this.#isBackground;
+    const client = new Client({ ...this.#options, ...scope, timeoutMs, background });
     client.#connection = this.#connection;
     return client;
   }
@@ -281,7 +286,7 @@ export class Client<S extends Schema = Schema> {
   /** The same for a `Match`, which `delete` also takes. */
   relationships(match?: Match<S>, options?: ReadOptions): AsyncGenerator<Relationship<S>, void>;
   async *relationships(filter: ReadFilter<S> = {}, options: ReadOptions = {}): AsyncGenerator<Relationship<S>, void> {
-    const call = this.#reads(options);
+    const call = this.#dataReads(options);
     const body = { ...encode.readFilter(filter), snap_token: options.snapToken };
     const isNarrowed = Boolean(body.entity_id_prefix || body.relations);
     const feature = "read by a prefix or by several relations";
@@ -298,7 +303,7 @@ export class Client<S extends Schema = Schema> {
 
   /** Counts the relationships that hold, exactly and at one snapshot. Those that have not started are left out. */
   async count(filter: ReadFilter<S> = {}, options: ReadOptions = {}): Promise<number> {
-    const call = this.#reads(options);
+    const call = this.#dataReads(options);
     const body = { ...encode.readFilter(filter), snap_token: options.snapToken };
     const reply = await this.#connection.send("read", call("relationships/count", body)).catch((error) => {
       throw isMissingRoute(error) ? nodeTooOld("count relationships", error) : error;
@@ -318,7 +323,7 @@ export class Client<S extends Schema = Schema> {
 
   /** Yields the stored attributes of an entity, or of all entities of a type. */
   async *attributes(entity: Entity<S> | EntityType<S>, options: ReadOptions = {}): AsyncGenerator<Attribute<S>, void> {
-    const call = this.#reads(options);
+    const call = this.#dataReads(options);
     const body = {
       metadata: { snap_token: options.snapToken },
       filter: { entity: encode.tupleFilter({ entity }).entity },
@@ -335,7 +340,7 @@ export class Client<S extends Schema = Schema> {
 
   /** As `write`, but never shortens access. Throws PreconditionFailed for a gap between the old and new periods. */
   async add(facts: OneOrMany<Fact<S>>, options: ChangeOptions = {}): Promise<ChangeResult> {
-    const reply = await this.#change(`${this.#tenant}/changes/add`, encode.facts(facts, this.#options.schema), options);
+    const reply = await this.#dataChange("add", encode.facts(facts, this.#options.schema), options);
     return { snapToken: reply.get("snap_token").string(), deleted: 0 };
   }
 
@@ -351,7 +356,7 @@ export class Client<S extends Schema = Schema> {
       ...encode.change(change, this.#options.schema),
       not_after: notAfter === undefined ? undefined : encode.timestamp(notAfter, "notAfter"),
     };
-    const reply = await this.#change(`${this.#tenant}/changes/apply`, body, others);
+    const reply = await this.#dataChange("apply", body, others);
     const deleted = body.deletes.length > 0 ? reply.get("deleted").integer() : 0;
     return { snapToken: reply.get("snap_token").string(), deleted };
   }
@@ -408,6 +413,12 @@ export class Client<S extends Schema = Schema> {
     return this.#connection.send("change", { path, body, timeoutMs: this.#timeoutMs, signal, reason });
   }
 
+  /** Sends a change of relationships and attributes, which may be background work. */
+  #dataChange(method: "add" | "apply", body: object, options: ChangeOptions): Promise<decode.Reply> {
+    const call = this.#calls(options, "reason")(`changes/${method}`, body);
+    return this.#connection.send("change", { ...call, reason: options.reason, isBackground: this.#isBackground });
+  }
+
   /** Validates the options, and returns a function that makes calls below the tenant's path. */
   #calls(options: CallOptions, ...otherKeys: string[]): (path: string, body: object) => Call {
     withKeys(options, ["signal", ...otherKeys]);
@@ -424,6 +435,12 @@ export class Client<S extends Schema = Schema> {
     const call = this.#calls(options, "snapToken", "maxStalenessMs", ...otherKeys);
     const maxStaleness = options.maxStalenessMs === undefined ? undefined : encode.staleness(options.maxStalenessMs);
     return (path, body) => ({ ...call(path, body), maxStaleness, snapToken: options.snapToken });
+  }
+
+  /** As `#reads`, for stored relationships and attributes, whose reads may be background work. */
+  #dataReads(options: ReadOptions): (path: string, body: object) => Call {
+    const call = this.#reads(options);
+    return (path, body) => ({ ...call(path, body), isBackground: this.#isBackground });
   }
 
   /** As `#reads`, for checks and lookups, which share their metadata and context. */

@@ -21,6 +21,8 @@ export interface Call {
   timeoutMs: number;
   signal: AbortSignal | undefined;
   reason?: string | undefined;
+  /** Whether the node may delay the call in favour of checks. */
+  isBackground?: boolean;
   /** The value of the header `ringward-max-staleness`. */
   maxStaleness?: string | undefined;
   /** The snap token in the body, if the call asks for the state of one. */
@@ -119,6 +121,7 @@ export class Connection {
       // Unlike other headers, this one needs no entry in a node's `cors_allowed_headers`.
       accept: `application/json, */*; request=${performance.timeOrigin + performance.now()}-${requestCount++}`,
       ...(call.maxStaleness && { "ringward-max-staleness": call.maxStaleness }),
+      ...(call.isBackground && { "ringward-background": "true" }),
       ...(token && { authorization: `Bearer ${token}` }),
       ...(reason && { "ringward-change-reason": reason }),
       ...extraHeaders,

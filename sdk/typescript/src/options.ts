@@ -8,6 +8,8 @@ export interface Scope {
   tenant?: string;
   /** For each request, including its retries. Default 5000; may be Infinity. */
   timeoutMs?: number | undefined;
+  /** Lets a node delay reads and changes of relationships and attributes, even deletions, in favour of checks. */
+  background?: boolean | undefined;
 }
 
 /** The part of `RequestInit` that the client always sets. It adds `cache: "no-store"` if the runtime accepts that. */

@@ -39,8 +39,8 @@ class Driver:
         function = tokens and (lambda: tokens.pop(0) if len(tokens) > 1 else tokens[0])
         self.client = rw.Client(address, tenant=tenant, timeout=timeout, token=function or token)
 
-    def using(self, tenant=None, timeout=None):
-        self.client = self.client.using(tenant=tenant, timeout=timeout)
+    def using(self, **settings):
+        self.client = self.client.using(**settings)
 
     def check(self, subject, permission, entity, **options):
         return self.client.check(subject_of(subject), permission, entity, **options_of(options))

@@ -150,6 +150,30 @@ scenarios:
     - {relationships: {<<: *plan, max_staleness: 5}, sends: *stale}
     - {check: {<<: *ann, max_staleness: -1}, fails: Other, calls: 0}
 
+  background work:
+    - {write: {facts: [*ann_owns]}, sends: &unmarked {ringward-background: null}}
+    - using: {background: true}
+    - {write: {facts: [*level]}, sends: &marked {ringward-background: "true"}}
+    - {add: {facts: [*bob_owns]}, sends: *marked}
+    - {delete: {selections: [*bob_owns]}, gives: {deleted: 1}, sends: *marked}
+    - {apply: {write: [*ann_owns], reason: backfill, not_after: 4000000000}, sends: *marked}
+    - {relationships: *plan, gives: [*ann_owns], sends: *marked}
+    - {attributes: *plan, sends: *marked}
+    - {count: {<<: *plan, max_staleness: 5}, sends: {<<: [*marked, *stale]}}
+    - {check: *ann, gives: true, sends: *unmarked}
+    - {filter: {<<: *owned, entities: ["document:plan"]}, sends: *unmarked}
+    - {explain: *ann, sends: *unmarked}
+    - {lookup_entities: *documents, sends: *unmarked}
+    - {lookup_subjects: *viewers, sends: *unmarked}
+    - {lookup_filter: *documents, sends: *unmarked}
+    - {current_token: {}, sends: *unmarked}
+    - {create_tenant: {tenant: $tenant-other, name: Other}, sends: *unmarked}
+    - {delete_tenant: {tenant: $tenant-other}, sends: *unmarked}
+    - using: {tenant: $tenant}
+    - {count: *plan, sends: *marked}
+    - using: {background: false}
+    - {delete: {selections: [*ann_owns]}, sends: *unmarked}
+
   counts, prefixes and several relations:
     - each: ["a%b", "a_b", axb, ab, b]
       write: {facts: [{<<: *ann_owns, entity: "document:$each"}, {<<: *bob_owns, entity: "document:$each", relation: viewer}]}

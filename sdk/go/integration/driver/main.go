@@ -21,6 +21,7 @@ type request struct {
 
 	Tenant                                       *string
 	Timeout                                      *float64
+	Background                                   *bool
 	Limit                                        *int
 	Size                                         int
 	Schemas, Heartbeats                          bool
@@ -115,6 +116,9 @@ func (d *driver) connect(r request) (err error) {
 func (r request) settings() (all []ringward.Setting) {
 	if r.Tenant != nil {
 		all = append(all, ringward.WithTenant(*r.Tenant))
+	}
+	if r.Background != nil {
+		all = append(all, ringward.WithBackground(*r.Background))
 	}
 	if r.Timeout != nil {
 		all = append(all, ringward.WithTimeout(time.Duration(*r.Timeout*float64(time.Second))))
