@@ -51,6 +51,11 @@ $(SET_UP): $(TOOLS) requirements-dev.txt pyproject.toml setup.py native/Cargo.to
 		|| echo "It was not built, so gRPC is served by grpcio, which is slower. It needs Rust 1.85 or newer (https://rustup.rs)." >&2
 	@touch $(RUNNING) $@
 
+# `make setup` retries a missing native transport, since Rust may have been installed meanwhile. Other tasks don't.
+ifeq ($(wildcard src/ringward/_native.*.so)$(filter 0,$(RINGWARD_NATIVE)),)
+$(SET_UP): $(if $(filter setup,$(MAKECMDGOALS)),always)
+endif
+
 run: $(RUNNING) ## start a node with sample data and ask it something; RUN_ONCE=1 stops after the first answers
 	@$(BIN)/ringward quickstart $(if $(RUN_ONCE),--once)
 
