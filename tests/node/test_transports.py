@@ -22,7 +22,7 @@ from ringward.cluster.peers.service import PeerService
 from ringward.model.errors import Misconfigured
 from ringward.node.node import open_node
 from ringward.node.settings import ClusterSettings, GrpcTransport, NodeSettings
-from ringward.node.transports import Transports, chosen
+from ringward.node.transports import Transports, chosen, describe_transport
 from tests.support.certificates import Files, issue
 from tests.support.client import Client
 from tests.support.peers import KEY, QUICK, FakeOwn, gives_nothing
@@ -57,6 +57,17 @@ async def test_start_fails_if_the_required_native_transport_is_missing() -> None
     with pytest.raises(Misconfigured, match="the native transport was not built"):
         async with open_node(NodeSettings(host="127.0.0.1", grpc_port=0, grpc_transport=NATIVE)):
             pass
+
+
+def test_description_names_the_setting_that_selects_grpcio() -> None:
+    assert describe_transport(AUTO) == describe_transport(NATIVE) == "native"
+    assert describe_transport(GRPCIO) == "grpcio (slow); for the native one, set server.grpc.transport to auto"
+
+
+@pytest.mark.usefixtures("not_built")
+def test_description_says_how_to_build_the_native_transport() -> None:
+    assert describe_transport(AUTO).startswith("grpcio (slow); for the native one, install Rust")
+    assert describe_transport(GRPCIO) == f"{describe_transport(AUTO)}, and set server.grpc.transport to auto"
 
 
 @asynccontextmanager

@@ -18,7 +18,7 @@ from ringward.transport.calls import GrpcListener, Method, Transport, TransportC
 
 log = structlog.get_logger(__name__)
 
-_HOW_TO_BUILD = "install Rust 1.85 or newer (https://rustup.rs), then install Ringward again"
+_HOW_TO_BUILD = "install Rust 1.85 or newer (https://rustup.rs), then run `make setup` or `pip install .`"
 
 
 def chosen(transport: GrpcTransport) -> GrpcTransport:
@@ -33,6 +33,18 @@ def chosen(transport: GrpcTransport) -> GrpcTransport:
     if transport is GrpcTransport.NATIVE and not is_built:
         raise Misconfigured(f"server.grpc.transport is native, and the native transport was not built: {_HOW_TO_BUILD}")
     return GrpcTransport.NATIVE if is_built else GrpcTransport.GRPCIO
+
+
+def describe_transport(transport: GrpcTransport) -> str:
+    """Return the name of the transport that a setting selects, and for grpcio how to get the native one."""
+    if chosen(transport) is GrpcTransport.NATIVE:
+        return "native"
+    steps = []
+    if chosen(GrpcTransport.AUTO) is GrpcTransport.GRPCIO:
+        steps.append(_HOW_TO_BUILD)
+    if transport is GrpcTransport.GRPCIO:
+        steps.append("set server.grpc.transport to auto")
+    return f"grpcio (slow); for the native one, {', and '.join(steps)}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,6 +28,7 @@ def test_prints_its_addresses_and_stops_on_sigterm(tmp_path: Path) -> None:
         address = read_until(process, "gRPC").split()[1]
         data = read_until(process, "data").split()[1]
         url = read_until(process, "HTTP").split()[1]
+        assert read_until(process, "  transport").split() == ["transport", "native"]
         assert "grpcurl -plaintext" in read_until(process, "try")
         with socket.create_connection(("127.0.0.1", int(address.rpartition(":")[2])), timeout=PATIENCE_S):
             pass

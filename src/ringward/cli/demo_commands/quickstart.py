@@ -75,7 +75,7 @@ async def _run(file: ValidationFile, settings: NodeSettings, once: bool, stop: a
             say("the usual ports are taken, so this node uses free ones", style="yellow")
             elsewhere = replace(settings, grpc_port=0, http=RestSettings(port=0, console=True))
             node = await stack.enter_async_context(open_node(elsewhere))
-        say(describe_node(node))
+        say(describe_node(node, settings))
         async with grpc.aio.insecure_channel(node.grpc_address) as channel:
             await write_earlier_schema(channel, file.schema)
             await demonstrate(GrpcClient(channel), file, address=node.grpc_address)

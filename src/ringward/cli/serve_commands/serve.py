@@ -29,6 +29,7 @@ from ringward.config.security_checks import open_to_all
 from ringward.node.memory import memory_trimmed, short_thread_turns
 from ringward.node.node import Node, open_node
 from ringward.node.settings import NodeSettings
+from ringward.node.transports import chosen, describe_transport
 from ringward.schema.rules.cel_library import HAS_CEL, NO_CEL
 from ringward.telemetry.logs import LogLevel, LogTap, configure_logs
 from ringward.telemetry.otel_environment import drop_unusable_variables
@@ -79,8 +80,8 @@ def start_logs(level: LogLevel, *, is_json: bool, tap: LogTap | None = None) -> 
     configure_logs(level, json=is_json, is_coloured=takes_colour(sys.stderr), tap=tap)
 
 
-def describe_node(node: Node) -> str:
-    """Return the start banner: the version, the node's addresses, where its data is, and a first command to try."""
+def describe_node(node: Node, settings: NodeSettings) -> str:
+    """Return the start banner: the version, the node's addresses, data and transport, and a first command to try."""
     return "\n".join(
         [
             f"ringward {installed_version()}",
@@ -89,6 +90,7 @@ def describe_node(node: Node) -> str:
             f"  HTTP      {describe_rest(node)}",
             *_operations(node),
             f"  listens   {describe_interfaces(node.host)}",
+            f"  transport {describe_transport(settings.grpc_transport)}",
             f"  try       grpcurl {_grpcurl_options(node)} {reachable(node.grpc_address)} list",
         ]
     )
@@ -158,7 +160,7 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
             stack.enter_context(on_hangup(partial(asyncio.get_running_loop().call_soon_threadsafe, reopen)))
         # The banner would corrupt output that is read as JSON lines.
         if configuration.text("logger.output") != "json":
-            say(describe_node(node))
+            say(describe_node(node, settings))
         if openness := open_to_all(configuration.values):
             log.warning(openness)
         log.info(
@@ -169,6 +171,7 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
             http=node.rest_url or "not served",
             metrics=node.operations_url or "not served",
             listens=node.host or "every interface",
+            transport=chosen(settings.grpc_transport).value,
         )
         async with memory_trimmed(), node.collector:
             with short_thread_turns():
