@@ -29,6 +29,7 @@ from ringward.model.room import Room
 from ringward.model.snapshot import Snapshot
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.base.v1.base_pb2 import Entity, Subject
+from ringward.transport.calls import Transport
 from ringward.transport.native import NativeTransport
 from tests.support import http2
 from tests.support.http2 import Wire, connected
@@ -160,7 +161,10 @@ class Counter(Onlooker):
 
 @asynccontextmanager
 async def serving(
-    pipeline: FakePipeline, admission: AdmissionControl | None = None, onlooker: Any = None
+    pipeline: FakePipeline,
+    admission: AdmissionControl | None = None,
+    onlooker: Any = None,
+    transport: Transport | None = None,
 ) -> AsyncIterator[tuple[Wire, Onlooker, AdmissionControl]]:
     """A connection to a listener that serves one RPC."""
     admission, onlooker = admission or AdmissionControl(limits=NO_LIMITS), onlooker or Onlooker()
@@ -168,7 +172,7 @@ async def serving(
     async def ping() -> None: ...
 
     edge = ApiContext(Services({CHECK: pipeline.endpoint}), Health(ping), admission, Observation(onlooker))
-    host = GrpcHost(edge, NativeTransport(), host="127.0.0.1", port=0, bounds=client_bounds(2**20))
+    host = GrpcHost(edge, transport or NativeTransport(), host="127.0.0.1", port=0, bounds=client_bounds(2**20))
     await host.start()
     try:
         async with asyncio.timeout(PATIENCE_S), connected(host.address) as wire:

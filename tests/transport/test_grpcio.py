@@ -16,7 +16,7 @@ from tests.support.patience import PATIENCE_S
 
 
 async def test_a_write_to_a_client_that_has_left_is_no_error() -> None:
-    context, has_room, received = AsyncMock(), asyncio.Event(), []
+    context, has_room, received = AsyncMock(invocation_metadata=tuple), asyncio.Event(), []
     context.write.side_effect = grpc.aio.InternalError
 
     async def requests():

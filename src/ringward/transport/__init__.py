@@ -7,6 +7,7 @@ Rust crate in native/ was not built (docs/adr/0012-the-native-transport.md). Sta
     native.py        the native transport, which dispatches its thread's events on the event loop
     native_calls.py  its calls and streams
     grpcio.py        the transport on grpc.aio
+    grpcio_bursts.py starts its waiting checks together
     health.py        the gRPC health service
     fair_limit.py    limits open streams fairly among connections
     open_files.py    the process's limit of open files

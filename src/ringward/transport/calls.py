@@ -186,6 +186,7 @@ class Method:
         name: Its full name, ``/package.Service/Method``.
         max_message_bytes: The largest message that it takes, if that is less than the listener's limit.
         batched: Given the ``NativeTransport``, creates the handler that this transport calls in place of ``handle``.
+            grpcio calls ``handle``, but starts the waiting calls of such methods together.
     """
 
     name: str

@@ -7,12 +7,15 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from contextvars import Context
+from functools import partial
+from time import perf_counter
 from typing import Any
 
 import grpc
 
 from ringward.model.errors import LimitExceeded, Unavailable, drop_tracebacks
 from ringward.transport.calls import BidiStream, Metadata, Method, MethodKind, StatusError, TransportLimits
+from ringward.transport.grpcio_bursts import BurstGate
 
 
 class GrpcioTransport:
@@ -38,7 +41,7 @@ class GrpcioListener:
 
     def __init__(self, methods: Sequence[Method], bounds: TransportLimits) -> None:
         self._server = grpc.aio.server(options=_server_options(bounds))
-        self._server.add_generic_rpc_handlers(_handlers(methods))
+        self._server.add_generic_rpc_handlers([_MethodTable(methods)])
         self._certificates: grpc.ServerCertificateConfiguration | None = None
         self._asks_clients = False
 
@@ -79,50 +82,68 @@ class GrpcioListener:
         return self._server.add_secure_port(address, credentials)
 
 
-def _handlers(methods: Sequence[Method]) -> list[grpc.GenericRpcHandler]:
-    by_service: dict[str, dict[str, Any]] = {}
-    for method in methods:
-        _, service, name = method.name.split("/")
-        by_service.setdefault(service, {})[name] = _handler(method)
-    return [grpc.method_handlers_generic_handler(service, handlers) for service, handlers in by_service.items()]
+class _MethodTable(grpc.GenericRpcHandler):
+    """Finds the handler of each call that the library accepts."""
+
+    def __init__(self, methods: Sequence[Method]) -> None:
+        self._methods = {method.name: method for method in methods}
+        self._gate = BurstGate()
+
+    # The stubs know only the blocking forms of handlers, hence Any.
+    def service(self, handler_call_details: grpc.HandlerCallDetails) -> Any:
+        """Return the handler of a call whose request is not read yet, or None for an unknown method."""
+        method = self._methods.get(handler_call_details.method)
+        if method is None:
+            return None
+        match method.kind:
+            case MethodKind.UNARY if method.batched is not None:
+                return grpc.unary_unary_rpc_method_handler(partial(self._handle_in_burst, method, self._gate.accept()))
+            case MethodKind.UNARY:
+                return grpc.unary_unary_rpc_method_handler(partial(_handle, method))
+            case MethodKind.SERVER_STREAMING:
+                return grpc.unary_stream_rpc_method_handler(partial(_handle, method))
+            case _:
+                return grpc.stream_stream_rpc_method_handler(partial(_handle, method))
+
+    async def _handle_in_burst(
+        self, method: Method, number: int, message: bytes, context: grpc.aio.ServicerContext[bytes, bytes]
+    ) -> bytes | None:
+        arrived_s = perf_counter()
+        try:
+            await self._gate.wait(number)
+            return await _handle(method, message, context, arrived_s)
+        finally:
+            self._gate.end(number)
 
 
-# The stubs know only the blocking forms of handlers, hence Any.
-def _handler(method: Method) -> Any:
-    async def handle(received: Any, context: grpc.aio.ServicerContext[bytes, bytes]) -> bytes | None:
-        message = received
-        requests = None
-        if method.kind in (MethodKind.BIDI_STREAMING, MethodKind.BIDI_FROM_FIRST):
-            message = None
-            requests = received
-            if method.kind is MethodKind.BIDI_FROM_FIRST:
-                message = await anext(requests, None)
-        call = GrpcioCall(message, requests, context, method.max_message_bytes)
-        try:
-            if size_error := call.size_error(message):
-                call.fail(grpc.StatusCode.RESOURCE_EXHAUSTED, size_error)
-            else:
-                await method.handle(call)
-        except asyncio.CancelledError:
-            task = asyncio.current_task()
-            if task is None or task.cancelling():
-                raise
-            # The call itself was not cancelled, but something that the handler awaited. The library would send no
-            # status for that.
-            call.fail(grpc.StatusCode.UNAVAILABLE, "the call was broken off by the node")
-        try:
-            return await call.finish()
-        except grpc.aio.AbortError as error:
-            drop_tracebacks(error)  # the library stores it in the context, which these frames hold
+async def _handle(
+    method: Method, received: Any, context: grpc.aio.ServicerContext[bytes, bytes], arrived_s: float | None = None
+) -> bytes | None:
+    message = received
+    requests = None
+    if method.kind in (MethodKind.BIDI_STREAMING, MethodKind.BIDI_FROM_FIRST):
+        message = None
+        requests = received
+        if method.kind is MethodKind.BIDI_FROM_FIRST:
+            message = await anext(requests, None)
+    call = GrpcioCall(message, requests, context, method.max_message_bytes, arrived_s)
+    try:
+        if size_error := call.size_error(message):
+            call.fail(grpc.StatusCode.RESOURCE_EXHAUSTED, size_error)
+        else:
+            await method.handle(call)
+    except asyncio.CancelledError:
+        task = asyncio.current_task()
+        if task is None or task.cancelling():
             raise
-
-    match method.kind:
-        case MethodKind.UNARY:
-            return grpc.unary_unary_rpc_method_handler(handle)
-        case MethodKind.SERVER_STREAMING:
-            return grpc.unary_stream_rpc_method_handler(handle)
-        case _:
-            return grpc.stream_stream_rpc_method_handler(handle)
+        # The call itself was not cancelled, but something that the handler awaited. The library would send no
+        # status for that.
+        call.fail(grpc.StatusCode.UNAVAILABLE, "the call was broken off by the node")
+    try:
+        return await call.finish()
+    except grpc.aio.AbortError as error:
+        drop_tracebacks(error)  # the library stores it in the context, which these frames hold
+        raise
 
 
 class GrpcioCall:
@@ -130,6 +151,7 @@ class GrpcioCall:
 
     Args:
         requests: The messages of a streaming request, without the first if ``message`` has it.
+        arrived_s: When the library had read the request, by ``perf_counter``, if the call may have waited since.
     """
 
     def __init__(
@@ -138,10 +160,13 @@ class GrpcioCall:
         requests: AsyncIterator[bytes] | None,
         context: grpc.aio.ServicerContext[bytes, bytes],
         max_message_bytes: int | None,
+        arrived_s: float | None = None,
     ) -> None:
+        self._arrived_s = arrived_s
         self._message = message
         self._requests = requests
         self._context = context
+        self._metadata = context.invocation_metadata() or ()  # the library converts it anew each time
         self._max_message_bytes = max_message_bytes
         self._opening: asyncio.Future[None] | None = None
         self._reply: tuple[bytes, Metadata] | None = None
@@ -154,12 +179,14 @@ class GrpcioCall:
 
     def header(self, name: str) -> str | None:
         """See ``ServerCall``."""
-        value = next((value for key, value in self._context.invocation_metadata() or () if key == name), None)
-        return value if isinstance(value, str) else None
+        for key, value in self._metadata:
+            if key == name:
+                return value if isinstance(value, str) else None
+        return None
 
     def metadata(self) -> Mapping[str, str]:
         """See ``ServerCall``."""
-        return _texts(self._context.invocation_metadata())
+        return _texts(self._metadata)
 
     def time_left_s(self) -> float | None:
         """See ``ServerCall``."""
@@ -167,7 +194,7 @@ class GrpcioCall:
 
     def waited_s(self) -> float:
         """See ``ServerCall``."""
-        return 0.0
+        return 0.0 if self._arrived_s is None else perf_counter() - self._arrived_s
 
     def take_message(self) -> bytes | None:
         """See ``ServerCall``."""
