@@ -146,4 +146,5 @@ class _LineHandler(logging.Handler):
         elif record.levelno >= logging.WARNING:
             warn(text)
         else:
-            say_line(text, is_error=True)
+            # A progress bar replaces sys.stderr to keep lines above itself; ``say_line`` would write into the bar.
+            print(printable(one_line(text)), file=sys.stderr, flush=True)
