@@ -112,6 +112,9 @@ class _MethodTable(grpc.GenericRpcHandler):
         try:
             await self._gate.wait(number)
             return await _handle(method, message, context, arrived_s)
+        except grpc.aio.AbortError as error:
+            drop_tracebacks(error)  # again, since this frame holds the context too
+            raise
         finally:
             self._gate.end(number)
 
