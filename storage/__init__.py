@@ -17,7 +17,7 @@ The other modules are what both stores share:
     writing         write_queue.py and write_set.py (group commit), stripes.py, atomic.py, changes.py, schedule.py
     reading         lists.py, paging.py, key_scans.py, timed_scan.py, commit_changes.py (the change feed)
     the history     history/, with retention, erasure and undo
-    formats         tables.py, encoding.py, bundles.py, tokens.py (continuation tokens)
+    formats         tables.py, encoding.py, bundles.py, tokens.py (continuation tokens), xid.py (schema versions)
 
 statement_batcher.py combines concurrent reads into one statement, and traced.py records reads as spans.
 

@@ -14,7 +14,6 @@ from sqlite3 import Connection
 
 from ringward.model.errors import Conflict, ErrorCode, NotFound
 from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.model.xid import new_xids, time_of_xid
 from ringward.storage.base import Bundle, SchemaRecord, StoredVersion, Tenant
 from ringward.storage.bundles import decode_bundle, encode_bundle
 from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions, time_of
@@ -26,6 +25,7 @@ from ringward.storage.sqlite.layout import LIVE, for_sqlite, microseconds
 from ringward.storage.sqlite.pages import rows_in_turns
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
 from ringward.storage.tokens import bad_token, lower_bound_of, page_of
+from ringward.storage.xid import new_xids, time_of_xid
 
 _CREATION_TIMES = "SELECT version, created_at_s FROM schemas WHERE tenant = ? ORDER BY sequence"
 _ONE = "SELECT version, text, created_at_s FROM schemas WHERE tenant = ? AND version = ?"

@@ -9,9 +9,9 @@ import pytest
 
 from ringward.engine.schema_catalog import text_digest
 from ringward.model.errors import Conflict, ErrorCode, InvalidRequest
-from ringward.model.xid import time_of_xid
 from ringward.storage.base import SchemaRecord, Storage
 from ringward.storage.reads import PageRequest
+from ringward.storage.xid import time_of_xid
 
 
 async def test_a_tenant_without_schema_has_no_version(store: Storage) -> None:

@@ -13,7 +13,7 @@ This package imports no other layer.
     undo.py                                                what an undo does with a row
     turns.py                                               sharing the event loop among tenants
     room.py                                                pacing background work by how long checks wait
-    backoff.py, suggestions.py, xid.py                     retry pauses, "did you mean", and sortable ids
+    backoff.py, suggestions.py                             retry pauses, and "did you mean"
 
 Start at tuples.py, then read check.py.
 """

@@ -15,7 +15,6 @@ import asyncpg
 from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import Conflict, ErrorCode, NotFound, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.model.xid import new_xids, time_of_xid
 from ringward.storage.base import Bundle, SchemaRecord, StoredVersion, Tenant
 from ringward.storage.bundles import decode_bundle, encode_bundle
 from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions
@@ -28,6 +27,7 @@ from ringward.storage.postgres.write.locks import locks_on_schemas, locks_on_ten
 from ringward.storage.postgres.write.writer import PostgresWriter
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tokens import bad_token, lower_bound_of, page_of
+from ringward.storage.xid import new_xids, time_of_xid
 
 _LATEST = "SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1"
 _IS_LATEST = """

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringward.model.errors import InvalidRequest
-from ringward.model.xid import XidSequence, format_xid, time_of_xid
+from ringward.storage.xid import XidSequence, format_xid, time_of_xid
 
 times = st.integers(0, 2**32 - 1)
 origins = st.binary(min_size=5, max_size=5)
