@@ -314,7 +314,7 @@ class VersionReader(IndexedStore, Protocol):
     async def count_changes(self, tenant: str, gap: Gap, *, max_rows: int) -> Mapping[str, int] | None:
         """Count the rows of ``read_changes`` by entity type; None if there are more than ``max_rows``.
 
-        Raises as ``read_changes``.
+        A row that is both created and expired within the gap may count twice. Raises as ``read_changes``.
         """
 
     async def apply_due(self, tenant: str) -> None:

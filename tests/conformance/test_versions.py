@@ -289,6 +289,20 @@ async def test_a_gap_is_read_in_pages_up_to_an_earlier_head(store: Storage) -> N
     assert [*await store.read_changes("quiet", gap, max_rows=0, max_bytes=0)] == []
 
 
+async def test_large_and_small_transactions_of_a_gap_are_counted_together(store: Storage) -> None:
+    member = ANN._replace(entity_type="group")
+    since = await write_to(store, "t1", [Changeset([member], [SMALL._replace(entity_type="folder")])])
+    await write_to(store, "t1", [Changeset(viewers(1100), [LARGE._replace(entity_type="folder")], [member])])
+    await write_to(store, "t1", [Changeset([ANN, ANN._replace(entity_type="team")])])
+    gap = Gap(since, (await store.read_head(None, {})).head)
+    await delete_from(store, "t1", EVERY_TUPLE)
+    counts = {ANN.entity_type: 1101, "group": 1, "folder": 2, "team": 1}
+    assert await store.count_changes("t1", gap, max_rows=1105) == counts
+    assert await store.count_changes("t1", gap, max_rows=1104) is None
+    assert await store.read_changes("t1", gap, max_rows=1000, max_bytes=10**6) is None
+    assert await store.read_changes("t1", gap, max_rows=3, max_bytes=10**6, types={"group", "folder"})
+
+
 async def test_a_gap_is_counted_and_read_by_entity_type(store: Storage) -> None:
     member = ANN._replace(entity_type="group")
     since = await write_to(store, "t1", [Changeset([ANN, BOB], [SMALL])])

@@ -30,7 +30,6 @@ class Part:
         build_bytes: The memory reserved for a new packed index; None unless one is being built.
         next_packing_at: No merge or packing is attempted before this time.
         scanned_sequence: The number of the tenant's last change that the part's scan shows.
-        max_changed_bytes: The limit of the old index's changes during a merge.
     """
 
     index: TenantIndex | PackedIndex
@@ -40,7 +39,6 @@ class Part:
     build_bytes: int | None = None
     next_packing_at: float = 0.0
     scanned_sequence: int = 0
-    max_changed_bytes: float = 0
 
     @property
     def size_bytes(self) -> int:
@@ -65,17 +63,12 @@ class Part:
         return index.changed_bytes + self.journal.page_bytes > allowed_bytes
 
     @property
-    def is_full(self) -> bool:
-        """Whether a merge is running, and the old index, which is about to be freed, takes no further pages."""
-        index = self.index
-        if not isinstance(index, PackedIndex) or self.build_bytes is None:
-            return False
-        return index.changed_bytes >= self.max_changed_bytes
-
-    @property
     def can_catch_up(self) -> bool:
         """Whether there is a pending page that may be applied now."""
-        return bool(self.journal.pending and self.horizon) and not self.is_full
+        index = self.index
+        # During a merge, limit the records of the old index, which is about to be freed.
+        is_full = isinstance(index, PackedIndex) and index.changed_bytes > merged_bytes(index)
+        return bool(self.journal.pending and self.horizon) and not (is_full and self.build_bytes is not None)
 
     def follow(self, changes: Versions) -> None:
         """Take the changes of a head read, and apply them at once if they are few and none are pending."""

@@ -7,7 +7,7 @@ may be dropped at any await.
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import aclosing
+from contextlib import AbstractContextManager, aclosing
 from functools import partial
 
 from ringward.cluster.invoker.index import building, part
@@ -127,9 +127,6 @@ class PartBuilder:
         assert isinstance(old, PackedIndex)
         journal.make_room(packed.rows)
         packed.build_bytes = 0
-        # A paced merge takes a while, and checks would read the store for every change that is not applied meanwhile.
-        spare_bytes = min(self._budget.unmerged_bytes, part.ROOMY_MERGED_BYTES)
-        packed.max_changed_bytes = max(part.merged_bytes(old), old.changed_bytes + spare_bytes)
         changes = journal.pages
         horizon = loaded.head.reading.head.horizon
         # A failover that loses a garbage collection moves the horizon back, but the part's rows don't come back.
@@ -137,7 +134,7 @@ class PartBuilder:
             horizon = packed.horizon
         try:
             if self._reserve(loaded, packed, building.merge_bytes(old, journal.page_bytes)):
-                with self._pacing.merge(is_overdue=lambda: packed.is_full):
+                with self._paced_merge(loaded, old, journal):
                     index = await building.merged(old, changes, horizon=horizon.xmin)
                 if self.holds(loaded, packed):
                     packed.index = index
@@ -147,6 +144,16 @@ class PartBuilder:
                     loaded.divide_cache()
         finally:
             packed.build_bytes = None
+
+    def _paced_merge(self, loaded: LoadedTenant, old: PackedIndex, journal: Journal) -> AbstractContextManager[None]:
+        """Return a context in which a merge pauses until the changes have doubled, or take half of the free memory."""
+
+        def changed_bytes() -> int:
+            return old.changed_bytes + journal.page_bytes
+
+        free_bytes = self._budget.room_bytes(loaded.head.name, 0)
+        max_bytes = changed_bytes() + min(changed_bytes(), free_bytes // 2)
+        return self._pacing.merge(is_overdue=lambda: changed_bytes() > max_bytes)
 
     def _reserve(self, loaded: LoadedTenant, packed: Part, size_bytes: int) -> bool:
         """Increase the memory reserved for building an index; False if there is no room, or the part was dropped."""

@@ -4,7 +4,7 @@ All steps of one call run in one transaction, which holds an advisory lock from 
 start at once, one migrates, and the others wait and find it done. A step that fails leaves everything as it was before
 the first one. And behind pgbouncer in transaction mode the lock stays with the connection that does the work.
 
-Only steps 11 and 12 share no transaction with the steps before them. Each waits for all readers of a table, and some
+Only steps 11 to 13 share no transaction with the steps before them. Each waits for all readers of a table, and some
 of those would be waiting for the locks of the other steps. Earlier releases run with and without them.
 
 Alembic stores the current version; ``ringward.migrations`` also stores when each step was applied. Between
@@ -44,7 +44,7 @@ LATEST = 0
 
 _SCHEDULE_STEP = 5
 _LEASE_STEP = 12
-_SEPARATE_STEPS = (11, 12)
+_SEPARATE_STEPS = (11, 12, 13)
 
 _LOCK = 0x72696E6777617264  # "ringward" in bytes; the key space of advisory locks is shared by the whole database
 

@@ -25,7 +25,7 @@ from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 OLDEST_SERVER = 13
 
-COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8, 9, 10, 11, 12})
+COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8, 9, 10, 11, 12, 13})
 """The migrations that earlier releases can run on without knowing them.
 
 A node refuses to start if it does not know Alembic's version. So that version stays at the step before these, and only

@@ -160,13 +160,18 @@ _WITH_CHANGES = f"""WITH {_ASKED} {_HEAD_ROWS} UNION ALL {_CHANGED_TENANTS} UNIO
 {_TENANT_ROWS.format(transactions="cardinality(xids)", next_due=_NEXT_DUE_SINCE, asked="asked")}
 UNION ALL {_CHANGED_ROWS}"""
 
-_ALL_UNSEEN = unseen_transactions("asked.tenant", since="asked.since", limit="NULL::bigint")
-ALL_CHANGES = f"""
+_ALL_UNSEEN = unseen_transactions(
+    "$1::text", since="$2::pg_snapshot", limit="NULL::bigint", columns="id, changed_types"
+)
+GAP = f"gap AS MATERIALIZED (SELECT * FROM {_ALL_UNSEEN} WHERE pg_visible_in_snapshot(id, $3))"  # noqa: S608
+"""SQL for a WITH clause: the transactions of the tenant $1 between the snapshots $2 and $3."""
+
+GAP_CHANGES = f"""
 SELECT found.* FROM (SELECT $1::text AS tenant, $2::pg_snapshot AS since) AS asked
-CROSS JOIN LATERAL unnest(ARRAY(SELECT id FROM {_ALL_UNSEEN} WHERE pg_visible_in_snapshot(id, $3))) AS xid
+CROSS JOIN LATERAL unnest(ARRAY(SELECT id FROM gap WHERE {{}})) AS xid
 CROSS JOIN LATERAL ({_ROWS_OF_XID.format(is_expired="pg_visible_in_snapshot(expired, $3)")}) AS found
 """  # noqa: S608 - names are constants
-"""SQL: the changes of the tenant $1 between the snapshots $2 and $3, as rows like those of a head."""
+"""SQL, to be formatted with a condition on the transactions of ``GAP``: their changes, as rows like those of a head."""
 
 
 def _versions_of(rows: Sequence[Any], id_offset: int) -> Versions:

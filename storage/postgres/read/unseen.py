@@ -19,20 +19,21 @@ def unseen_rows(table: str, *, since: str, limit: int) -> str:
     return _unseen(table, since=since, newer=newer, late=in_order)
 
 
-def unseen_transactions(tenant: str, *, since: str, limit: int | str) -> str:
-    """Return a subquery for the new transactions of one tenant."""
+def unseen_transactions(tenant: str, *, since: str, limit: int | str, columns: str = "tenant, id") -> str:
+    """Return a subquery for the new transactions of one tenant, with other columns if they are given."""
     # Only the primary key can serve this range and order. With "tenant =", the planner would read the transactions of
     # all tenants by id if one tenant has most of them.
     newer = f"""{since} IS NOT NULL AND (tenant, id) >= ({tenant}, pg_snapshot_xmax({since})) AND tenant <= {tenant}
         ORDER BY tenant, id LIMIT (SELECT {limit})"""
-    return _unseen("ringward.transactions", since=since, newer=newer, late=f"AND tenant = {tenant} ORDER BY id LIMIT 1")
+    late = f"AND tenant = {tenant} ORDER BY id LIMIT 1"
+    return _unseen("ringward.transactions", since=since, newer=newer, late=late, columns=columns)
 
 
-def _unseen(table: str, *, since: str, newer: str, late: str) -> str:
+def _unseen(table: str, *, since: str, newer: str, late: str, columns: str = "tenant, id") -> str:
     # Ids that were in progress are looked up one by one, so that a transaction of hours causes no scan over hours.
     # With "id = late", a plan that is made while the table is small would scan it.
     return f"""(
-        (SELECT tenant, id FROM {table} WHERE {newer})
+        (SELECT {columns} FROM {table} WHERE {newer})
         UNION ALL SELECT found.* FROM pg_snapshot_xip({since}) AS late
-        CROSS JOIN LATERAL (SELECT tenant, id FROM {table} WHERE id BETWEEN late AND late {late}) AS found
+        CROSS JOIN LATERAL (SELECT {columns} FROM {table} WHERE id BETWEEN late AND late {late}) AS found
     ) AS unseen"""

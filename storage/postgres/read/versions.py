@@ -18,7 +18,7 @@ from ringward.model.turns import in_turns
 from ringward.storage.encoding import decode_value
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.pool.pools import Pool
-from ringward.storage.postgres.read.head_query import ALL_CHANGES
+from ringward.storage.postgres.read.head_query import GAP, GAP_CHANGES
 from ringward.storage.postgres.read.heads import HeadReader
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.snapshot_query import is_searchable
@@ -54,16 +54,22 @@ _PROOF = f"""
 snapshot, {TIMELINE} AS timeline, id_offset,
 EXISTS (SELECT FROM ringward.deletions_of_tenants WHERE tenant = $1 AND NOT pg_visible_in_snapshot(id, $2))
 """
-_CHANGED = f"({ALL_CHANGES}) AS changed (text_0, text_1, text_2, kind, id, relation, created, expired)"
+_CHANGED = f"({GAP_CHANGES}) AS changed (text_0, text_1, text_2, kind, id, relation, created, expired)"
 
-# Parameters: those of ALL_CHANGES, $4 the most rows, $5 the most bytes, $6 the entity types or null. No index orders
+# Parameters: those of GAP, $4 the most rows, $5 the most bytes, $6 the entity types or null. No index orders
 # the rows of a transaction, so one statement returns them all. Finding them is quick, and joining them into pages is
-# not, so that begins only if they are few enough.
+# not, so that begins only if they are few enough. Not even that is needed if a transaction has recorded too many.
 _CHANGED_PAGES = f"""
-WITH found AS MATERIALIZED (
-    SELECT * FROM {_CHANGED} WHERE $6::text[] IS NULL OR text_0 = ANY ($6) LIMIT (SELECT $4::bigint + 1)
+WITH {GAP}, recorded AS MATERIALIZED (
+    SELECT EXISTS (
+        SELECT FROM gap, jsonb_each_text(changed_types) WHERE $6::text[] IS NULL OR key = ANY ($6)
+        GROUP BY id HAVING sum(value::bigint) > $4::bigint
+    ) AS has_too_many_rows
+), found AS MATERIALIZED (
+    SELECT * FROM {_CHANGED.format("NOT (TABLE recorded)")}
+    WHERE $6::text[] IS NULL OR text_0 = ANY ($6) LIMIT (SELECT $4::bigint + 1)
 ), size AS MATERIALIZED (
-    SELECT count(*) > $4::bigint AS has_too_many_rows FROM found
+    SELECT (TABLE recorded) OR count(*) > $4::bigint AS has_too_many_rows FROM found
 ), pages AS MATERIALIZED (
     SELECT {_joined(f"text_{place}" for place in range(6))},
         string_agg(xid8send(created), '') AS created, string_agg(xid8send(expired), '') AS expired
@@ -83,10 +89,13 @@ WITH found AS MATERIALIZED (
 SELECT proof.*, pages.* FROM proof LEFT JOIN pages ON NOT is_too_many
 """  # noqa: S608 - names are constants
 
-# Parameters: those of ALL_CHANGES, $4 the most rows.
+# Parameters: those of GAP, $4 the most rows. Checks wait for this, so large transactions have counted their own rows.
 _CHANGED_TYPES = f"""
-SELECT {_PROOF}, counted.* FROM {HORIZON} LEFT JOIN (
-    SELECT text_0, count(*) FROM (SELECT text_0 FROM {_CHANGED} LIMIT (SELECT $4::bigint + 1)) AS found GROUP BY 1
+WITH {GAP} SELECT {_PROOF}, counted.* FROM {HORIZON} LEFT JOIN (
+    SELECT text_0, sum(count)::bigint FROM (
+        (SELECT text_0, 1 AS count FROM {_CHANGED.format("changed_types IS NULL")} LIMIT (SELECT $4::bigint + 1))
+        UNION ALL SELECT key, value::int FROM gap, jsonb_each_text(changed_types)
+    ) AS found GROUP BY 1
 ) AS counted ON true
 """  # noqa: S608 - names are constants
 

@@ -17,7 +17,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.storage.base import RequiredSchema
 from ringward.storage.postgres.admin.readiness import ensure_counter
 from ringward.storage.postgres.horizon import HORIZON
-from ringward.storage.postgres.snapshots import raised, snapshot_of, snapshot_with, trimmed
+from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, snapshot_with, trimmed
 from ringward.storage.postgres.write.changes import COUNT_DELETED, ChangeStatement
 
 _RECORD = """
@@ -37,6 +37,21 @@ FROM state LEFT JOIN recorded ON true
 _IS_LATEST = "${} = (SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1)"
 _EXISTS = "EXISTS (SELECT FROM ringward.schemas WHERE tenant = $1 AND version = ${})"
 _RECORD_HISTORY_NOW = "SET CONSTRAINTS ALL IMMEDIATE"  # runs the history's deferred trigger
+# The conditions are those of ``read/head_query.py``, which keep the planner to the indexes by transaction.
+_OWN_ROWS = " UNION ALL ".join(
+    f"SELECT entity_type FROM ringward.{table} WHERE {condition}"  # noqa: S608 - names are constants
+    for table in ("tuples", "attributes")
+    for condition in (
+        "created = own.id AND created BETWEEN own.id AND own.id",
+        f"expired = own.id AND expired BETWEEN own.id AND own.id AND expired < '{LIVE}' AND created <> own.id",
+    )
+)
+_RECORD_TYPES = f"""
+UPDATE ringward.transactions AS own SET changed_types = (
+    SELECT jsonb_object_agg(entity_type, count)
+    FROM (SELECT entity_type, count(*) FROM ({_OWN_ROWS}) AS changed GROUP BY 1) AS counted
+) WHERE tenant = $1 AND id = $2
+"""  # noqa: S608 - names are constants
 _DATE_AGAIN = """
 UPDATE ringward.transactions SET created_at = clock_timestamp() WHERE tenant = $1 AND id = $2 RETURNING created_at
 """
@@ -97,8 +112,11 @@ async def finish_long(connection: asyncpg.Connection, record: TransactionRecord)
 
     This copies its changes to the history now, since COMMIT has a time limit and cannot be cancelled. It then dates the
     transaction again, or questions about the past would see its changes from its start on, unlike the checks back then.
+
+    It also records which entity types have changed, so the transaction must change no row afterwards.
     """
     await connection.execute(_RECORD_HISTORY_NOW)
+    await connection.execute(_RECORD_TYPES, record.tenant, record.id)
     return record._replace(created_at=await connection.fetchval(_DATE_AGAIN, record.tenant, record.id))
 
 

@@ -36,6 +36,7 @@ STEPS = (
     "0010_resets.py",
     "0011_schema_writes.py",
     "0012_read_lease.py",
+    "0013_changed_types.py",
 )
 FIRST, LAST = STEPS[0], STEPS[-1]
 
