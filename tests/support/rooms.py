@@ -13,9 +13,3 @@ class FixedRoom(Room):
 
     def __init__(self):
         super().__init__(clock=asyncio.get_running_loop().time)
-
-
-def keep_rooms_busy(patch):
-    """Have all nodes in this process act as if their checks were waiting."""
-    patch.setattr(Room, "has_checks", True)
-    patch.setattr(Room, "share", MIN_SHARE)

@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from ringward.api.limits.admission import AdmissionControl
-from tests.api.cycles.garbage import no_cycles
 from tests.api.fake_pipeline import DEADLINE, EXHAUSTED, INVALID, OK, Counter, FakePipeline, ask, check, serving
 from tests.api.fake_tokens import Tokens, frozen_limit
+from tests.api.garbage import no_cycles
 from tests.support import http2
 from tests.support.eventually import wait_until
 from tests.support.http2 import Wire

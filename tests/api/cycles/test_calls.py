@@ -18,7 +18,7 @@ from ringward.node.node import open_node
 from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings, GrpcTransport
 from ringward.proto.ringward.v1.past_pb2 import PastRequest
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.api.cycles.garbage import no_cycles
+from tests.api.garbage import no_cycles
 from tests.support.cases import cases
 from tests.support.every_call import CALLS, any_caller
 from tests.support.extended import if_extended

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from ringward.cluster.invoker.results import NoAnswer
-from tests.api.cycles.garbage import no_cycles
+from tests.api.garbage import no_cycles
 from tests.support.eventually import eventually
 from tests.support.peers import FakeOwn, ask, asking, serving_by_proxy
 
