@@ -49,7 +49,7 @@ _MIN_ROW_BYTES = 25
 _USUAL_ROW_BYTES = 150
 _ATTEMPTS = 20  # to read a gap, before the index gives up on it
 _RETRY_S = 0.5
-_PAGES_PER_TURN = 3  # noted within a slice
+_PAGES_PER_TURN = 6  # noted in under a millisecond
 _UNREADABLE = "a large change could not be read into memory"
 
 _Pages = Sequence[VersionPage]

@@ -29,6 +29,7 @@ from ringward.storage.versions import TypeRange, VersionReader
 _MIN_PAGE_ROWS = 1_000
 _MAX_PAGE_ROWS = 20_000
 _PAGES_PER_SCAN = 250  # so that a page takes a small share of the memory
+_MAX_WAITING_PAGES = 100
 
 
 class PartBuilder:
@@ -146,14 +147,16 @@ class PartBuilder:
             packed.build_bytes = None
 
     def _paced_merge(self, loaded: LoadedTenant, old: PackedIndex, journal: Journal) -> AbstractContextManager[None]:
-        """Return a context in which a merge pauses until the changes have doubled, or take half of the free memory."""
-
-        def changed_bytes() -> int:
-            return old.changed_bytes + journal.page_bytes
-
+        """Return a context in which a merge pauses, as long as the changes that arrive meanwhile allow it."""
+        first_bytes = old.changed_bytes + journal.page_bytes
         free_bytes = self._budget.room_bytes(loaded.head.name, 0)
-        max_bytes = changed_bytes() + min(changed_bytes(), free_bytes // 2)
-        return self._pacing.merge(is_overdue=lambda: changed_bytes() > max_bytes)
+        max_bytes = first_bytes + min(first_bytes, free_bytes // 2)
+
+        def is_overdue() -> bool:
+            # Pending pages wait for the new index, and until then checks read what they touch from the store.
+            return len(journal.pending) > _MAX_WAITING_PAGES or old.changed_bytes + journal.page_bytes > max_bytes
+
+        return self._pacing.merge(is_overdue)
 
     def _reserve(self, loaded: LoadedTenant, packed: Part, size_bytes: int) -> bool:
         """Increase the memory reserved for building an index; False if there is no room, or the part was dropped."""
