@@ -73,6 +73,14 @@ INSERT INTO ringward.transactions (tenant) VALUES ('{TENANT}');
 COMMIT;
 """
 
+# Wraps an INSERT, and records its entity types, as a node does for a large write.
+_WITH_TYPES = """
+WITH added AS ({} RETURNING entity_type)
+UPDATE ringward.transactions SET changed_types = (
+    SELECT jsonb_object_agg(entity_type, count) FROM (SELECT entity_type, count(*) FROM added GROUP BY 1) AS counted
+) WHERE id = (SELECT pg_current_xact_id())
+"""
+
 _ADD_TENANT = f"""
 SET session_replication_role = replica;
 BEGIN;
@@ -139,7 +147,7 @@ class LargeDatabase:
         copy, first = divmod(offset, self.data.drive.size)
         statement = f"""INSERT INTO ringward.tuples (tenant, {_COLUMNS}) SELECT '{TENANT}', {_VALUES}
             FROM drive, CAST({-1 - copy} AS int) AS copy WHERE place >= {first} AND place < {first + rows}"""
-        await _run(self.server, _CHANGE.format(statement))
+        await _run(self.server, _CHANGE.format(_WITH_TYPES.format(statement)))
 
     async def add_viewer(self, user: str, *, rows: int) -> None:
         """Let a new user view documents of all copies, in one transaction."""
