@@ -115,3 +115,24 @@ async def test_hot_statements_read_few_blocks(server, statistics):
             await use(store, node, tenant, times=4)
             await read_at_a_time(store, tenant)
             assert [tuple(row) for row in await admin.fetch(_COSTLY)] == [], tenant
+
+
+async def test_the_types_of_a_large_change_are_found_without_reading_other_rows(server):
+    server.execute("CREATE DATABASE large")
+    await asyncio.to_thread(migrate, server.uri("large"))
+    async with AsyncExitStack() as stack:
+        admin = await asyncpg.connect(server.uri("large"))
+        store = await PostgresStorage.open(PostgresSettings(server.uri("large"), max_connections=2))
+        for opened in (admin, store):
+            stack.push_async_callback(opened.close)
+        await admin.execute(f"CREATE EXTENSION pg_stat_statements; {_FILL}; ANALYZE; SELECT pg_stat_statements_reset()")
+        rows = [f"doc:{number}#viewer@user:ann" for number in range(12_000)]
+        await write(store, *rows[:1001])
+        assert [query for _, query in await admin.fetch(_COSTLY) if "changed_types" in query] == []
+        since = await head_of(store, "t1")
+        await write(store, *rows[2000:])
+        gap = Gap(since, (await store.read_head(None, {})).head)
+        await admin.execute("SELECT pg_stat_statements_reset()")
+        assert await store.read_changes("t1", gap, max_rows=9_999, max_bytes=10**9) is None
+        assert await store.count_changes("t1", gap, max_rows=10_000) == {"doc": 10_000}
+        assert await admin.fetch(_COSTLY) == []

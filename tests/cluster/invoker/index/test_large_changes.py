@@ -1,15 +1,16 @@
 """Tenants are packed and merged in the background, and follow large changes and restarts without being loaded again."""
 
 import asyncio
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, nullcontext
 from threading import current_thread
 
 import pytest
 from structlog.testing import capture_logs
 
 from ringward.cluster.invoker import evaluator
-from ringward.cluster.invoker.index import gaps, journal
+from ringward.cluster.invoker.index import building, gaps, journal, part_builder
 from ringward.cluster.invoker.index.indexes import IDLE_S
+from ringward.cluster.invoker.index.pacing import LoadPacing
 from ringward.cluster.invoker.index.packed import packer
 from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.cluster.task_group import kept_running
@@ -290,3 +291,21 @@ async def test_scans_and_the_packing_thread_ask_for_room(storage, pipeline, monk
     await write(storage, *viewers(140, "new"))
     await pipeline.load()
     assert (pipeline.indexes.merges, threads) == (1, {"index-packer"})
+
+
+async def test_a_merge_stops_pausing_when_changes_wait_for_it(storage, pipeline, monkeypatch):
+    merges = asyncio.Queue()
+    monkeypatch.setattr(part_builder, "_MAX_WAITING_PAGES", 1)
+    monkeypatch.setattr(building, "merged", lambda *_, **__: asyncio.Future())
+    monkeypatch.setattr(LoadPacing, "merge", lambda _, is_overdue: nullcontext(merges.put_nowait(is_overdue)))
+    await write(storage, *viewers(300))
+    await pipeline.load()
+    async with kept_running(pipeline.indexes.run):
+        for prefix in "ab":
+            await write(storage, *viewers(70, prefix))
+            await pipeline.resolve()
+        is_overdue = await merges.get()
+        assert not is_overdue()
+        await write(storage, *viewers(140, "new"))
+        await pipeline.resolve()
+        assert is_overdue()
