@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringward.model import room as room_module
+from ringward.model.current_call import waiting_for
 from ringward.model.room import FIRST_SHARE, MIN_SHARE, Room, pace_thread, paced_step
 from tests.support.leaping_loop import leaping
 from tests.support.rooms import FixedRoom
@@ -120,5 +121,19 @@ def test_a_thread_pauses_for_its_cpu_time_less_what_it_has_waited(monkeypatch):
             loop.leap(0.03)
             pace_thread()
         assert room.paused_s == pytest.approx(0.05)
+
+    leaping(story())
+
+
+def test_the_time_in_which_a_step_lets_checks_run_counts_as_a_pause(monkeypatch):
+    async def story():
+        room = FixedRoom()
+        monkeypatch.setattr("ringward.model.current_call.perf_counter", room.now)
+        with room.job():
+            async with paced_step():
+                await asyncio.sleep(0.01)
+                with waiting_for("queue"):
+                    await asyncio.sleep(0.04)
+        assert room.now() == pytest.approx(0.08)
 
     leaping(story())

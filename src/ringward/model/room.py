@@ -22,6 +22,8 @@ from math import inf
 from threading import local
 from typing import NamedTuple
 
+from ringward.model.current_call import CurrentCall, current_call, set_call
+
 TARGET_WAIT_S = 0.01
 """A check that waits longer, apart from the distance to the database, lowers the share."""
 
@@ -117,9 +119,13 @@ class Room:
             timeout: A time limit of the job, which is extended by its pauses on the event loop.
         """
         token = _job.set(_PacedJob(self, min_share, timeout))
+        # Waits are recorded only for a call, and ``idle_s`` needs those of the job.
+        outer_call = current_call()
+        set_call(CurrentCall(None, None))
         try:
             yield
         finally:
+            set_call(outer_call)
             _job.reset(token)
 
     def _next_share(self, now: float) -> float:
@@ -145,11 +151,20 @@ async def paced_step() -> AsyncIterator[None]:
         yield
         return
     began_at = job.room.now()
+    idle_before_s = idle_s()
     yield
-    for pause_s in job.room.pauses_s(job.room.now() - began_at, began_at=began_at, min_share=job.min_share):
+    worked_s = job.room.now() - began_at - (idle_s() - idle_before_s)
+    for pause_s in job.room.pauses_s(worked_s, began_at=began_at, min_share=job.min_share):
         if job.timeout is not None:
             _extend(job.timeout, pause_s)
         await asyncio.sleep(pause_s)
+
+
+def idle_s() -> float:
+    """Return how long the current call or job has waited while neither the node nor the database worked for it."""
+    call = current_call()
+    waits_s = call.waits_s() if call else {}
+    return waits_s.get("queue", 0.0) + waits_s.get("lock", 0.0)
 
 
 def pace_thread() -> None:

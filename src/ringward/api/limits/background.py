@@ -22,8 +22,8 @@ from google.protobuf.message import Message
 
 from ringward.api.headers import is_background, note_batch_size
 from ringward.api.settings import LimitSettings
-from ringward.model.current_call import current_call, time_left_s, waiting_for
-from ringward.model.room import Room
+from ringward.model.current_call import time_left_s, waiting_for
+from ringward.model.room import Room, idle_s
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
 from ringward.storage.versions import MAX_CHANGED_ROWS
 
@@ -97,12 +97,12 @@ class BackgroundCalls:
     async def _run_turn(self, handler: _Handler, request: Any, *, items: int) -> Message:
         turn = _BackgroundTurn(self._turns)
         began_at = self._room.now()
-        idle_before_s = _idle_s()
+        idle_before_s = idle_s()
         try:
             return await handler(request)
         finally:
             took_s = self._room.now() - began_at
-            worked_s = max(0.0, took_s - (_idle_s() - idle_before_s))
+            worked_s = max(0.0, took_s - (idle_s() - idle_before_s))
             min_share = 0.0
             if items:
                 self._write_s += (min(took_s, MAX_TURN_S) - self._write_s) / _AVERAGED_WRITES
@@ -141,13 +141,6 @@ def _max_wait_s(request: object) -> float:
     if isinstance(request, ApplyRequest) and request.HasField("not_after"):
         left_s = min(left_s, request.not_after.seconds + request.not_after.nanos / 1e9 - time.time())
     return min(MAX_WAIT_S, left_s / 4)
-
-
-def _idle_s() -> float:
-    """Return how long the current call has waited while neither the node nor the database worked for it."""
-    call = current_call()
-    waits_s = call.waits_s() if call else {}
-    return waits_s.get("queue", 0.0) + waits_s.get("lock", 0.0)
 
 
 def _count_items(request: Message) -> int:
