@@ -28,6 +28,7 @@ May this subject do this to that entity? Write a schema, write relationships, an
 - A client that will not wait says so with the header `Grpc-Timeout`, as in `Grpc-Timeout: 500m` for 500 milliseconds.
 - Answers are exact. With the header `Ringward-Max-Staleness: 5` they may be 5 seconds old; `Ringward-Staleness` tells
   their age.
+- With `Ringward-Background: true`, bulk writes and reads give way to checks; `Ringward-Batch-Size` suggests a size.
 - The same services are served over gRPC, as package `base.v1`; Ringward's additions as `ringward.v1`."""
 
 _JSON = "application/json"

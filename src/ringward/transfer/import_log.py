@@ -168,6 +168,7 @@ class SavedRequestId:
         version: The version of the source. An id that was saved for another version is discarded.
         tenant: The tenant that gets the rows; empty if there are several.
         schema_times: That tenant's schema versions and their times, if known. One version is saved with the id.
+        route: The absolute path of the file or folder, and the address of the node, for ``unfinished_addresses``.
 
     Attributes:
         is_kept: Whether ``choose`` has returned the id of an earlier run.
@@ -180,7 +181,9 @@ class SavedRequestId:
         *,
         tenant: str = "",
         schema_times: Mapping[str, datetime] | None = None,
+        route: Sequence[object] = (),
     ) -> None:
+        self._route = route
         self.is_kept = False
         self._tenant = tenant
         self._schema_times = schema_times or {}
@@ -204,7 +207,7 @@ class SavedRequestId:
         self.is_kept = bool(earlier_id)
         if not earlier_id:
             target = {"tenant": self._tenant, "schema_version": max(self._schema_times, default="")}
-            save_state(self._file, {"request_id": new_id, **target, "version": self._version})
+            save_state(self._file, {"request_id": new_id, **target, "route": self._route, "version": self._version})
         return earlier_id or new_id
 
     def finish(self) -> None:
@@ -218,6 +221,17 @@ class SavedRequestId:
             if saved["version"] == self._version:
                 return str(saved[key])
         return ""
+
+
+def unfinished_addresses(place: str) -> set[str]:
+    """Return the addresses through which a file or folder has an unfinished import."""
+    addresses = set()
+    for file in _state_folder().glob("*.id"):
+        with suppress(OSError, ValueError, KeyError, TypeError):
+            saved_place, address = parse_json(file.read_text("utf-8"))["route"]
+            if saved_place == place:
+                addresses.add(str(address))
+    return addresses
 
 
 def forget_import(request_id: str, tenant: str) -> None:

@@ -32,7 +32,7 @@ class ResumableImport:
     The constructor loads that of an unfinished earlier run, unless ``from_start``. It raises as ``verify``.
 
     Args:
-        subject: As for ``ImportLog``, and so are ``version`` and ``rejected``.
+        subject: As for ``ImportLog``, and so are ``version`` and ``rejected``. It begins with the path and the address.
         definitions: Those that this run has written or relies on.
 
     Attributes:
@@ -50,7 +50,9 @@ class ResumableImport:
         from_start: bool,
     ) -> None:
         schema_times = {each.version: parse_time(each.created_at) for each in listed_schemas(node)}
-        self._saved_id = SavedRequestId(subject, version, tenant=node.tenant, schema_times=schema_times)
+        self._saved_id = SavedRequestId(
+            subject, version, tenant=node.tenant, schema_times=schema_times, route=subject[:2]
+        )
         if not from_start and self._saved_id.was_tenant_deleted():
             _log.info("the import begins anew, since the tenant was deleted after its last run, or has lost its schema")
             from_start = True
@@ -156,7 +158,9 @@ class ResumableImport:
                 " --from-start. Rows after that position are written again, even if they were revoked meanwhile"
             )
         elif self._saved_id.is_kept:
-            _log.warning("rows whose write was lost or got no answer are sent again, even if they were revoked since")
+            _log.warning(
+                "any rows whose write was lost or got no answer are sent again, even if they were revoked since"
+            )
 
 
 class FinishedImports:

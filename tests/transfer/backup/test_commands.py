@@ -234,3 +234,24 @@ def test_the_previous_release_is_a_source_and_a_target(source: NodeClient, targe
         assert "cannot restore its creation time" in warnings
         command(old, "import", folder / "acme.jsonl")
         assert (rows_of(old), len(read_versions(old))) == (ROWS, 2)
+
+
+def test_an_import_warns_if_it_was_begun_through_another_address(
+    run: Run, target: NodeClient, export: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    elsewhere = (
+        "import",
+        str(export),
+        "--tenant",
+        target.tenant,
+        "--address",
+        f"localhost:{target.address.split(':')[-1]}",
+    )
+    warning = f"unfinished import through {target.address}"
+    with monkeypatch.context() as patch:
+        patch.setattr("ringward.transfer.resuming.ResumableImport.finish", lambda _: None)
+        command(target, "import", export)
+    assert warning in run(*elsewhere).stderr
+    assert warning not in run(*elsewhere, "--from-start").stderr
+    assert warning not in command(target, "import", export).stderr
+    assert warning not in run(*elsewhere).stderr

@@ -43,7 +43,7 @@ from ringward.transfer.file_source import FileSource
 from ringward.transfer.files.columns import KindOf
 from ringward.transfer.files.reading import FileOptions, RowFilter
 from ringward.transfer.files.time_columns import parse_date_format, parse_zone
-from ringward.transfer.import_log import SavedRequestId
+from ringward.transfer.import_log import SavedRequestId, unfinished_addresses
 from ringward.transfer.importing import import_rows
 from ringward.transfer.ledger import WrittenDefinitions
 from ringward.transfer.opening import open_source
@@ -173,8 +173,19 @@ def import_file(
         return
     if names := [name for name in ("follow", "reconcile") if given[name]]:
         raise click.UsageError(f"--{names[0]} is for the database of a Permify")
+    if not from_start and place != STANDARD_INPUT:
+        _warn_of_other_addresses(node, place)
     run = _import_folder if Path(place).is_dir() else _import_single_file
     run(node, place, rejected=rejected, calls=calls, pace=pace, from_start=from_start, dry_run=dry_run, **given)
+
+
+def _warn_of_other_addresses(node: NodeClient, place: str) -> None:
+    # Only the user knows whether both lead to one database, since even a copy of it has the same mark.
+    for address in sorted(unfinished_addresses(_absolute_place(place)) - {node.address}):
+        warn(
+            f"{place} has an unfinished import through {address}, which only that address resumes. If both addresses"
+            " lead to the same tenant, this run writes those rows again, even if they were revoked since"
+        )
 
 
 def _import_single_file(node: NodeClient, place: str, **given: Any) -> None:
@@ -201,7 +212,8 @@ def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
     except UnusableFile as error:
         give_up(*error.problems, code=FAILED)
     # A resumed run passes over the finished tenants too, so ids and progress are kept until all are finished.
-    saved_id = SavedRequestId((_absolute_place(place), node.address, list(folder.files), given["dry_run"]), version)
+    route = (_absolute_place(place), node.address)
+    saved_id = SavedRequestId((*route, list(folder.files), given["dry_run"]), version, route=route)
     node = node.with_request_id(saved_id.choose(node.access.request_id, from_start=given["from_start"]))
     codes: dict[str, int] = {}
     finished = FinishedImports(given["pace"])
