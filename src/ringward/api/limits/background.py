@@ -33,7 +33,7 @@ MAX_WAIT_S = 5.0
 MAX_TURN_S = 1.0
 """A call that takes longer loses its turn: it may wait for a lock, which must not stop the jobs of other tenants."""
 
-MIN_ITEMS_PER_S = 1_500
+MIN_ITEMS_PER_S = 1_000
 """Writes keep this rate if they can. The share alone does not ensure a twentieth, since small writes cost more."""
 
 _MAX_BATCH_SIZE = 1_000
