@@ -116,10 +116,15 @@ def is_background() -> bool:
     text = call.headers.header(BACKGROUND) if call and call.headers else None
     if text is None:
         return False
-    text = text.strip().lower()
-    if text not in ("true", "false"):
-        warn_ignored("", "the value of the header", "send true to let the call give way to checks", name=BACKGROUND)
-    return text == "true"
+    return _is_true(text, name=BACKGROUND, hint="send true to let the call give way to checks")
+
+
+def _is_true(text: str, *, name: str, hint: str) -> bool:
+    """Return whether a header says true, and warn if it says neither true nor false."""
+    value = text.strip().lower()
+    if value not in ("true", "false"):
+        warn_ignored("", "the value of the header", hint, name=name)
+    return value == "true"
 
 
 def note_batch_size(items: int) -> None:
@@ -166,11 +171,8 @@ def asks_for_reason(call: CallHead) -> bool:
     """Return whether a call asks for the reason of its answer."""
     if not (text := call.header(REASON)):
         return False
-    text = text.strip().lower()
-    if text not in ("true", "false"):
-        hint = f"send true to learn what decided a check; the reason for a write belongs in {CHANGE_REASON}"
-        warn_ignored("", "the value of the header", hint, name=REASON)
-    return text == "true"
+    hint = f"send true to learn what decided a check; the reason for a write belongs in {CHANGE_REASON}"
+    return _is_true(text, name=REASON, hint=hint)
 
 
 def want_reason(call: CallHead) -> None:

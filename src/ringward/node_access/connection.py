@@ -16,7 +16,7 @@ from google.protobuf.message import Message
 from grpc_health.v1 import health_pb2
 
 from ringward.model.backoff import Backoff
-from ringward.node_access.pace import BACKGROUND_MARK, JobPace
+from ringward.node_access.pace import JobPace
 from ringward.sdk.connection import (
     DEFAULT_ADDRESS,
     DEFAULT_TENANT,
@@ -235,8 +235,9 @@ class NodeClient(_WaitingConnection):
         return client
 
     def _metadata_of(self, call: Call, token: str) -> Metadata:
-        metadata = super()._metadata_of(call, token)
-        return (*metadata, BACKGROUND_MARK) if self._pace.is_marked else metadata
+        if self._pace.is_marked:
+            call = call._replace(is_background=True)
+        return super()._metadata_of(call, token)
 
     def _wants_headers(self, call: Call) -> bool:  # noqa: ARG002 - any answer may be stale
         return True

@@ -18,8 +18,6 @@ from ringward.sdk.errors import CallFailed
 
 _log = logging.getLogger(__name__)
 
-BACKGROUND_MARK = ("ringward-background", "true")
-
 SMALL_BATCH = 100
 """The most items of a write that other nodes learn from one head read."""
 
