@@ -153,8 +153,13 @@ class PartBuilder:
         max_bytes = first_bytes + min(first_bytes, free_bytes // 2)
 
         def is_overdue() -> bool:
+            try:
+                changed_bytes = old.changed_bytes + journal.page_bytes
+            except AttributeError:
+                # The part was dropped, and another thread has freed its rows. Pauses would only hold memory longer.
+                return True
             # Pending pages wait for the new index, and until then checks read what they touch from the store.
-            return len(journal.pending) > _MAX_WAITING_PAGES or old.changed_bytes + journal.page_bytes > max_bytes
+            return len(journal.pending) > _MAX_WAITING_PAGES or changed_bytes > max_bytes
 
         return self._pacing.merge(is_overdue)
 

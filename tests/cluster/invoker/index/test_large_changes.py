@@ -293,19 +293,23 @@ async def test_scans_and_the_packing_thread_ask_for_room(storage, pipeline, monk
     assert (pipeline.indexes.merges, threads) == (1, {"index-packer"})
 
 
-async def test_a_merge_stops_pausing_when_changes_wait_for_it(storage, pipeline, monkeypatch):
+@pytest.mark.parametrize("event", ["changes wait", "the part is freed"])
+async def test_a_merge_stops_pausing(storage, pipeline, monkeypatch, event):
     merges = asyncio.Queue()
     monkeypatch.setattr(part_builder, "_MAX_WAITING_PAGES", 1)
     monkeypatch.setattr(building, "merged", lambda *_, **__: asyncio.Future())
     monkeypatch.setattr(LoadPacing, "merge", lambda _, is_overdue: nullcontext(merges.put_nowait(is_overdue)))
     await write(storage, *viewers(300))
-    await pipeline.load()
+    loaded = await pipeline.load()
     async with kept_running(pipeline.indexes.run):
         for prefix in "ab":
             await write(storage, *viewers(70, prefix))
             await pipeline.resolve()
         is_overdue = await merges.get()
         assert not is_overdue()
-        await write(storage, *viewers(140, "new"))
-        await pipeline.resolve()
+        if event == "changes wait":
+            await write(storage, *viewers(140, "new"))
+            await pipeline.resolve()
+        else:
+            del loaded.part_of("doc").index.rows  # as ``Chores.free`` does
         assert is_overdue()
