@@ -7,6 +7,7 @@ does I/O or reads a clock.
     verdict.py          judges the cluster; has the findings about nodes, their load and what is unknown
     call_findings.py    the findings about failed, refused and invalid calls
     lease_findings.py   the findings about the read lease
+    member_findings.py  the findings about missing nodes
     wording.py          lists of nodes, shares and durations as text
 
 Start at description.py.

@@ -11,7 +11,8 @@ from ringward.api.health import NodeStatus
 from ringward.node import activity
 from ringward.node.overview.call_findings import call_findings
 from ringward.node.overview.lease_findings import lease_findings
-from ringward.node.overview.wording import duration, names_of
+from ringward.node.overview.member_findings import member_findings
+from ringward.node.overview.wording import about, duration, names_of
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding, ClusterNode, ClusterVerdict, NodeLoad
 from ringward.telemetry.call_outcomes import HANGING_COMMITS, SLOW_S
 
@@ -30,7 +31,7 @@ def verdict_of(nodes: Sequence[ClusterNode], *, with_causes: bool) -> ClusterVer
     """
     reporting = [node for node in nodes if node.state not in ("unreachable", "refused")]
     findings = [
-        *_of_missing_nodes(nodes),
+        *member_findings(nodes),
         *_of_health(reporting),
         *_of_commits(reporting),
         *call_findings(nodes),
@@ -46,33 +47,6 @@ def verdict_of(nodes: Sequence[ClusterNode], *, with_causes: bool) -> ClusterVer
     return ClusterVerdict(state="healthy" if worst == "note" else worst, findings=findings)
 
 
-def _about(
-    nodes: Sequence[ClusterNode], *, severity: str, kind: str, text: str, advice: str = ""
-) -> Iterator[ClusterFinding]:
-    """Yield one finding for all the nodes to which it applies, if there are any."""
-    if addresses := [node.address for node in nodes]:
-        sentence = f"{names_of(addresses)}: {text}."
-        cause = nodes[0].problem
-        yield ClusterFinding(severity=severity, kind=kind, text=sentence, cause=cause, advice=advice, nodes=addresses)
-
-
-def _of_missing_nodes(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
-    yield from _about(
-        [node for node in nodes if node.state == "unreachable"],
-        severity="failing",
-        kind="node_unreachable",
-        text="the node is unreachable, so its own clients may get no answers",
-        advice="See whether it runs, and whether the other nodes can reach its peer port.",
-    )
-    yield from _about(
-        [node for node in nodes if node.state == "refused"],
-        severity="failing",
-        kind="node_refused",
-        text="the node is kept out of the ring, but may still serve its own clients",
-        advice="Compare its database, cluster key and release with those of the other nodes.",
-    )
-
-
 def _of_health(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
     by_status: dict[str, list[ClusterNode]] = {}
     by_warning: dict[str, list[ClusterNode]] = {}
@@ -85,13 +59,13 @@ def _of_health(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
     for status, found in by_status.items():
         if status.startswith("the store"):
             advice = "Look at the database. The node's log has the reason."
-            yield from _about(found, severity="failing", kind="store_failing", text=status, advice=advice)
+            yield from about(found, severity="failing", kind="store_failing", text=status, advice=advice)
         else:
             text = f"the node is {status}"
             advice = "This is normal during a rollout."
-            yield from _about(found, severity="degraded", kind="node_not_serving", text=text, advice=advice)
+            yield from about(found, severity="degraded", kind="node_not_serving", text=text, advice=advice)
     for warning, found in by_warning.items():
-        yield from _about(found, severity="degraded", kind="node_warning", text=warning)
+        yield from about(found, severity="degraded", kind="node_warning", text=warning)
 
 
 def _of_commits(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
@@ -107,28 +81,28 @@ def _of_commits(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
 
 
 def _of_load(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
-    yield from _about(
+    yield from about(
         [node for node in nodes if _is_slow(node.load)],
         severity="degraded",
         kind="checks_slow",
         text="more than one check or lookup in a hundred takes over a second",
         advice="Look at the database, and at the slow calls in the node's log.",
     )
-    yield from _about(
+    yield from about(
         [node for node in nodes if _is_cpu_high(node.load)],
         severity="degraded",
         kind="cpu_high",
         text="CPU is near a full core, which is about all that a node can use",
         advice="See which tenants are busiest, or add nodes.",
     )
-    yield from _about(
+    yield from about(
         [node for node in nodes if _is_memory_high(node.load)],
         severity="degraded",
         kind="memory_high",
         text="memory is near its limit",
         advice="Raise the limit, or lower service.permission.index.max_size.",
     )
-    yield from _about(
+    yield from about(
         [node for node in nodes if _has_silent_owner(node.load)],
         severity="degraded",
         kind="owner_silent",
@@ -167,28 +141,28 @@ def _is_memory_high(load: NodeLoad) -> bool:
 def _of_unknowns(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
     with_load = [node for node in nodes if node.load.intervals]
     measured = [node for node in with_load if node.load.bounds_s]
-    yield from _about(
+    yield from about(
         [node for node in nodes if not node.load.intervals],
         severity="unknown",
         kind="load_unknown",
         text="calls and load are unknown, since the node does not report them",
         advice="Upgrade the node.",
     )
-    yield from _about(
+    yield from about(
         [node for node in with_load if not node.load.bounds_s],
         severity="unknown",
         kind="calls_unknown",
         text="calls and errors are unknown, since neither metrics nor the console are on",
         advice="Set metrics.enabled or server.http.console to true.",
     )
-    yield from _about(
+    yield from about(
         [node for node in measured if not node.load.intervals[-1].outcomes],
         severity="unknown",
         kind="writes_unknown",
         text="whether writes succeed is unknown, since releases up to 0.5.0 do not report it",
         advice="Upgrade the node.",
     )
-    yield from _about(
+    yield from about(
         [node for node in with_load if len(node.load.intervals) < activity.STEPS],
         severity="note",
         kind="node_started",

@@ -1,10 +1,22 @@
-"""Formats lists of nodes, shares and durations for the sentences of findings."""
+"""Words findings, and formats the lists of nodes, shares and durations in them."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+
+from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding, ClusterNode
 
 _MAX_NAMED = 3
+
+
+def about(
+    nodes: Sequence[ClusterNode], *, severity: str, kind: str, text: str, advice: str = ""
+) -> Iterator[ClusterFinding]:
+    """Yield one finding for all the nodes to which it applies, if there are any."""
+    if addresses := [node.address for node in nodes]:
+        sentence = f"{names_of(addresses)}: {text}."
+        cause = nodes[0].problem
+        yield ClusterFinding(severity=severity, kind=kind, text=sentence, cause=cause, advice=advice, nodes=addresses)
 
 
 def names_of(addresses: Sequence[str]) -> str:
