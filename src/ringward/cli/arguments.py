@@ -56,17 +56,27 @@ def parse_texts(parse: Callable[[str], _T], texts: Iterable[str]) -> Iterator[_T
         click.UsageError: A text is malformed or has an invalid name or id. For standard input, it names the line.
     """
     for text in texts:
-        place = ""
         try:
-            if text != STANDARD_INPUT:
+            if text == STANDARD_INPUT:
+                yield from parse_lines(parse, LINE_BREAK.split(read_document(text).text), place="standard input")
+            else:
                 yield _valid_item(parse, text)
-                continue
-            for number, line in enumerate(LINE_BREAK.split(read_document(text).text), 1):
-                place = f"standard input:{number}: "
-                if line.strip():
-                    yield _valid_item(parse, line)
         except InvalidRequest as error:
-            raise click.UsageError(f"{place}{error}") from error
+            raise click.UsageError(str(error)) from error
+
+
+def parse_lines(parse: Callable[[str], _T], lines: Iterable[str], *, place: str) -> Iterator[_T]:
+    """Parse each line that is not blank, and yield the items.
+
+    Raises:
+        InvalidRequest: A line is malformed or has an invalid name or id. The message has the place and the line.
+    """
+    for number, line in enumerate(lines, 1):
+        try:
+            if line.strip():
+                yield _valid_item(parse, line)
+        except InvalidRequest as error:
+            raise InvalidRequest(f"{place}:{number}: {error}") from error
 
 
 def _valid_item(parse: Callable[[str], _T], text: str) -> _T:

@@ -42,10 +42,12 @@ class LoggedCheck(NamedTuple):
     Attributes:
         decision: The fields of the record that a replay needs.
         time: When it was answered, as the file writes it.
+        method: The RPC that asked it, such as ``BulkCheck``.
     """
 
     decision: pb.Decision
     time: str = ""
+    method: str = ""
 
 
 class DamagedLine(NamedTuple):
@@ -73,14 +75,14 @@ class RecordReader:
         other_tenants: Some of the tenants whose records were skipped.
     """
 
-    def __init__(self, places: Sequence[str], *, tenant: str, default_tenant: str) -> None:
+    def __init__(self, places: Sequence[str | TextFile], *, tenant: str, default_tenant: str) -> None:
         self.damaged: list[DamagedLine] = []
         self.damaged_count = 0
         self.cut: list[str] = []
         self.other_tenants: set[str] = set()
         self._tenant = tenant
         self._default_tenant = tenant or default_tenant
-        self._files = [TextFile(place) for place in places]
+        self._files = [TextFile(place) if isinstance(place, str) else place for place in places]
         self._finished = 0
 
     def ensure_readable(self) -> None:
@@ -217,7 +219,7 @@ def _record(value: Any, default_tenant: str) -> LoggedCheck:
     used = {name: item for name, item in value.items() if item and name not in ("caller", "cost")}
     check_shape(used, cast("Descriptor", pb.Decision.DESCRIPTOR), "record", is_strict=False)
     try:
-        return LoggedCheck(_decision(given, default_tenant), str(given.get("time", "")))
+        return LoggedCheck(_decision(given, default_tenant), str(given.get("time", "")), str(value.get("method", "")))
     except (TypeError, ValueError, OverflowError, json_format.ParseError) as error:
         raise InvalidRequest(f"is no record: {error}") from error
 
