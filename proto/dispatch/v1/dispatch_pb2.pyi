@@ -434,7 +434,21 @@ class DrainRequest(_message.Message):
     def __init__(self, address: _Optional[str] = ...) -> None: ...
 
 class DrainResponse(_message.Message):
-    __slots__ = ("error",)
+    __slots__ = ("error", "was_unreachable")
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    WAS_UNREACHABLE_FIELD_NUMBER: _ClassVar[int]
     error: Error
-    def __init__(self, error: _Optional[_Union[Error, _Mapping[str, object]]] = ...) -> None: ...
+    was_unreachable: bool
+    def __init__(self, error: _Optional[_Union[Error, _Mapping[str, object]]] = ..., was_unreachable: _Optional[bool] = ...) -> None: ...
+
+class DismissRequest(_message.Message):
+    __slots__ = ("address",)
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    address: str
+    def __init__(self, address: _Optional[str] = ...) -> None: ...
+
+class DismissResponse(_message.Message):
+    __slots__ = ("was_unreachable",)
+    WAS_UNREACHABLE_FIELD_NUMBER: _ClassVar[int]
+    was_unreachable: bool
+    def __init__(self, was_unreachable: _Optional[bool] = ...) -> None: ...

@@ -77,7 +77,7 @@ class TenantCalls(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., calls: _Optional[int] = ..., errors: _Optional[int] = ..., time_s: _Optional[float] = ...) -> None: ...
 
 class ClusterNode(_message.Message):
-    __slots__ = ("address", "zone", "release", "share", "state", "problem", "load")
+    __slots__ = ("address", "zone", "release", "share", "state", "problem", "load", "absence")
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
@@ -85,6 +85,7 @@ class ClusterNode(_message.Message):
     STATE_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
+    ABSENCE_FIELD_NUMBER: _ClassVar[int]
     address: str
     zone: str
     release: str
@@ -92,10 +93,11 @@ class ClusterNode(_message.Message):
     state: str
     problem: str
     load: NodeLoad
-    def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., release: _Optional[str] = ..., share: _Optional[float] = ..., state: _Optional[str] = ..., problem: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping[str, object]]] = ...) -> None: ...
+    absence: str
+    def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., release: _Optional[str] = ..., share: _Optional[float] = ..., state: _Optional[str] = ..., problem: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping[str, object]]] = ..., absence: _Optional[str] = ...) -> None: ...
 
 class NodeLoad(_message.Message):
-    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes", "intervals", "memory_limit_bytes", "index_bytes", "busiest_tenants", "latest_calls", "warning", "unacknowledged_commits", "lease")
+    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes", "intervals", "memory_limit_bytes", "index_bytes", "busiest_tenants", "latest_calls", "warning", "unacknowledged_commits", "lease", "own_findings")
     HEALTH_FIELD_NUMBER: _ClassVar[int]
     UPTIME_S_FIELD_NUMBER: _ClassVar[int]
     BOUNDS_S_FIELD_NUMBER: _ClassVar[int]
@@ -116,6 +118,7 @@ class NodeLoad(_message.Message):
     WARNING_FIELD_NUMBER: _ClassVar[int]
     UNACKNOWLEDGED_COMMITS_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
+    OWN_FINDINGS_FIELD_NUMBER: _ClassVar[int]
     health: str
     uptime_s: float
     bounds_s: _containers.RepeatedScalarFieldContainer[float]
@@ -136,7 +139,14 @@ class NodeLoad(_message.Message):
     warning: str
     unacknowledged_commits: int
     lease: NodeLease
-    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ..., intervals: _Optional[_Iterable[_Union[LoadInterval, _Mapping[str, object]]]] = ..., memory_limit_bytes: _Optional[int] = ..., index_bytes: _Optional[int] = ..., busiest_tenants: _Optional[_Union[BusiestTenants, _Mapping[str, object]]] = ..., latest_calls: _Optional[_Iterable[_Union[LatestCall, _Mapping[str, object]]]] = ..., warning: _Optional[str] = ..., unacknowledged_commits: _Optional[int] = ..., lease: _Optional[_Union[NodeLease, _Mapping[str, object]]] = ...) -> None: ...
+    own_findings: OwnFindings
+    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ..., intervals: _Optional[_Iterable[_Union[LoadInterval, _Mapping[str, object]]]] = ..., memory_limit_bytes: _Optional[int] = ..., index_bytes: _Optional[int] = ..., busiest_tenants: _Optional[_Union[BusiestTenants, _Mapping[str, object]]] = ..., latest_calls: _Optional[_Iterable[_Union[LatestCall, _Mapping[str, object]]]] = ..., warning: _Optional[str] = ..., unacknowledged_commits: _Optional[int] = ..., lease: _Optional[_Union[NodeLease, _Mapping[str, object]]] = ..., own_findings: _Optional[_Union[OwnFindings, _Mapping[str, object]]] = ...) -> None: ...
+
+class OwnFindings(_message.Message):
+    __slots__ = ("findings",)
+    FINDINGS_FIELD_NUMBER: _ClassVar[int]
+    findings: _containers.RepeatedCompositeFieldContainer[ClusterFinding]
+    def __init__(self, findings: _Optional[_Iterable[_Union[ClusterFinding, _Mapping[str, object]]]] = ...) -> None: ...
 
 class NodeLease(_message.Message):
     __slots__ = ("stored", "needed_ms")
@@ -159,7 +169,7 @@ class LatestCall(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., outcome: _Optional[str] = ..., age_s: _Optional[float] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class LoadInterval(_message.Message):
-    __slots__ = ("length_s", "calls", "checks", "errors", "refusals", "forwarded", "unanswered", "answered_for_peers", "cache_lookups", "cache_hits", "cpu_s", "memory_bytes", "outcomes", "slow_invalid_calls", "unanswered_rushed", "lease_calls", "lease_waits")
+    __slots__ = ("length_s", "calls", "checks", "errors", "refusals", "forwarded", "unanswered", "answered_for_peers", "cache_lookups", "cache_hits", "cpu_s", "memory_bytes", "outcomes", "slow_invalid_calls", "unanswered_rushed", "lease_calls", "lease_waits", "rejected_writes")
     class ErrorsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -198,6 +208,7 @@ class LoadInterval(_message.Message):
     UNANSWERED_RUSHED_FIELD_NUMBER: _ClassVar[int]
     LEASE_CALLS_FIELD_NUMBER: _ClassVar[int]
     LEASE_WAITS_FIELD_NUMBER: _ClassVar[int]
+    REJECTED_WRITES_FIELD_NUMBER: _ClassVar[int]
     length_s: float
     calls: _containers.RepeatedScalarFieldContainer[int]
     checks: int
@@ -215,7 +226,8 @@ class LoadInterval(_message.Message):
     unanswered_rushed: int
     lease_calls: int
     lease_waits: int
-    def __init__(self, length_s: _Optional[float] = ..., calls: _Optional[_Iterable[int]] = ..., checks: _Optional[int] = ..., errors: _Optional[_Mapping[str, int]] = ..., refusals: _Optional[_Mapping[str, int]] = ..., forwarded: _Optional[int] = ..., unanswered: _Optional[int] = ..., answered_for_peers: _Optional[int] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., cpu_s: _Optional[float] = ..., memory_bytes: _Optional[int] = ..., outcomes: _Optional[_Mapping[str, CallOutcomes]] = ..., slow_invalid_calls: _Optional[int] = ..., unanswered_rushed: _Optional[int] = ..., lease_calls: _Optional[int] = ..., lease_waits: _Optional[int] = ...) -> None: ...
+    rejected_writes: int
+    def __init__(self, length_s: _Optional[float] = ..., calls: _Optional[_Iterable[int]] = ..., checks: _Optional[int] = ..., errors: _Optional[_Mapping[str, int]] = ..., refusals: _Optional[_Mapping[str, int]] = ..., forwarded: _Optional[int] = ..., unanswered: _Optional[int] = ..., answered_for_peers: _Optional[int] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., cpu_s: _Optional[float] = ..., memory_bytes: _Optional[int] = ..., outcomes: _Optional[_Mapping[str, CallOutcomes]] = ..., slow_invalid_calls: _Optional[int] = ..., unanswered_rushed: _Optional[int] = ..., lease_calls: _Optional[int] = ..., lease_waits: _Optional[int] = ..., rejected_writes: _Optional[int] = ...) -> None: ...
 
 class CallOutcomes(_message.Message):
     __slots__ = ("ok", "failed", "refused", "invalid")
