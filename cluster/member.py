@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from enum import StrEnum
 
 _ADDRESS = re.compile(r"(?:[A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\]):(?P<port>[0-9]{1,5})", re.ASCII)
 _WEIGHT = re.compile(r"[1-9][0-9]{0,8}", re.ASCII)
@@ -25,6 +26,15 @@ class Member:
     zone: str = ""
     weight: int = 1
     release: str = ""
+
+
+class AbsenceKind(StrEnum):
+    """How a node's silence is judged; the values are those of ``ClusterNode.absence`` in the API."""
+
+    RECENT = "recent"  # unannounced, and within the grace period
+    OVERDUE = "overdue"  # unannounced, and past it
+    LEFT = "left"  # announced and within the grace period, or drained
+    STOPPED = "stopped"  # announced, and still listed after it
 
 
 def member_to_texts(member: Member) -> dict[str, str]:

@@ -12,6 +12,7 @@ in a row. In between:
     serving, listed, times out           stays for two timeouts, since the backend considers it alive; leaves at the
                                          third if another node has answered meanwhile, else this node may be cut off
     says that it leaves                  leaves at once
+    drained, times out                   leaves at the first timeout
     comes and goes within a minute       is kept out, each time for longer
 
 While the backend can't be reached, timeouts don't remove members: a node that has lost the backend has often lost its
@@ -19,24 +20,22 @@ peers too, and would come back with a ring of its own and a cold cache. What nod
 Questions owned by a dead member are answered by the node that was asked, so this costs cache hits and never an answer.
 
 For operators, the table also names the *absent* nodes: those that are listed but are not members, and those that
-vanished without announcing it. Most backends stop listing a node that has crashed, so it is remembered for an hour.
+were lost and not replaced (``absences.py``).
 
 This module does no I/O and takes the time as an argument. ``member_tracker.py`` probes nodes and publishes the members.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import dataclass, replace
-from typing import NamedTuple
 
 from ringward.cluster.hashring.ring import MAX_WEIGHT
 from ringward.cluster.member import Member
+from ringward.cluster.membership.absences import Absence, LostMembers
+from ringward.cluster.membership.node_record import NEVER_S, OTHER_DATABASE_S, STAY_S, NodeRecord
 from ringward.cluster.peers.node_info import NodeInfo, NodeState
 from ringward.model.snapshot import DatabaseId
-
-_NEVER_S = float("-inf")
-
 
 # A change is published once no other has followed for _SETTLE_S, and at the latest _MAX_SETTLE_S after the first.
 # Higher values build fewer rings when many nodes start at once, but build them later.
@@ -49,28 +48,12 @@ _LEAVING_S = 2.0
 _TIMED_OUT_S = 0.5  # doubled with each timeout
 _MAX_TIMED_OUT_S = 5.0
 _REFUSED_S = 30.0  # a node of another cluster
-_OTHER_DATABASE_S = 3.0
 _UNLISTED_S = 3.0  # a member that is not listed
 _RENEWAL_S = 60.0  # any other member, give or take a quarter; each node sends one probe per member in this time
 
 _TIMEOUTS = 3  # in a row, after which a listed member leaves
 _UNLISTED_TIMEOUTS = 2  # the same for a member that is no longer listed
-_STAY_S = 60.0  # a member that leaves earlier is flapping
-_KEPT_OUT_S = 10.0  # for a member that flaps twice in a row; doubled each further time
-_MAX_KEPT_OUT_S = 120.0
-_VANISHED_S = 3600.0  # how long a member that is gone without leaving, and no longer listed, counts as absent
-
-
-class Absence(NamedTuple):
-    """A node that is expected in the ring, but is not in it.
-
-    Attributes:
-        member: As the node last described itself, or else as it is listed.
-        reason: Why it is unreachable; empty if it answers.
-    """
-
-    member: Member
-    reason: str
+_MAX_ROLL_CALL_RATE = 20  # probes a second, on average, that new members cause
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,15 +84,15 @@ class MemberTable:
     def __init__(self, me: NodeInfo, chance: Callable[[], float]) -> None:
         self._me = me
         self._chance = chance
-        self._nodes: dict[str, _NodeRecord] = {}
-        self._vanished: dict[str, tuple[Member, float]] = {}  # with the time of the first timeout
+        self._nodes: dict[str, NodeRecord] = {}
+        self._lost = LostMembers()
         self._members = frozenset({me.member})  # follows ``_decided`` once a change has settled
         self._published = self._members  # as of the last ``advance``
         self._change: _PendingMembers | None = None
         self._has_view = False
         self._is_backend_lost = True
         self._is_leaving = False
-        self._answered_at_s = _NEVER_S
+        self._answered_at_s = NEVER_S
 
     def __repr__(self) -> str:
         lost = ", backend lost" if self._is_backend_lost else ""
@@ -131,25 +114,38 @@ class MemberTable:
         is_probed = all(node.was_probed for node in self._nodes.values())
         return self._has_view and is_probed and self._decided() == self._members
 
+    @property
+    def lost(self) -> list[Member]:
+        """The former members that stopped answering without leaving, and were neither replaced nor drained."""
+        return [loss.member for loss in self._lost.unresolved.values()]
+
+    @property
+    def vanished(self) -> Set[str]:
+        """The addresses of the lost members, including those that were replaced or drained."""
+        return self._lost.addresses
+
     def absent(self, now_s: float) -> Mapping[str, Absence]:
         """Return by address the nodes that are expected in the ring, but are neither in it nor refused."""
-        found = {
-            member.address: Absence(member, f"no answer for {_duration(now_s - at_s)}; it announced no shutdown")
-            for member, at_s in self._vanished.values()
-            if now_s < at_s + _VANISHED_S
-        }
+        found = {address: loss.absence(now_s) for address, loss in self._lost.unresolved.items()}
         for node in self._nodes.values():
             if node.listed is None or not node.was_probed:
                 continue
-            member = node.described or node.listed
             # A node that answers or is refused has not vanished. For a silent one, the earlier entry says more.
-            if node.refusal or not node.timeouts:
-                found.pop(member.address, None)
+            if node.silent_since_s is None:
+                found.pop(node.known_as, None)
             if not node.refusal:
-                found.setdefault(member.address, Absence(member, node.silence))
+                found.setdefault(node.known_as, node.absence(now_s))
         for member in (*self._members, self._me.member):
             found.pop(member.address, None)
         return found
+
+    def unreachable(self, now_s: float) -> Mapping[str, Absence]:
+        """Return by address the members and absent nodes whose last probe has timed out."""
+        members = {member.address for member in self._members} - {self._me.member.address}
+        # A member that is listed under several names needs to answer under only one.
+        silent = members - {node.known_as for node in self._nodes.values() if node.silent_since_s is None}
+        found = {node.known_as: node.absence(now_s) for node in self._nodes.values() if node.known_as in silent}
+        return found | {address: absence for address, absence in self.absent(now_s).items() if absence.reason}
 
     def listed(self, view: Iterable[Member], now_s: float) -> None:
         """Record the backend's current list, which also shows that the backend is reachable."""
@@ -158,7 +154,7 @@ class MemberTable:
         listed = {member.address: member for member in sorted(view)}
         listed.pop(self._me.member.address, None)
         for address, member in listed.items():
-            node = self._nodes.setdefault(address, _NodeRecord())
+            node = self._nodes.setdefault(address, NodeRecord())
             if node.listed != member:
                 node.listed = member
                 node.timeouts = 0
@@ -181,7 +177,7 @@ class MemberTable:
         node, probed_at_s = self._probed(address)
         if node is None:
             return
-        node.timeouts = 0
+        node.answered(now_s)
         node.refusal = ""
         self._answered_at_s = now_s
         objection = self._refusal_reason(info)
@@ -191,24 +187,25 @@ class MemberTable:
             node.described = info.member
             # An answer to a probe from before the node announced its leave is out of date.
             node.has_left = info.state is NodeState.LEAVING or probed_at_s <= node.left_at_s
-            self._vanished.pop(info.member.address, None)
+            node.is_drained = node.is_drained and node.has_left
         if objection:
             self._refuse(node, objection, now_s)
         elif info.member.address == self._me.member.address:  # the backend lists this node under another name
             node.leave(now_s)
             node.probe_by(now_s + _REFUSED_S)
         elif node.has_left:
+            self._lost.left(info.member.address)
             node.leave(now_s)
             node.probe_by(now_s + _LEAVING_S)
         elif reason := _other_database(info.database, self._me.database):
             node.differs_since_s = now_s if differed_at_s is None else differed_at_s
             # Nodes notice a failover one after the other, so a member is removed only if the difference lasts.
-            node.refuse_for_database(reason, now_s, is_confirmed=now_s >= node.differs_since_s + _OTHER_DATABASE_S)
+            node.refuse_for_database(reason, now_s, is_confirmed=now_s >= node.differs_since_s + OTHER_DATABASE_S)
         elif info.state is NodeState.JOINING:
             node.leave(now_s)
             node.probe_by(now_s + _JOINING_S)
         elif now_s < node.kept_out_until_s:
-            node.refusal = f"has come and gone {node.short_stays} times within {_STAY_S:g} s; held out"
+            node.refusal = f"has come and gone {node.short_stays} times within {STAY_S:g} s; held out"
             node.probe_by(node.kept_out_until_s)
         else:
             self._enter(node, info.member, now_s)
@@ -217,7 +214,7 @@ class MemberTable:
         """Record that a probed node has refused this node, since it belongs to another cluster."""
         node, _ = self._probed(address)
         if node is not None:
-            node.timeouts = 0
+            node.answered(now_s)
             self._answered_at_s = now_s
             self._refuse(node, reason, now_s)
 
@@ -228,6 +225,8 @@ class MemberTable:
             return
         if not node.timeouts:
             node.first_timeout_at_s = now_s
+        if node.silent_since_s is None:
+            node.silent_since_s = now_s
         node.timeouts += 1
         node.refusal = ""
         doublings = min(node.timeouts - 1, 10)
@@ -235,8 +234,13 @@ class MemberTable:
         if node.member is None:
             return
         if self._is_dead(node):
-            self._vanished[node.address] = node.member, node.first_timeout_at_s
+            member = node.member
             node.leave(now_s)
+            # It may still be a member under another of its listed names.
+            if all(other.address != member.address for other in self._nodes.values()):
+                self._lost.lost(member, node.silent_since_s)
+            if node.is_drained:
+                self._lost.drained(member.address)
         elif node.listed is not None and not self._is_backend_lost:
             # The timeouts count only if another node answers meanwhile. Otherwise this node may be the one cut off.
             self._probe_another(now_s)
@@ -246,15 +250,28 @@ class MemberTable:
 
         This is published at once, and overrides the answer to any earlier probe.
         """
-        self._vanished.pop(address, None)
+        self._lost.left(address)
         for listed_as, node in self._nodes.items():
-            if address in {listed_as, node.address}:
+            if address in {listed_as, node.known_as}:
                 node.left_at_s = now_s
                 node.has_left = True
                 node.leave(now_s)
                 node.probe_by(now_s + _LEAVING_S)
         if address != self._me.member.address:
             self._remove(address)
+
+    def dismiss(self, address: str, now_s: float) -> bool:
+        """Record that an operator has drained a node, and return whether it was known to be unreachable.
+
+        Its silence is no fault from now on. A node that still serves undoes this with its next answer.
+        """
+        was_unreachable = address in self.unreachable(now_s) or address in self.vanished
+        self._lost.drained(address)
+        for node in self._nodes.values():
+            if node.known_as == address:
+                node.is_drained = True
+                node.probe_by(now_s)
+        return was_unreachable
 
     def suspect(self, address: str, now_s: float) -> None:
         """Probe a member that did not answer a request, unless it is being probed or has timed out already."""
@@ -276,6 +293,7 @@ class MemberTable:
     def advance(self, now_s: float) -> MemberTableActions:
         """Return what to do now, and when to call again."""
         self._forget(now_s)
+        self._lost.advance({node.known_as for node in self._nodes.values() if node.listed}, now_s)
         due = {address: node for address, node in self._nodes.items() if node.is_due(now_s)}
         for node in due.values():
             node.probed_at_s = now_s
@@ -284,18 +302,19 @@ class MemberTable:
         is_changed = self._members != self._published
         self._published = self._members
         waking = [node.wake_at_s for node in self._nodes.values() if node.wake_at_s is not None]
+        waking += self._lost.expiries_s(now_s)
         if self._change is not None:
             waking.append(self._change.effective_at_s)
         return MemberTableActions(frozenset(due), min(waking, default=None), self._members if is_changed else None)
 
-    def _probed(self, address: str) -> tuple[_NodeRecord | None, float]:
+    def _probed(self, address: str) -> tuple[NodeRecord | None, float]:
         """End a node's probe, and return the node and when the probe began.
 
         The node is None if it was not being probed, or has been forgotten since.
         """
         node = self._nodes.get(address)
         if node is None or node.probed_at_s is None:
-            return None, _NEVER_S
+            return None, NEVER_S
         probed_at_s = node.probed_at_s
         node.probed_at_s = None
         node.was_probed = True
@@ -314,17 +333,32 @@ class MemberTable:
             return f"it says that peers reach it at {info.member.address}, as this node does"
         return ""
 
-    def _refuse(self, node: _NodeRecord, reason: str, now_s: float) -> None:
+    def _refuse(self, node: NodeRecord, reason: str, now_s: float) -> None:
         node.leave(now_s)
         node.refusal = reason
         node.probe_by(now_s + _REFUSED_S)
 
-    def _enter(self, node: _NodeRecord, member: Member, now_s: float) -> None:
+    def _enter(self, node: NodeRecord, member: Member, now_s: float) -> None:
         node.enter(member, now_s)
         renewal_s = _RENEWAL_S * (0.75 + 0.5 * self._chance())
         node.probe_by(now_s + (renewal_s if node.listed else _UNLISTED_S))
+        is_new = self._lost.served(member, now_s)
+        if is_new:
+            self._call_roll(now_s)
 
-    def _is_dead(self, node: _NodeRecord) -> bool:
+    def _call_roll(self, now_s: float) -> None:
+        """Probe the members soon, to tell whether a new node has joined beside them or in place of one.
+
+        Their last answers may be a minute old. One that fails before its next would count as replaced by the new node.
+        """
+        pause_s = len(self._nodes) / _MAX_ROLL_CALL_RATE
+        for node in self._nodes.values():
+            if node.member and node.answered_at_s < now_s and node.probed_at_s is None:
+                node.probe_by(max(now_s, node.answered_at_s + pause_s))
+
+    def _is_dead(self, node: NodeRecord) -> bool:
+        if node.is_drained:
+            return True
         # A node that has lost the backend has often lost its peers too, and must not shrink its ring for that.
         if self._is_backend_lost:
             return False
@@ -348,9 +382,6 @@ class MemberTable:
         for address, node in tuple(self._nodes.items()):
             if node.is_unused and now_s >= node.remembered_until_s:
                 del self._nodes[address]
-        self._vanished = {
-            address: (member, at_s) for address, (member, at_s) in self._vanished.items() if now_s < at_s + _VANISHED_S
-        }
 
     def _settle(self, now_s: float) -> None:
         """Adopt the decided members, once no other change has followed for long enough."""
@@ -384,100 +415,6 @@ class MemberTable:
         self._members = frozenset(member for member in self._members if member.address != address) or self._decided()
 
 
-@dataclass(slots=True)
-class _NodeRecord:
-    """What is known about another address.
-
-    Attributes:
-        listed: The member as the backend lists it; None if it is not listed.
-        member: The member as its node info describes it; None while it is not a member.
-        described: The member as its last node info described it, even if it is not a member.
-        has_left: Whether its last statement was that it leaves.
-        probe_at_s: When to probe it next, after the probe in progress if there is one.
-        probed_at_s: When the probe in progress began; None if there is none.
-        short_stays: How many times in a row it has left within ``_STAY_S``.
-        differs_since_s: Since when it has been seen to use another database.
-    """
-
-    listed: Member | None = None
-    member: Member | None = None
-    described: Member | None = None
-    has_left: bool = False
-    probe_at_s: float | None = None
-    probed_at_s: float | None = None
-    was_probed: bool = False
-    timeouts: int = 0
-    first_timeout_at_s: float = _NEVER_S
-    left_at_s: float = _NEVER_S
-    entered_at_s: float = _NEVER_S
-    short_stays: int = 0
-    kept_out_until_s: float = _NEVER_S
-    remembered_until_s: float = _NEVER_S
-    refusal: str = ""
-    differs_since_s: float | None = None
-
-    @property
-    def address(self) -> str:
-        """Its address as a member; empty while it is not one."""
-        return self.member.address if self.member else ""
-
-    @property
-    def silence(self) -> str:
-        """Why a listed node is unreachable; empty if it answers."""
-        if not self.timeouts:
-            return ""
-        return "it left the cluster, but is still listed" if self.has_left else "it is listed, but does not answer"
-
-    @property
-    def is_unused(self) -> bool:
-        """Whether it is neither listed nor a member nor being probed."""
-        return self.listed is None and self.member is None and self.probed_at_s is None
-
-    @property
-    def wake_at_s(self) -> float | None:
-        """When it has to be probed or forgotten."""
-        if self.probed_at_s is not None:
-            return None
-        return self.remembered_until_s if self.is_unused else self.probe_at_s
-
-    def is_due(self, now_s: float) -> bool:
-        """Return whether it has to be probed now."""
-        return (
-            not self.is_unused and self.probed_at_s is None and self.probe_at_s is not None and now_s >= self.probe_at_s
-        )
-
-    def probe_by(self, at_s: float) -> None:
-        """Schedule a probe for this time, unless an earlier one is scheduled."""
-        self.probe_at_s = at_s if self.probe_at_s is None else min(at_s, self.probe_at_s)
-
-    def refuse_for_database(self, reason: str, now_s: float, *, is_confirmed: bool) -> None:
-        """Refuse it for its database; a member stays until that is confirmed."""
-        if self.member is None or is_confirmed:
-            self.leave(now_s)
-            self.refusal = reason
-        self.probe_by(now_s + _OTHER_DATABASE_S)
-
-    def enter(self, member: Member, now_s: float) -> None:
-        """Make it a member, or update it if it is one."""
-        if self.member is None:
-            self.entered_at_s = now_s
-        self.member = member
-
-    def leave(self, now_s: float) -> None:
-        """If it is a member, remove it, and keep it out for a while if it is flapping."""
-        if self.member is None:
-            return
-        self.member = None
-        is_short = now_s < self.entered_at_s + _STAY_S
-        self.short_stays = self.short_stays + 1 if is_short else 0
-        # Keep the record even if the node is no longer listed, so that flapping is noticed.
-        self.remembered_until_s = now_s + _STAY_S
-        if self.short_stays > 1:
-            kept_out_s = _KEPT_OUT_S * 2 ** min(self.short_stays - 2, 10)
-            self.kept_out_until_s = now_s + min(kept_out_s, _MAX_KEPT_OUT_S)
-            self.remembered_until_s = self.kept_out_until_s + _STAY_S
-
-
 @dataclass(frozen=True, slots=True)
 class _PendingMembers:
     """Members that are decided but not published yet, with the times of the first and the last decision."""
@@ -498,7 +435,3 @@ def _other_database(theirs: DatabaseId | None, ours: DatabaseId | None) -> str:
     is_copy = theirs.mark == ours.mark
     kind = "another copy of the database, as after a failover or a restore" if is_copy else "another database"
     return f"it uses {kind}; compare database.uri of both nodes (it has {theirs}, this node {ours})"
-
-
-def _duration(seconds: float) -> str:
-    return f"{seconds:.0f} s" if seconds < 120 else f"{seconds // 60:.0f} min"

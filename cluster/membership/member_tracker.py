@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Set
 from contextlib import aclosing
 from typing import Protocol
 
@@ -17,8 +17,9 @@ import structlog
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.member import Member, MembershipCounts
+from ringward.cluster.membership.absences import Absence
 from ringward.cluster.membership.base import Membership
-from ringward.cluster.membership.member_table import Absence, MemberTable
+from ringward.cluster.membership.member_table import MemberTable
 from ringward.cluster.peers.node_info import NodeInfo, PeerRefused
 from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError
@@ -99,6 +100,21 @@ class MemberTracker:
         return self._table.absent(_now_s())
 
     @property
+    def unreachable(self) -> Mapping[str, Absence]:
+        """See ``MemberTable.unreachable``."""
+        return self._table.unreachable(_now_s())
+
+    @property
+    def lost(self) -> list[Member]:
+        """See ``MemberTable.lost``."""
+        return self._table.lost
+
+    @property
+    def vanished(self) -> Set[str]:
+        """See ``MemberTable.vanished``."""
+        return self._table.vanished
+
+    @property
     def counts(self) -> MembershipCounts:
         """The counters since the node started."""
         return MembershipCounts(self._joined, self._left, self._engine_losses)
@@ -142,6 +158,11 @@ class MemberTracker:
         """Remove a peer that said that it leaves."""
         self._table.left(address, _now_s())
         self._has_event.set()
+
+    def dismiss(self, address: str) -> bool:
+        """See ``MemberTable.dismiss``."""
+        self._has_event.set()
+        return self._table.dismiss(address, _now_s())
 
     def suspect(self, address: str) -> None:
         """Probe a peer that did not answer a request."""

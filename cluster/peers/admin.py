@@ -16,10 +16,18 @@ from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.cache import CacheCounts
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.router import RoutingCounts
-from ringward.cluster.member import Member, MembershipCounts
+from ringward.cluster.member import AbsenceKind, Member, MembershipCounts
 from ringward.cluster.peers.breaker import BreakerState
 from ringward.cluster.peers.client import PeerClient
-from ringward.cluster.peers.node_info import DESCRIBE, DRAIN, OWNER, NodeInfo, node_info_from_proto, node_info_to_proto
+from ringward.cluster.peers.node_info import (
+    DESCRIBE,
+    DISMISS,
+    DRAIN,
+    OWNER,
+    NodeInfo,
+    node_info_from_proto,
+    node_info_to_proto,
+)
 from ringward.cluster.peers.peer import PeerState
 from ringward.cluster.peers.wire import error_from_proto, error_to_proto, question_from_proto, question_to_proto
 from ringward.model.check import Question
@@ -89,11 +97,13 @@ class UnreachableNode:
 
     Attributes:
         zone: Its last known zone.
+        absence: For the verdict of the node that has asked it; not sent to other nodes.
     """
 
     address: str
     reason: str
     zone: str = ""
+    absence: AbsenceKind = AbsenceKind.RECENT
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,11 +162,15 @@ class ClusterAdmin(Protocol):
         Raises as ``SnapshotResolver.resolve``.
         """
 
-    async def drain(self, address: str) -> None:
+    async def drain(self, address: str) -> bool:
         """Make a node leave the cluster and stop; an empty address means this node.
 
+        Returns whether it stops. One that is known to be unreachable cannot, and is only dismissed on all members.
         Raises NotFound or Unavailable.
         """
+
+    async def dismiss(self, address: str) -> bool:
+        """Make this node stop expecting a drained node, and return whether it knew that one as unreachable."""
 
 
 class RemoteClusterAdmin:
@@ -195,7 +209,7 @@ class RemoteClusterAdmin:
             raise error_from_proto(response.error)
         return owners_from_proto(response)
 
-    async def drain(self, address: str) -> None:
+    async def drain(self, address: str) -> bool:
         """See ``ClusterAdmin``."""
         request = pb.DrainRequest(address=address)
         response = pb.DrainResponse.FromString(
@@ -203,6 +217,12 @@ class RemoteClusterAdmin:
         )
         if response.HasField("error"):
             raise error_from_proto(response.error)
+        return not response.was_unreachable
+
+    async def dismiss(self, address: str) -> bool:
+        """See ``ClusterAdmin``."""
+        raw = await self._request(DISMISS, pb.DismissRequest(address=address).SerializeToString(), answering_s=0.0)
+        return pb.DismissResponse.FromString(raw).was_unreachable
 
     async def _request(self, rpc: str, request: bytes, *, answering_s: float) -> bytes:
         return await self._client.request(self._address, rpc, request, extra_s=answering_s)
@@ -232,12 +252,16 @@ def admin_methods(admin: ClusterAdmin) -> Mapping[str, Callable[[bytes], Awaitab
 
     async def drain(raw: bytes) -> bytes:
         try:
-            await admin.drain(pb.DrainRequest.FromString(raw).address)
+            stops = await admin.drain(pb.DrainRequest.FromString(raw).address)
         except AuthzError as error:
             return pb.DrainResponse(error=error_to_proto(error)).SerializeToString()
-        return pb.DrainResponse().SerializeToString()
+        return pb.DrainResponse(was_unreachable=not stops).SerializeToString()
 
-    return {DESCRIBE: describe, OWNER: owner, DRAIN: drain}
+    async def dismiss(raw: bytes) -> bytes:
+        was_unreachable = await admin.dismiss(pb.DismissRequest.FromString(raw).address)
+        return pb.DismissResponse(was_unreachable=was_unreachable).SerializeToString()
+
+    return {DESCRIBE: describe, OWNER: owner, DRAIN: drain, DISMISS: dismiss}
 
 
 # --- messages ---

@@ -74,6 +74,7 @@ LEAVE = f"/{SERVICE}/Leave"
 DESCRIBE = f"/{SERVICE}/Describe"
 OWNER = f"/{SERVICE}/Owner"
 DRAIN = f"/{SERVICE}/Drain"
+DISMISS = f"/{SERVICE}/Dismiss"
 
 _TO_PROTO = {
     NodeState.JOINING: pb.CardResponse.STATE_JOINING,

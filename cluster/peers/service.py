@@ -47,6 +47,8 @@ _BY_OWN_ADDRESS = frozenset({FORWARD, WARM, HOLDINGS, LEAVE})
 _QUESTIONS_PER_MESSAGE = 100  # to a node that joins; some 10 kB
 _REMEMBERED_S = 60.0
 _MAX_REFUSED = 64  # distinct reasons logged in that time, so that callers with changing addresses cannot flood the log
+_PROBED_S = 120.0  # longer than any node waits between two probes of a member
+_MAX_PROBERS = 1_000
 _MAX_WATCHERS = 10_000
 _CODES: dict[type[AuthzError], StatusCode] = {  # of the health service's errors
     InvalidRequest: StatusCode.INVALID_ARGUMENT,
@@ -91,6 +93,7 @@ class PeerService:
         self._is_leaving = False
         self._used_proofs = UsedProofs()
         self._refused: TTLCache[str, None] = TTLCache(_MAX_REFUSED, _REMEMBERED_S)
+        self._probers: TTLCache[str, None] = TTLCache(_MAX_PROBERS, _PROBED_S)
         self._watchers = FairLimit(_MAX_WATCHERS, "watchers of the health")
 
     def __repr__(self) -> str:
@@ -120,6 +123,11 @@ class PeerService:
         """How many checks of peers have been answered since the node started."""
         return self._answered_on_closed + sum(handler.answered for handler in self._open)
 
+    @property
+    def probers(self) -> Sequence[str]:
+        """The addresses of the nodes that have probed this one lately, and so may count it as a member."""
+        return list(self._probers)
+
     def announce_leave(self) -> None:
         """Announce this node's leave to all peers that call it, but go on answering their checks."""
         for handler in self._open:
@@ -147,7 +155,8 @@ class PeerService:
             self._answered_on_closed += handler.answered
 
     async def _send_info(self, call: ServerCall) -> None:
-        await self._verify(call, CARD)
+        peer = await self._verify(call, CARD)
+        self._probers[peer.address] = None
         await call.send(node_info_to_proto(self._info()).SerializeToString())
 
     async def _send_hot_entries(self, call: ServerCall) -> None:
@@ -199,6 +208,7 @@ class PeerService:
 
     def _peer_leaves(self, address: str) -> None:
         log.info("a peer leaves", peer=address)
+        self._probers.pop(address, None)
         self._on_leave(address)
 
     def _log_refusal(self, came_from: str, reason: str) -> None:

@@ -27,7 +27,7 @@ from ringward.cluster.member import Member
 from ringward.cluster.membership.backends import membership_of
 from ringward.cluster.membership.base import PeerTls
 from ringward.cluster.membership.member_tracker import MemberTracker
-from ringward.cluster.peers.admin import NodeCounts
+from ringward.cluster.peers.admin import NodeCounts, RemoteClusterAdmin
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.forwarding import Forwarder
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
@@ -235,7 +235,7 @@ class Cluster:
         log.info("leaving the cluster", address=self.address)
 
     async def _confirm_leave(self) -> None:
-        """Notify every member that this node leaves.
+        """Notify every member that this node leaves, and whether it was drained.
 
         A member without a stream to this node has missed the announcement, and would take its end for a crash.
         """
@@ -243,8 +243,12 @@ class Cluster:
         async def tell(address: str) -> None:
             with suppress(NoAnswer):  # also raised if the peer's release does not have this call
                 await self._peer_client.request(address, LEAVE, b"")
+                if self.admin.is_drained:
+                    await RemoteClusterAdmin(self._peer_client, address).dismiss(self.address)
 
-        others = [member.address for member in self.member_tracker.members if member.address != self.address]
+        members = [member.address for member in self.member_tracker.members]
+        # In a rollout, a new node counts this one as a member before this one has found it.
+        others = {*members, *self._service.probers} - {self.address}
         with suppress(TimeoutError):
             async with asyncio.timeout(_LEAVING_S):
                 await all_results(map(tell, others))

@@ -12,7 +12,7 @@ from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.placement import Placement
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
 from ringward.cluster.invoker.state.state import StateRequest
-from ringward.cluster.membership.member_table import Absence
+from ringward.cluster.membership.absences import Absence
 from ringward.cluster.membership.member_tracker import MemberTracker
 from ringward.cluster.peers.admin import (
     KeyOwners,
@@ -26,11 +26,12 @@ from ringward.cluster.peers.admin import (
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.node_info import NodeInfo
 from ringward.cluster.peers.peers import Peers
+from ringward.cluster.task_group import all_results
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError, NotFound, Unavailable
 from ringward.node.busiest_tenants import keep_listed
-from ringward.node.overview.description import description_of
-from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterResponse, NodeLoad
+from ringward.node.overview.description import description_of, refused_nodes, unreachable_node
+from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, DescribeClusterResponse, NodeLoad
 
 log = structlog.get_logger(__name__)
 
@@ -45,6 +46,9 @@ class NodeClusterAdmin:
         counts: Returns its counters.
         load: Returns its load, as ``LoadReporter.report`` does.
         stop: Makes it leave the cluster and exit, as a signal would.
+
+    Attributes:
+        is_drained: Whether an operator has told this node to stop.
     """
 
     def __init__(  # noqa: PLR0913 - everything that operators can ask about
@@ -61,6 +65,7 @@ class NodeClusterAdmin:
         is_zonal: bool,
         stop: Callable[[], None],
     ) -> None:
+        self.is_drained = False
         self._info = info
         self._counts = counts
         self._load = load
@@ -102,24 +107,69 @@ class NodeClusterAdmin:
         owners = [self._placement.owner(tenant, question, ring) for ring in rings]
         return KeyOwners(resolved.state.schema_version, tuple(members[owner] for owner in owners))
 
-    async def drain(self, address: str) -> None:
-        """Make this node or another member leave the cluster and stop; see ``ClusterAdmin``."""
+    async def drain(self, address: str) -> bool:
+        """Make a member leave the cluster and stop, or dismiss an unreachable node; see ``ClusterAdmin``."""
         me = self._info().member.address
         if address in ("", me):
             log.info("told to leave the cluster and stop", address=me)
+            self.is_drained = True
             self._stop()
-            return
-        if address not in self._others():
-            known = ", ".join([me, *self._others()])
-            raise NotFound(f"{address} is none of the members that {me} sees: {known}")
-        try:
-            await RemoteClusterAdmin(self._peer_client, address).drain("")
-        except NoAnswer as silence:
-            raise Unavailable(str(silence)) from silence
+            return True
+        if address in self._others():
+            try:
+                return await RemoteClusterAdmin(self._peer_client, address).drain("")
+            except NoAnswer as silence:
+                # One failed call does not show that a member is gone.
+                if address not in self._member_tracker.unreachable:
+                    self._member_tracker.suspect(address)
+                    advice = "if it is gone for good, repeat the command in a few seconds"
+                    raise Unavailable(f"{silence}; {advice}") from silence
+        await self._dismiss_everywhere(address)
+        return False
+
+    async def dismiss(self, address: str) -> bool:
+        """Stop expecting a drained node; see ``ClusterAdmin``."""
+        was_unreachable = self._member_tracker.dismiss(address)
+        if was_unreachable:
+            log.info("an unreachable node was drained", peer=address)
+        return was_unreachable
+
+    def missing_nodes(self) -> list[ClusterNode]:
+        """Return the nodes that this node finds unreachable or refuses, without calling any."""
+        absences = sorted(self._member_tracker.unreachable.values())
+        unreachable = [unreachable_node(_unreachable(absence)) for absence in absences]
+        return [*unreachable, *refused_nodes(self._member_tracker.refused)]
 
     def other_nodes(self) -> Sequence[str]:
-        """Return the addresses of the other members, and of the nodes that should be members."""
-        return sorted({*self._others(), *self._member_tracker.absent, *self._member_tracker.on_other_databases})
+        """Return the addresses of the other members, of the nodes that should be members, and of those lately lost."""
+        tracker = self._member_tracker
+        return sorted({*self._others(), *tracker.absent, *tracker.vanished, *tracker.on_other_databases})
+
+    async def _dismiss_everywhere(self, address: str) -> None:
+        """Dismiss a node on all members, also if it was lost before this node started.
+
+        Raises NotFound if none of them misses it, and Unavailable if one could not be told.
+        """
+        room = asyncio.Semaphore(_ASKED_AT_ONCE)
+        failures = []
+
+        async def tell(member: str) -> bool:
+            try:
+                async with room:
+                    return await RemoteClusterAdmin(self._peer_client, member).dismiss(address)
+            except NoAnswer as silence:
+                failures.append(str(silence))
+                return False
+
+        is_missed_here = await self.dismiss(address)
+        is_missed_there = await all_results(tell(member) for member in self._others() if member != address)
+        if not is_missed_here and not any(is_missed_there):
+            me = self._info().member.address
+            known = ", ".join([me, *self._others()])
+            raise NotFound(f"{address} is none of the members that {me} sees: {known}")
+        if failures:
+            reasons = "; ".join(sorted(failures))
+            raise Unavailable(f"{address} was drained, but members that were not told may still report it: {reasons}")
 
     def _others(self) -> Sequence[str]:
         me = self._info().member.address
@@ -130,7 +180,11 @@ class NodeClusterAdmin:
     ) -> tuple[NodeReport, Sequence[NodeReport | UnreachableNode]]:
         members = self._member_tracker.members
         me = self._info().member
-        others = {member.address: Absence(member, "") for member in members if member.address != me.address}
+        others = {member.address: Absence(member) for member in members if member.address != me.address}
+        for address, absence in self._member_tracker.unreachable.items():
+            if address in others:
+                # Without a reason the member is still called, since it may have recovered since its last probe.
+                others[address] = Absence(absence.member, kind=absence.kind)
         # Include the absent nodes, so that they are reported as unreachable. A member's entry overrides an absence.
         others = {**self._member_tracker.absent, **others} if with_others else {}
         places = await asyncio.to_thread(places_of, members, is_zonal=self._is_zonal)
@@ -155,14 +209,16 @@ class NodeClusterAdmin:
 
         A node that is known to be down is not called, since that would wait for a timeout.
         """
-        address = node.member.address
-        zone = node.member.zone
         if node.reason:
-            return UnreachableNode(address, node.reason, zone)
+            return _unreachable(node)
         try:
             async with room:
-                other = RemoteClusterAdmin(self._peer_client, address)
+                other = RemoteClusterAdmin(self._peer_client, node.member.address)
                 (found,) = await other.describe(with_others=False, tenants=tenants, search=search)
         except (NoAnswer, AuthzError) as error:
-            return UnreachableNode(address, str(error), zone)
+            return _unreachable(node._replace(reason=str(error)))
         return found
+
+
+def _unreachable(absence: Absence) -> UnreachableNode:
+    return UnreachableNode(absence.member.address, absence.reason, absence.member.zone, absence.kind)

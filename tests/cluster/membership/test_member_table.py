@@ -491,7 +491,7 @@ def test_a_crashed_node_is_absent_for_as_long_as_it_is_listed(stage: Stage) -> N
     assert stage.names == "b me"
     assert absent(stage) == {"a": "no answer for 41 s; it announced no shutdown"}
     stage.wait(4000.0)
-    assert absent(stage) == {"a": "it is listed, but does not answer"}
+    assert absent(stage) == {"a": "no answer for 67 min; it announced no shutdown"}
     stage.say(info("a"))
     stage.wait(6.0)
     assert absent(stage) == {}

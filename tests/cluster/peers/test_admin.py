@@ -70,10 +70,14 @@ class FakeAdmin:
         self.asked.append((tenant, schema_version, question))
         return KeyOwners("v7", MEMBERS[1:])
 
-    async def drain(self, address: str) -> None:
+    async def drain(self, address: str) -> bool:
         if address == "nobody:1":
             raise NotFound("nobody:1 is none of the members")
         self.drained.append(address)
+        return address != "lost:1"
+
+    async def dismiss(self, address: str) -> bool:
+        return address == "lost:1"
 
 
 class Wired(RemoteClusterAdmin):
@@ -114,6 +118,12 @@ async def test_a_drain_names_the_node() -> None:
     await Wired(admin).drain("b:1")
     await Wired(admin).drain("")
     assert admin.drained == ["b:1", ""]
+
+
+async def test_the_caller_learns_whether_a_drained_node_was_unreachable() -> None:
+    wired = Wired(FakeAdmin())
+    assert [await wired.drain(address) for address in ("b:1", "lost:1")] == [True, False]
+    assert [await wired.dismiss(address) for address in ("b:1", "lost:1")] == [False, True]
 
 
 async def test_remote_errors_are_raised_at_the_caller() -> None:

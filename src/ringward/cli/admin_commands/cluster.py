@@ -201,13 +201,19 @@ def status(output: str, **given: Any) -> None:
 def drain(output: str, member: str, **given: Any) -> None:
     """Have the node at MEMBER, as `members` shows it, leave: it turns not ready, hands its keys over, and stops.
 
+    A node that is unreachable cannot be stopped. The members then stop counting it as a fault, until it answers again.
+
     Exit code: 0 on success, 1 on error.
     """
-    _call_node(given, lambda node: node.drain(member))
+    stops = _call_node(given, lambda node: node.drain(member))
+    if not stops:
+        warn(f"{member} is unreachable, so it was not stopped. If it still runs, stop it yourself")
     if output == "json":
-        say_json({"draining": member})
-    else:
+        say_json({"draining" if stops else "dismissed": member})
+    elif stops:
         say(f"{member} leaves the cluster and stops")
+    else:
+        say(f"the members no longer expect {member}")
 
 
 def _print(*tables: TextTable) -> None:

@@ -39,6 +39,13 @@ def _declare_routing(metrics: Metrics, cluster: Cluster) -> None:
 
 def _declare_membership(metrics: Metrics, cluster: Cluster) -> None:
     member_tracker = cluster.member_tracker
+
+    def lost() -> Numbers:
+        counts = Counter(member.zone for member in member_tracker.lost)
+        # The zeros let alerts tell a cluster without losses from one whose release does not report them.
+        zones = {*counts, *(member.zone for member in member_tracker.members)}
+        return {(zone,): counts[zone] for zone in zones}
+
     metrics.gauge(
         "ringward_ring_members", "Nodes in this node's ring, including itself.", lambda: len(member_tracker.ring)
     )
@@ -50,6 +57,12 @@ def _declare_membership(metrics: Metrics, cluster: Cluster) -> None:
         "Nodes that serve.",
         ("zone",),
         lambda: {(zone,): count for zone, count in Counter(member.zone for member in member_tracker.members).items()},
+    )
+    metrics.gauges(
+        "ringward_cluster_lost_members",
+        "Members that stopped answering without leaving, and were not replaced or drained.",
+        ("zone",),
+        lost,
     )
     metrics.counters(
         "ringward_membership_changes_total",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from ringward.cluster.peers.admin import NodeReport, UnreachableNode
 from ringward.cluster.peers.node_info import NodeState
@@ -47,16 +47,27 @@ def description_of(
             node.zone = report.info.member.zone
             node.release = report.info.member.release
         else:
-            node = response.nodes.add(address=report.address, state="unreachable", problem=report.reason)
-            node.zone = report.zone
+            node = response.nodes.add()
+            node.CopyFrom(unreachable_node(report))
         if place := places.get(report.address):
             node.zone = place.member.zone
             node.release = place.member.release
             node.share = place.share_ratio
-    for address, reason in sorted(own.refused.items()):
-        response.nodes.add(address=address, state="refused", problem=reason)
+    response.nodes.extend(refused_nodes(own.refused))
     _sum_up(response, tenants)
     return response
+
+
+def unreachable_node(node: UnreachableNode) -> ClusterNode:
+    """Describe a node that gave no report."""
+    return ClusterNode(
+        address=node.address, zone=node.zone, state="unreachable", problem=node.reason, absence=node.absence.value
+    )
+
+
+def refused_nodes(reasons: Mapping[str, str]) -> list[ClusterNode]:
+    """Describe the nodes that are kept out of the ring, given the reasons by address."""
+    return [ClusterNode(address=address, state="refused", problem=reasons[address]) for address in sorted(reasons)]
 
 
 def _sum_up(response: DescribeClusterResponse, tenants: Sequence[str]) -> None:
