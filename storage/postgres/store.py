@@ -227,7 +227,7 @@ class PostgresStorage:
 
     @property
     def do_logins_fail(self) -> bool:
-        """Whether the latest login to the writer with a rotating password failed."""
+        """Whether the latest login to the writer failed."""
         return self._pools.writer.do_logins_fail
 
     @property

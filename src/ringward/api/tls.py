@@ -15,12 +15,13 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import NamedTuple
 
 import structlog
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -44,13 +45,16 @@ class ListenerTls:
     """The TLS state of one listener: the last usable contents of its certificate files.
 
     The constructor raises Misconfigured, naming the file, if they cannot be used.
+
+    Attributes:
+        reload_error: Why the files could not be used when they were last read; empty if they could.
     """
 
     def __init__(self, settings: TlsSettings) -> None:
         self._settings = settings
         self._identity = Identity.read(settings)
         self._context = _ssl_context(settings, self._identity)
-        self._last_error = ""
+        self.reload_error = ""
         self._subscribers: list[CertificateSubscriber] = []
         _warn_if_expired(settings, self._identity)
 
@@ -61,6 +65,11 @@ class ListenerTls:
     def expires(self) -> datetime:
         """When the current certificate expires."""
         return self._identity.expires
+
+    @property
+    def identity(self) -> Identity:
+        """The certificates in use."""
+        return self._identity
 
     def subscribe(self, subscriber: CertificateSubscriber) -> None:
         """Pass the certificates, the key and the client CA, if any, to a listener: now and whenever they change.
@@ -95,6 +104,7 @@ class ListenerTls:
                 await self.reload()
             except Exception as error:
                 # This task must survive; the listener keeps its current certificate.
+                self.reload_error = f"internal error ({type(error).__name__})"
                 log.exception("looking at the certificate files failed", exc_info=error)
 
     async def reload(self) -> None:
@@ -105,11 +115,11 @@ class ListenerTls:
                 for subscriber in self._subscribers:
                     self._notify(identity, subscriber)
         except Misconfigured as error:
-            if self._last_error != str(error):
-                self._last_error = str(error)
+            if self.reload_error != str(error):
+                self.reload_error = str(error)
                 log.error("the new certificate files cannot be used; the old stay", error=str(error))  # noqa: TRY400
             return
-        self._last_error = ""
+        self.reload_error = ""
         if identity != self._identity:
             self._identity = identity
             self._context = context
@@ -165,17 +175,34 @@ def _warn_if_expired(settings: TlsSettings, identity: Identity) -> None:
         log.warning("the certificate has expired", file=str(settings.cert), expired=str(identity.expires))
 
 
+class Validity(NamedTuple):
+    """The period in which a certificate is valid."""
+
+    start: datetime
+    end: datetime
+
+
 @dataclass(frozen=True, slots=True)
 class Identity:
     """A listener's certificate and key, and the CA of its clients, in PEM.
 
     The repr shows no key.
+
+    Attributes:
+        authorities: The validity of the "intermediate CA" that issued the certificate, and of the "client CA", if the
+            files have them.
     """
 
     cert: bytes = field(repr=False)
     key: bytes = field(repr=False)
     client_ca: bytes | None = field(repr=False)
-    expires: datetime
+    validity: Validity
+    authorities: Mapping[str, Validity] = field(compare=False)
+
+    @property
+    def expires(self) -> datetime:
+        """When the certificate expires."""
+        return self.validity.end
 
     @classmethod
     def read(cls, settings: TlsSettings) -> Identity:
@@ -186,13 +213,23 @@ class Identity:
         """
         cert = _read(settings.cert)
         key = _read(settings.key)
-        leaf = _certificates(settings.cert, cert)[0]
+        leaf, *chain = _certificates(settings.cert, cert)
         if _public_bytes(leaf) != _public_bytes(_private_key(settings.key, key)):
             raise Misconfigured(f"the key {settings.key} does not belong to the certificate {settings.cert}")
         client_ca = _read(settings.client_ca) if settings.client_ca is not None else None
+        authorities = {}
+        # Only the direct issuer, unless it is a root: clients may have their own versions of the others.
+        if issuers := [each for each in chain if each.subject == leaf.issuer and each.issuer != each.subject]:
+            authorities["intermediate CA"] = _latest_validity(issuers)
         if settings.client_ca is not None and client_ca is not None:
-            _certificates(settings.client_ca, client_ca)
-        return cls(cert, key, client_ca, leaf.not_valid_after_utc)
+            authorities["client CA"] = _latest_validity(_certificates(settings.client_ca, client_ca))
+        return cls(cert, key, client_ca, _latest_validity([leaf]), authorities)
+
+
+def _latest_validity(certificates: Sequence[Certificate]) -> Validity:
+    """Return the validity that ends last, since a file may keep a replaced certificate beside its successor."""
+    latest = max(certificates, key=lambda each: each.not_valid_after_utc)
+    return Validity(latest.not_valid_before_utc, latest.not_valid_after_utc)
 
 
 def _read(path: Path) -> bytes:

@@ -7,6 +7,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar
 from enum import StrEnum
+from typing import NoReturn
 
 from ringward.model.errors import ErrorCode, InvalidRequest, PermissionDenied, Unauthenticated
 
@@ -90,9 +91,10 @@ class Caller:
         verify: Raises Unauthenticated once the caller's token is no longer valid. This also ends its open streams.
         roles_hint: Appended to refusals, to say where the caller's roles come from.
         tenants_hint: The same for its tenants.
+        on_denied: Called when a call is denied for lack of a role or a tenant.
     """
 
-    __slots__ = ("_name", "is_revoked", "roles", "roles_hint", "tenants", "tenants_hint", "verify")
+    __slots__ = ("_name", "is_revoked", "on_denied", "roles", "roles_hint", "tenants", "tenants_hint", "verify")
 
     def __init__(
         self, name: str | Callable[[], str], *, roles: frozenset[Role], tenants: TenantScope = ALL_TENANTS
@@ -103,6 +105,7 @@ class Caller:
         self.roles_hint = self.tenants_hint = ""
         self.is_revoked = False
         self.verify: Callable[[], None] | None = None
+        self.on_denied: Callable[[], None] | None = None
 
     def __repr__(self) -> str:
         return f"<Caller {self.name!r} {','.join(sorted(self.roles))}>"
@@ -125,13 +128,13 @@ class Caller:
             hint = "; insight.keys, insight.scope and authn.keys_file grant it" if role is Role.INSIGHT else ""
             hint += self.roles_hint
             message = f"{action} needs the role '{role}', and the caller {self.name!r} has {held}{hint}"
-            raise PermissionDenied(message, tenants=self.tenants.patterns)
+            self._deny(message)
 
     def require_tenant(self, tenant: str) -> None:
         """Raise PermissionDenied, naming the tenant, unless the caller may use it."""
         if not (self.tenants.is_all or tenant in self.tenants):
             message = f"the caller {self.name!r} has no role in the tenant {tenant!r}{self.tenants_hint}"
-            raise PermissionDenied(message, tenants=self.tenants.patterns)
+            self._deny(message)
 
     def require_valid(self) -> None:
         """Raise Unauthenticated if the key or token has lost its validity after the call began."""
@@ -139,6 +142,11 @@ class Caller:
             self.verify()
         if self.is_revoked:
             raise Unauthenticated(f"the key {self.name!r} was revoked or changed", ErrorCode.INVALID_KEY)
+
+    def _deny(self, message: str) -> NoReturn:
+        if self.on_denied is not None:
+            self.on_denied()
+        raise PermissionDenied(message, tenants=self.tenants.patterns)
 
 
 ANONYMOUS = Caller("", roles=ALL_ROLES)

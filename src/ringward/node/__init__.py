@@ -7,7 +7,8 @@ dependencies, such as the PostgreSQL driver and OpenTelemetry, are imported only
                    decision_log.py and erasure.py build one part each
     cluster        cluster.py joins and leaves the ring, cluster_admin.py handles operators' commands
     monitoring     operating.py serves metrics and health, metrics/ declares the metrics, exporting.py sends
-                   telemetry, load.py, activity.py and busiest_tenants.py report the load, overview/ judges the cluster
+                   telemetry, load.py, activity.py and busiest_tenants.py report the load, faults/ finds the
+                   node's own faults, overview/ judges the cluster
     upkeep         housekeeping.py removes old rows, memory.py tunes the process's memory
     for commands   maintenance.py (migrations, repair), cluster_access.py (the peer port), simulation.py (a set clock)
 

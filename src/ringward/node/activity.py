@@ -35,7 +35,10 @@ RECENT_STEPS = 2
 MEMORY_STEPS = 120
 """The latest failure is reported for this many."""
 
-_REFUSALS = frozenset({"RESOURCE_EXHAUSTED", "UNAUTHENTICATED", "PERMISSION_DENIED"})
+REJECTIONS = frozenset({"UNAUTHENTICATED", "PERMISSION_DENIED"})
+"""The statuses of calls that are rejected for their key or token."""
+
+_REFUSALS = REJECTIONS | {"RESOURCE_EXHAUSTED"}
 
 
 class PeerTraffic(NamedTuple):
@@ -63,6 +66,7 @@ class CounterReading:
     failures: Mapping[str, int] = field(default_factory=dict)
     outcomes: Mapping[tuple[CallKind, CallOutcome], int] = field(default_factory=dict)
     slow_invalid_calls: int = 0
+    rejected_writes: int = 0
     traffic: PeerTraffic = field(default_factory=PeerTraffic)
     cache_lookups: int = 0
     cache_hits: int = 0
@@ -103,6 +107,7 @@ def read_counters(
         failures=failures,
         outcomes=calls.count_outcomes() if calls else {},
         slow_invalid_calls=calls.outcomes.slow_invalid_checks if calls else 0,
+        rejected_writes=_rejected_writes(calls) if calls else 0,
         traffic=traffic,
         cache_lookups=cache.asked,
         cache_hits=cache.given,
@@ -146,6 +151,11 @@ class ActivityLog:
         return [_between(*pair) for pair in pairwise([*readings[-STEPS:], now])]
 
 
+def _rejected_writes(calls: CallMetrics) -> int:
+    writes = (rpc.codes for (_, name), rpc in calls.seen.items() if kind_of(name) == "write")
+    return sum(codes.get(status, 0) for codes in writes for status in REJECTIONS)
+
+
 def _between(before: CounterReading, after: CounterReading) -> LoadInterval:
     failures = Counter(after.failures) - Counter(before.failures)
     outcomes: dict[str, dict[str, int]] = {}
@@ -159,6 +169,7 @@ def _between(before: CounterReading, after: CounterReading) -> LoadInterval:
         refusals={status: count for status, count in failures.items() if status in _REFUSALS},
         outcomes={kind: CallOutcomes(**counts) for kind, counts in outcomes.items()},
         slow_invalid_calls=after.slow_invalid_calls - before.slow_invalid_calls,
+        rejected_writes=after.rejected_writes - before.rejected_writes,
         forwarded=after.traffic.forwarded - before.traffic.forwarded,
         unanswered=after.traffic.unanswered - before.traffic.unanswered,
         unanswered_rushed=after.traffic.unanswered_rushed - before.traffic.unanswered_rushed,

@@ -9,7 +9,7 @@ import socket
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, field
 from typing import TYPE_CHECKING
 
 import structlog
@@ -18,6 +18,7 @@ from ringward.api.settings import DecisionLogSettings, DecisionSink, WhenFull
 from ringward.cluster.task_group import kept_running
 from ringward.insight.decision_log.group_commit import GroupCommit
 from ringward.insight.decision_log.streams import DecisionStreams
+from ringward.model.backoff import FailureStreak
 from ringward.model.erasure import Erasure
 from ringward.node.cluster import address_of
 from ringward.node.exporting import ExportQueues, export_running
@@ -52,6 +53,7 @@ class DecisionLog:
         file: The sink, if it is a file.
         collector: The address of the sink, if it is a collector.
         queue: Holds the records that are not written yet.
+        removal_failures: Of removing old records, if the sink is a table.
     """
 
     recorder: DecisionRecorder | None
@@ -59,6 +61,7 @@ class DecisionLog:
     file: DecisionFile | None = None
     collector: str = ""
     queue: CountedQueue | None = None
+    removal_failures: FailureStreak = field(default_factory=FailureStreak)
 
     async def erase(self, erasure: Erasure, node: str) -> None:
         """Erase a subject from the log's files, and report the records that are out of reach.
@@ -99,6 +102,7 @@ async def opened_decision_log(
         search: DecisionSearch | None = None
         file = None
         collector = ""
+        removal_failures = FailureStreak()
         send: _Send
         if decisions.sink is DecisionSink.FILE:
             from ringward.insight.decision_log.file import DecisionFile
@@ -115,6 +119,7 @@ async def opened_decision_log(
         elif decisions.sink is DecisionSink.POSTGRES:
             search = table = _table_of(storage, decisions)
             await stack.enter_async_context(kept_running(table.remove_old))
+            removal_failures = table.removal_failures
             place = "the database"
             send = table.write
         else:
@@ -124,7 +129,7 @@ async def opened_decision_log(
         export_queues["decisions"] = queue
         recorder = DecisionRecorder(decisions, encoder, queue)
         streams = DecisionStreams(search, f"the decision log is sent to {place}: search it there")
-        yield DecisionLog(recorder, streams, file, collector, queue)
+        yield DecisionLog(recorder, streams, file, collector, queue, removal_failures)
 
 
 async def _is_written_soon(queue: CountedQueue) -> bool:

@@ -12,6 +12,7 @@ from functools import partial
 import structlog
 
 from ringward.cluster.task_group import kept_running
+from ringward.model.backoff import FailureStreak
 from ringward.model.errors import AuthzError
 from ringward.model.room import Room
 from ringward.node.settings import GarbageCollection
@@ -71,6 +72,7 @@ class CollectionCounts:
         taken_s: The duration of all passes together.
         succeeded_at_s: When a pass last succeeded, in Unix time; the node's start if none has.
         tables: Measures the tables, and what is left to collect in them.
+        history_failures: Of the removal of old history, which runs separately.
     """
 
     completed: int = 0
@@ -80,6 +82,8 @@ class CollectionCounts:
     attributes: int = 0
     succeeded_at_s: float = field(default_factory=time.time)
     tables: TableSampler = field(default_factory=TableSampler)
+    failures: FailureStreak = field(default_factory=FailureStreak)
+    history_failures: FailureStreak = field(default_factory=FailureStreak)
 
 
 @asynccontextmanager
@@ -112,8 +116,11 @@ async def _collect_forever(storage: Storage, settings: GarbageCollection, counts
                     report = await storage.collect_garbage(settings.window_s)
         except (AuthzError, TimeoutError) as error:
             counts.failed += 1
-            log.warning("garbage collection failed", error=str(error) or "took too long")
+            reason = str(error) or "took too long"
+            counts.failures.add(reason)
+            log.warning("garbage collection failed", error=reason)
         else:
+            counts.failures.reset()
             counts.completed += 1
             counts.tuples += report.tuples_removed
             counts.attributes += report.attributes_removed
@@ -122,7 +129,7 @@ async def _collect_forever(storage: Storage, settings: GarbageCollection, counts
         counts.taken_s += time.monotonic() - began_s
 
 
-async def remove_old_history(storage: Storage, retention_s: float, room: Room) -> None:
+async def remove_old_history(storage: Storage, retention_s: float, room: Room, failures: FailureStreak) -> None:
     """Remove history that is older than the retention, until cancelled.
 
     A pass that fails is logged, and the next one retries.
@@ -134,6 +141,8 @@ async def remove_old_history(storage: Storage, retention_s: float, room: Room) -
                 removed = await storage.history.remove(retention_s)
         except AuthzError as error:
             log.warning("removing old history failed", error=str(error))
+            failures.add(str(error))
         else:
+            failures.reset()
             if removed:
                 log.info("old history removed", entries=removed)

@@ -53,6 +53,7 @@ class LoadReporter:
         calls: None if calls are not measured.
         traffic: Returns the counts of calls to and from peers.
         unacknowledged_commits: Returns how many commits hang now.
+        own_findings: Returns new messages of the findings that hold now; see ``faults/``.
     """
 
     def __init__(
@@ -63,7 +64,9 @@ class LoadReporter:
         traffic: Callable[[], PeerTraffic] = PeerTraffic,
         *,
         unacknowledged_commits: Callable[[], int] = lambda: 0,
+        own_findings: Callable[[], Sequence[pb.ClusterFinding]] = tuple,
     ) -> None:
+        self._own_findings = own_findings
         self._unacknowledged_commits = unacknowledged_commits
         self._checks = checks
         self._health = health
@@ -89,32 +92,20 @@ class LoadReporter:
         def is_wanted(tenant: str) -> bool:
             return tenant in scope and search in tenant.lower()
 
-        lease = await self._lease()
+        await self._read_head()
         held, partial = await self._tenants(is_wanted)
-        now = self._read()
         steps = self.activity.tenant_steps()
         listed = heapq.nlargest(_MAX_TENANTS, partial.items(), key=lambda each: each[1].missing_bytes)
         load = pb.NodeLoad(
-            health=self._health.describe(self._health.last_seen),
-            uptime_s=now.at_s - self._started_s,
-            bounds_s=SECONDS if now.calls else (),
-            calls=now.calls,
-            cache_lookups=now.cache_lookups,
-            cache_hits=now.cache_hits,
             tenant_count=len(held),
             partial_tenants=[_partial_to_proto(name, loaded) for name, loaded in listed],
             partial_tenant_count=len(partial),
             index_needed_bytes=indexes.needed_bytes,
             index_limit_bytes=indexes.max_bytes,
             index_bytes=indexes.size_bytes,
-            memory_limit_bytes=self._memory_limit_bytes,
-            intervals=self.activity.intervals(now),
-            busiest_tenants=busiest_in(steps, is_wanted=is_wanted, now_s=now.at_s) if steps else None,
-            latest_calls=self._latest_calls(now.at_s, with_causes=scope.is_all),
-            warning=self._health.warning,
-            unacknowledged_commits=self._unacknowledged_commits(),
-            lease=lease,
+            busiest_tenants=busiest_in(steps, is_wanted=is_wanted, now_s=time.monotonic()) if steps else None,
         )
+        load.MergeFrom(self.summary(with_causes=scope.is_all))
         for _, name, loaded in heapq.nlargest(_MAX_TENANTS, held, key=lambda each: each[0]):
             is_loading = indexes.is_loading(name)
             load.tenants.add(
@@ -122,14 +113,44 @@ class LoadReporter:
             )
         return load
 
-    async def _lease(self) -> pb.NodeLease:
-        """Return the read lease, from a new head read since that of an idle node may be hours old."""
+    def summary(self, *, with_causes: bool) -> pb.NodeLoad:
+        """Return the part of the report that the verdict needs, without I/O or work for each tenant.
+
+        Args:
+            with_causes: Whether to quote errors, which can name any tenant, and the node's files and keys.
+        """
+        now = self._read()
+        findings = self._own_findings()
+        if not with_causes:
+            for finding in findings:
+                finding.cause = ""
+        return pb.NodeLoad(
+            health=self._health.describe(self._health.last_seen),
+            uptime_s=now.at_s - self._started_s,
+            bounds_s=SECONDS if now.calls else (),
+            calls=now.calls,
+            cache_lookups=now.cache_lookups,
+            cache_hits=now.cache_hits,
+            memory_limit_bytes=self._memory_limit_bytes,
+            intervals=self.activity.intervals(now),
+            latest_calls=self._latest_calls(now.at_s, with_causes=with_causes),
+            warning=self._health.warning,
+            unacknowledged_commits=self._unacknowledged_commits(),
+            lease=self._lease(),
+            own_findings=pb.OwnFindings(findings=findings),
+        )
+
+    async def _read_head(self) -> None:
+        """Read the head, since the read lease that an idle node knows may be hours old."""
         heads = self._checks.heads
         if not heads.outage.is_lost:
             # A node must also report while its database fails.
             with suppress(AuthzError, TimeoutError):
                 async with asyncio.timeout(_LEASE_READ_S):
                     await heads.read([])
+
+    def _lease(self) -> pb.NodeLease:
+        heads = self._checks.heads
         if heads.age_within(_MAX_LEASE_AGE_S) is None:
             return pb.NodeLease()
         return pb.NodeLease(stored=lease_to_proto(heads.lease.stored), needed_ms=heads.lease.needed_ms)

@@ -56,6 +56,8 @@ from ringward.node.cluster import Cluster, RingView
 from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog, opened_decision_log
 from ringward.node.erasure import NodeLogEraser, announcing_log, new_node_name
 from ringward.node.exporting import ExportQueues, logs_sent, opened_tracer
+from ringward.node.faults.database import warning_about
+from ringward.node.faults.monitor import FaultMonitor
 from ringward.node.housekeeping import CollectionCounts, garbage_collected, remove_old_history
 from ringward.node.load import LoadReporter
 from ringward.node.memory import ShortCollections
@@ -63,7 +65,7 @@ from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.operating import measurements_of, measuring, operations_served, profiles_served
 from ringward.node.overview.description import describe_single_node
 from ringward.node.settings import NodeSettings
-from ringward.node.stores import opened_storage, storage_place, unacknowledged_commits, warning_about
+from ringward.node.stores import opened_storage, storage_place, unacknowledged_commits
 from ringward.node.transports import Transports
 from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterRequest
 from ringward.storage.base import Storage
@@ -165,13 +167,14 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         count_commits = partial(unacknowledged_commits, storage, settings.database)
         if calls:
             calls.outcomes.unacknowledged_commits = count_commits
-        # The reporter and the cluster need each other, so the lambda looks ``cluster`` up only when it is called.
+        # ``cluster`` and ``faults`` need the reporter too, so the lambdas look them up only when they are called.
         load = LoadReporter(
             check_stack,
             health,
             calls,
             lambda: cluster.traffic() if cluster else PeerTraffic(),
             unacknowledged_commits=count_commits,
+            own_findings=lambda: faults.findings(),  # noqa: PLW0108 - see above
         )
         cluster: Cluster | None = (
             Cluster(view, check_stack, load=load, reach=health.reach, stop=drained.set, tracer=tracer) if view else None
@@ -219,18 +222,37 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             background.append(check_stack.follower.run)
         if cluster_limit is not None:
             background.append(cluster_limit.keep_filled)
-        if retention_s := settings.database.history_retention_s:
-            background.append(partial(remove_old_history, storage, retention_s, check_stack.room))
         collections = CollectionCounts()
+        if retention_s := settings.database.history_retention_s:
+            background.append(
+                partial(remove_old_history, storage, retention_s, check_stack.room, collections.history_failures)
+            )
         collector = ShortCollections(check_stack.size_bytes)
         parts = MeasuredParts(
-            storage, check_stack, admission, tails, collections, health, host, tls, cluster, export_queues, collector
+            storage,
+            check_stack,
+            admission,
+            tails,
+            collections,
+            health,
+            host,
+            tls,
+            cluster,
+            export_queues,
+            collector,
+            load,
+        )
+        faults: FaultMonitor = FaultMonitor(
+            parts,
+            database=settings.database,
+            decisions=decisions,
+            replica_lag_s=lambda: measured.replica_lag_s if measured else None,
         )
         # The order matters. The node joins and warms up before it listens for clients. At the end, in reverse, it
         # announces its leave and drains, ends the streams, stops the listeners, and only then closes the peer port.
         async with (
             measuring(measured, parts, settings),
-            kept_running(authenticator.keep_current, playground.serve, load.activity.run, *background),
+            kept_running(authenticator.keep_current, playground.serve, load.activity.run, faults.run, *background),
             cluster.running() if cluster else nullcontext(),
             _listening(hosts, health, settings.grace_s),
             garbage_collected(storage, settings.database.garbage_collection, collections, check_stack.room),

@@ -58,22 +58,6 @@ def replica_of(storage: Storage, settings: DatabaseSettings) -> ReplicaReader | 
     return postgres.replica if postgres else None
 
 
-def warning_about(storage: Storage, settings: DatabaseSettings) -> str:
-    """Return a warning for operators about a store that works but needs attention; empty if there is none.
-
-    It names no file and no user, since readiness probes and scoped keys get it.
-    """
-    postgres = as_postgres(storage, settings)
-    warnings = []
-    if postgres and postgres.replica and postgres.replica.trouble:
-        warnings.append("the replica is not used, since it does not follow the writer")
-    if postgres and postgres.do_logins_fail:
-        warnings.append("new logins to the database fail; the node's log has the reason")
-    if postgres and postgres.is_lease_suspended:
-        warnings.append("the read lease is not used, since its triggers are missing; run `ringward repair datastore`")
-    return "; ".join(warnings)
-
-
 def unacknowledged_commits(storage: Storage, settings: DatabaseSettings) -> int:
     """Return how many commits the database has not acknowledged for over a second."""
     postgres = as_postgres(storage, settings)

@@ -11,6 +11,7 @@ import errno
 import io
 import os
 import select
+import sys
 from collections import deque
 from threading import Condition, Thread
 from types import TracebackType
@@ -138,6 +139,11 @@ class LogWriter(io.TextIOBase):
             waiting.register(self._descriptor, select.POLLOUT)
             waiting.poll()
             return 0
+
+
+def stderr_lines_lost() -> int:
+    """Return how many log lines were dropped by the LogWriter that ``ringward serve`` installs as stderr."""
+    return sys.stderr.lines_lost if isinstance(sys.stderr, LogWriter) else 0
 
 
 def _lines_in(content: bytes) -> int:

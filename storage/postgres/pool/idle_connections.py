@@ -68,6 +68,7 @@ class IdleConnections:
         self._oldest_at = 0.0  # connections that were opened before this time are closed on release
         self._full_until = 0.0  # until when the server is assumed to have no free connection
         self._login_failure = ""  # why logins with a rotating password fail; empty while they succeed
+        self._is_login_refused = False  # with a password of any kind
         self._logins_fail_since = 0.0
         self._next_login_at = 0.0
         self._settings = settings
@@ -94,8 +95,8 @@ class IdleConnections:
 
     @property
     def do_logins_fail(self) -> bool:
-        """Whether the latest login with a rotating password failed."""
-        return bool(self._login_failure)
+        """Whether the latest login failed."""
+        return self._is_login_refused
 
     def for_monitoring(self) -> IdleConnections:
         """Return a separate set of ``MONITORING`` sessions at the same address, which are kept only briefly."""
@@ -128,9 +129,10 @@ class IdleConnections:
         if (is_too_old or self._login_failure) and self._may_be_irreplaceable(connection):
             is_too_old = False
             # Even if no caller waits: only an attempt shows whether logins work, and the connection can be replaced.
-            if not self._attempts and now_s >= self._next_login_at:
-                self._next_login_at = now_s + _LOGINS_APART_S
-                self._start_attempt()
+            self._try_login(now_s)
+        elif self._is_login_refused and not self._waiters and self._has_room_for_trial():
+            # Otherwise a pool that needs no new connection would go on reporting a refusal that has ended.
+            self._try_login(now_s)
         if connection.is_closed() or is_too_old or connection.opened_at < self._oldest_at:
             connection.terminate()
             # A waiter may have counted on this connection, and there is room for a new one now.
@@ -174,11 +176,19 @@ class IdleConnections:
 
     def _may_be_irreplaceable(self, released: PooledConnection) -> bool:
         """Return whether to keep a connection beyond its lifetime, since its password may be in rotation."""
-        if self._is_closed or released.is_closed() or not released.has_rotating_password:
+        if released.is_closed() or not released.has_rotating_password:
             return False
         others = len(self.in_use) + len(self._idle)
-        has_room_for_trial = others + 1 < self._settings.max_connections
-        return has_room_for_trial and (not others or bool(self._login_failure))
+        return self._has_room_for_trial() and (not others or bool(self._login_failure))
+
+    def _has_room_for_trial(self) -> bool:
+        """Return whether a connection may be opened beside the others and the one that is being released."""
+        return not self._is_closed and len(self.in_use) + len(self._idle) + 1 < self._settings.max_connections
+
+    def _try_login(self, now_s: float) -> None:
+        if not self._attempts and now_s >= self._next_login_at:
+            self._next_login_at = now_s + _LOGINS_APART_S
+            self._start_attempt()
 
     def _is_time_for_trial(self) -> bool:
         """Return whether a read-only connection is to be replaced now, and if so start the pause until the next."""
@@ -260,6 +270,8 @@ class IdleConnections:
         if attempt.cancelled():
             return
         error = attempt.exception()
+        if isinstance(error, LoginFailed):
+            self._is_login_refused = True
         if isinstance(error, LoginFailed) and error.can_rotate:
             self._note_failed_login(error, began_at=began_at)
             return
@@ -269,6 +281,7 @@ class IdleConnections:
             self._open_more()
             return
         connection = attempt.result()
+        self._is_login_refused = False
         # The name leads to a primary again, so older connections may be to the demoted server.
         if self._is_trying_for_writes and not connection.is_read_only:
             self._oldest_at = connection.opened_at

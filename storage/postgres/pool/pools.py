@@ -217,7 +217,7 @@ class Pool:
 
     @property
     def do_logins_fail(self) -> bool:
-        """Whether the latest login with a rotating password failed."""
+        """Whether the latest login failed."""
         return self._connections.do_logins_fail
 
     def mark_read_only(self) -> None:

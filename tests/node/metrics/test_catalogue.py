@@ -18,6 +18,7 @@ import trustme
 from ringward.api.settings import LimitSettings, OperationsSettings, RestSettings
 from ringward.cluster.redis_server import RedisServer
 from ringward.node.node import Node, open_node
+from ringward.node.overview.kinds import FINDING_KINDS
 from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings, GarbageCollection, NodeSettings
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.telemetry.destinations import Destination, ExporterValues, Signal
@@ -166,6 +167,8 @@ def ensure_closed(found: Exported) -> None:
         for label, value in series.items():
             if label in bounded:
                 assert bounded[label].fullmatch(value), (label, value)
+            elif label == "kind" and "severity" in series:
+                assert series["severity"] in FINDING_KINDS[value]
             else:
                 assert value in values[label], (label, value)
 

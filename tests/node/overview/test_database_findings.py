@@ -83,7 +83,8 @@ async def test_the_wait_for_a_lock_makes_a_write_fail(monkeypatch):
     assert "the caller gave up" in finding.cause
 
 
-async def test_refused_logins_are_a_warning_until_the_password_works_again(tmp_path):
+@pytest.mark.parametrize("source", ["file", "uri"])
+async def test_refused_logins_are_a_warning_until_the_password_works_again(tmp_path, source):
     async with AsyncExitStack() as stack:
         server = stack.enter_context(postgres_server())
         server.execute("CREATE ROLE app LOGIN; ALTER DATABASE postgres OWNER TO app")
@@ -92,7 +93,10 @@ async def test_refused_logins_are_a_warning_until_the_password_works_again(tmp_p
         set_password(server, "app", "old")
         ask_for_passwords(server)
         secret = MountedSecret(tmp_path / "mount", "old")
-        client = await client_of(stack, uri, password_file=secret.path)
+        if source == "file":
+            client = await client_of(stack, uri, password_file=secret.path)
+        else:
+            client = await client_of(stack, uri.replace("app@", "app:old@"))
 
         async def read():
             with suppress(grpc.aio.AioRpcError):
@@ -104,12 +108,16 @@ async def test_refused_logins_are_a_warning_until_the_password_works_again(tmp_p
 
         async def has_cleared():
             await read()  # one at a time, so that no call needs a new connection
-            return "node_warning" not in await findings(client)
+            return {"node_warning", "database_login_failing"}.isdisjoint(await findings(client))
 
-        secret.update("new")
+        await asyncio.to_thread(set_password, server, "app", "new")
         await eventually(is_noticed)
         finding = (await findings(client))["node_warning"]
         assert finding.severity == "degraded"
         assert finding.text.endswith(": new logins to the database fail; the node's log has the reason.")
-        await asyncio.to_thread(set_password, server, "app", "new")
+        assert "database_login_failing" in await findings(client)
+        if source == "file":
+            secret.update("new")
+        else:
+            await asyncio.to_thread(set_password, server, "app", "old")
         await eventually(has_cleared)

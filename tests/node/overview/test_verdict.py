@@ -17,11 +17,12 @@ def step(*, slow=0, check=None, write=None, other=None, **more):
     return LoadInterval(**{"length_s": 5, "calls": calls, "checks": 1000, "outcomes": outcomes, **more})
 
 
-def node(address="a", *, now=None, earlier=None, latest=(), state="serving", **more):
+def node(address="a", *, now=None, earlier=None, latest=(), state="serving", own=(), **more):
     """now: each of the last two intervals. earlier: one interval before them."""
     intervals = [*[step()] * 9, earlier or step(), *[now or step()] * 2]
     calls = [dict(zip(("kind", "outcome", "age_s", "cause"), each, strict=False)) for each in latest]
     fields = {"health": "serving", "bounds_s": SECONDS, "intervals": intervals, "memory_limit_bytes": GIB, **more}
+    fields.setdefault("own_findings", {"findings": own})
     return ClusterNode(address=address, state=state, load=NodeLoad(latest_calls=calls, **fields))
 
 
@@ -55,6 +56,9 @@ CASES = [
     (node(now=step(memory_bytes=GIB - 1)), "degraded", ["memory_high"]),
     (node(now=step(unanswered=2, unanswered_rushed=1)), "degraded", ["owner_silent"]),
     (node(now=step(unanswered=2, unanswered_rushed=2)), "healthy", []),
+    (node(own_findings=None), "unknown", ["faults_unknown"]),
+    (node(own=[{"kind": "future", "severity": "failing"}]), "failing", ["future"]),
+    (node(own=[{"kind": "future", "severity": "future"}]), "unknown", ["future"]),
     (node(unacknowledged_commits=1), "failing", ["commits_unacknowledged"]),
     (node(intervals=[step(cpu_s=5)]), "healthy", ["node_started"]),
     (ClusterNode(address="a", state="serving"), "unknown", ["load_unknown"]),
@@ -94,6 +98,37 @@ def test_findings_come_worst_first_and_name_few_nodes():
     nodes += [ClusterNode(address="f", state="serving"), node("g", health="the store fails")]
     assert judged(*nodes) == ("failing", ["store_failing", "cpu_high", "load_unknown"])
     assert verdict_of(nodes, with_causes=True).findings[1].text.startswith("a, b, c and 2 more: CPU")
+
+
+def test_equal_findings_of_several_nodes_become_one():
+    own = [{"kind": "key_file_invalid", "severity": "degraded", "text": "it is broken", "cause": "line 3"}]
+    nodes = [node("a", own=own), node("b"), node("c", own=own)]
+    [finding] = verdict_of(nodes, with_causes=True).findings
+    assert (finding.text, finding.cause, finding.nodes) == ("a, c: it is broken.", "line 3", ["a", "c"])
+    assert nodes[0] == node("a", own=own)
+
+
+IDLE = step(check={"ok": 0}, other={"ok": 9})
+REJECTING = step(check={"invalid": 9}, other={"ok": 9}, refusals={"UNAUTHENTICATED": 9})
+FLOODED = step(check={"ok": 1, "invalid": 10**6}, refusals={"UNAUTHENTICATED": 10**6})
+REVOKED = [{"kind": "revoked_key_used", "severity": "note"}]
+LOCKOUTS = {
+    "revoked keys": ([node(now=REJECTING, own=REVOKED), node("b", now=IDLE)], "failing", ["callers_locked_out"]),
+    "revoked on one node": ([node(now=REJECTING, own=REVOKED), node("b")], "degraded", ["callers_locked_out"]),
+    "revoked beside good calls": ([node(now=FLOODED, own=REVOKED)], "healthy", []),
+    "unknown keys": ([node(intervals=[REJECTING] * 12)], "degraded", ["all_calls_rejected"]),
+    "only writes": ([node(intervals=[step(check={"ok": 0}, rejected_writes=3)])], "degraded", ["all_calls_rejected"]),
+    "a mistyped key": ([node(intervals=[step(check={"ok": 0}, rejected_writes=1)])], "healthy", []),
+    "stranger beside good calls": ([node(intervals=[FLOODED] * 12)], "healthy", []),
+    "stranger between good calls": ([node(now=REJECTING)], "healthy", []),
+    "stranger on one idle node": ([node(intervals=[REJECTING] * 12), node("b")], "healthy", []),
+}
+
+
+@pytest.mark.parametrize(("nodes", "state", "kinds"), LOCKOUTS.values(), ids=LOCKOUTS)
+def test_rejected_calls_are_failing_only_if_no_stranger_could_cause_them(nodes, state, kinds):
+    verdict = verdict_of(nodes, with_causes=True)
+    assert (verdict.state, [each.kind for each in verdict.findings if each.severity != "note"]) == (state, kinds)
 
 
 def leased(address="a", *, lease_ms=50, wait_ms=50, needed_ms=0, **more):

@@ -4,6 +4,7 @@ An RPC that the table of roles does not list is denied. No error, log line or re
 
     authenticator.py             the interface, and the parsing of a bearer token
     keys.py, key_file.py         preshared keys, and the named keys of a file
+    revocations.py               remembers revoked keys, to report callers that are locked out
     oidc.py                      verifies an issuer's tokens with PyJWT, and caches the valid ones
     key_ring.py, issuer.py       keep the issuer's keys current, and fetch them
     claims.py, token_rights.py   check a token's claims, and derive its roles and tenants

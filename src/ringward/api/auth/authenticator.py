@@ -14,6 +14,11 @@ _MAX_TOKEN_LENGTH = 16 * 1024  # characters; bounds the work of verifying a toke
 class Authenticator(Protocol):
     """Identifies callers by their ``authorization`` header."""
 
+    @property
+    def issuer_error(self) -> str:
+        """Why the latest fetch of the token issuer's keys failed; empty if it succeeded, or there is no issuer."""
+        return ""
+
     def known(self, authorization: str | None) -> Caller | None:  # noqa: ARG002 - a default
         """Return the caller if ``authenticate`` would return it without waiting, else None.
 
@@ -36,6 +41,8 @@ class Authenticator(Protocol):
 
 class NoAuthentication:
     """The ``Authenticator`` of an open node: every caller is anonymous and has all roles."""
+
+    issuer_error = ""
 
     def __repr__(self) -> str:
         return "<NoAuthentication>"

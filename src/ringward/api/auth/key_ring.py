@@ -21,6 +21,7 @@ from ringward.model.errors import AuthzError, LimitExceeded, Unavailable
 log = structlog.get_logger(__name__)
 
 _MAX_WAITING = 1_000  # calls
+_RETRY_S = 30.0  # after a failed fetch, so that a short fault does not leave the keys stale for a whole interval
 
 
 class KeySource(Protocol):
@@ -68,7 +69,9 @@ class FetchAllowance:
 class KeyRing:
     """Holds the issuer's keys, and refreshes them.
 
-    ``keys`` is replaced as a whole, never changed.
+    Attributes:
+        keys: Replaced as a whole, never changed.
+        fetch_error: Why the latest fetch failed; empty if it succeeded.
     """
 
     def __init__(
@@ -86,7 +89,7 @@ class KeyRing:
         self._wanted = asyncio.Event()
         self._fetched: asyncio.Future[None] | None = None  # None unless a fetch is requested or in progress
         self._waiting = 0
-        self._has_last_fetch_failed = False
+        self.fetch_error = ""
 
     def __repr__(self) -> str:
         return f"<KeyRing of {len(self.keys.ids)}, {self._waiting} waiting>"
@@ -109,15 +112,16 @@ class KeyRing:
             await self._next_fetch()
         if key_id in self.keys.ids:
             return True
-        if self._has_last_fetch_failed:
+        if self.fetch_error:
             raise Unavailable("the key of the token is unknown, and the issuer's keys cannot be fetched now")
         return False
 
     async def refresh_forever(self) -> None:
         """Fetch when asked to and at intervals, until cancelled; a failure is logged."""
         while True:
+            pause_s = min(self._interval_s, _RETRY_S) if self.fetch_error else self._interval_s
             try:
-                async with asyncio.timeout(self._interval_s):
+                async with asyncio.timeout(pause_s):
                     await self._wanted.wait()
             except TimeoutError:
                 pass
@@ -151,15 +155,15 @@ class KeyRing:
         try:
             keys = await self._source.fetch_keys()
         except AuthzError as error:
-            self._has_last_fetch_failed = True
+            self.fetch_error = str(error) or type(error).__name__
             log.warning("the keys of the token issuer cannot be fetched; the known ones stay", error=str(error))
             return
         except Exception as error:
             # A bug in reading keys must not end the node.
-            self._has_last_fetch_failed = True
+            self.fetch_error = f"internal error ({type(error).__name__})"
             log.exception("fetching the keys of the token issuer failed", exc_info=error)
             return
-        self._has_last_fetch_failed = False
+        self.fetch_error = ""
         if not keys.ids <= self.keys.ids:
             self._allowance.reset()
         # Keep the old object if nothing has changed: a new one invalidates the cache of valid tokens.

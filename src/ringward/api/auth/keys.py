@@ -12,6 +12,7 @@ import structlog
 
 from ringward.api.auth.authenticator import Authenticator, NoAuthentication, bearer_token, digest_of
 from ringward.api.auth.key_file import NamedKey, parse_keys, read_key_file
+from ringward.api.auth.revocations import Revocations
 from ringward.api.settings import AuthSettings, InsightSettings, KeyFileSettings, OidcSettings
 from ringward.model.caller import ALL_ROLES, UNSCOPED_ROLES, Caller, TenantScope, granted_roles
 from ringward.model.errors import ErrorCode, Misconfigured, Unauthenticated
@@ -32,6 +33,9 @@ class Keys:
         preshared: Keys with every role but insight.
         insight: Keys with every role.
         tokens: Authenticates the bearer tokens that are not keys.
+
+    Attributes:
+        file_error: Why the file could not be used when it was last read; empty if it could.
 
     Raises:
         Misconfigured: For an empty key, for no keys at all, and for a file that can't be used.
@@ -59,7 +63,8 @@ class Keys:
         self._file = file
         self._content = b""
         self._rejected: bytes | None = None  # the last content that was invalid, so that it is not parsed again
-        self._problem = ""
+        self.file_error = ""
+        self.revocations = Revocations()
         if file is not None:
             self._content = read_key_file(file.path)
             self._replace_named(self._parse(file, self._content))
@@ -70,7 +75,12 @@ class Keys:
     @property
     def is_file_invalid(self) -> bool:
         """Whether the file could not be used when it was last read, so that earlier keys are in force."""
-        return bool(self._problem)
+        return bool(self.file_error)
+
+    @property
+    def issuer_error(self) -> str:
+        """See ``Authenticator``."""
+        return self._tokens.issuer_error if self._tokens else ""
 
     def has_key(self, name: str) -> bool:
         """Return whether the key file has a key of that name."""
@@ -95,9 +105,11 @@ class Keys:
 
         Without ``tokens``, the code of a refusal is INVALID_KEY.
         """
-        caller = self._callers.get(digest_of(bearer_token(authorization)))
+        digest = digest_of(bearer_token(authorization))
+        caller = self._callers.get(digest)
         if caller is not None:
             return caller
+        self.revocations.note_rejection(digest)
         if self._tokens is None:
             raise Unauthenticated("the bearer token is none of the node's keys", ErrorCode.INVALID_KEY)
         return await self._tokens.authenticate(authorization)
@@ -127,10 +139,10 @@ class Keys:
                 self._content = content
                 log.info("the key file was reloaded", file=str(file.path), keys=len(self._named))
             self._rejected = None
-            self._problem = ""
+            self.file_error = ""
         except Misconfigured as error:
-            if self._problem != str(error):
-                self._problem = str(error)
+            if self.file_error != str(error):
+                self.file_error = str(error)
                 log.error("the key file cannot be used; the previous keys stay valid", error=str(error))  # noqa: TRY400
 
     def _parse(self, file: KeyFileSettings, content: bytes) -> Sequence[NamedKey]:
@@ -155,6 +167,10 @@ class Keys:
         self._by_header = {}
         for caller in previous.values():
             caller.is_revoked = True
+        self.revocations.update(dropped=previous, current=keys)
+        for key in previous:
+            if successor := self._callers.get(key.digest):
+                successor.on_denied = partial(self.revocations.note_rejection, key.digest)
 
 
 def is_token_subject(authenticator: Authenticator, settings: AuthSettings | None, name: str) -> bool:

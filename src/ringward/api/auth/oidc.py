@@ -61,6 +61,11 @@ class OidcTokens:
     def __repr__(self) -> str:
         return f"<OidcTokens of {self._rules.issuer} {self._ring} {self._cache}>"
 
+    @property
+    def issuer_error(self) -> str:
+        """See ``Authenticator``."""
+        return self._ring.fetch_error
+
     def known(self, authorization: str | None) -> Caller | None:
         """Return the caller of a cached token that is still valid; see ``Authenticator``."""
         try:

@@ -11,6 +11,7 @@ from typing import Protocol
 import structlog
 
 from ringward.insight.decision_log.search import RESULT_NAMES, as_decision
+from ringward.model.backoff import FailureStreak
 from ringward.model.decision_log import DecisionQuery, RecordPlace, StoredDecision
 from ringward.model.errors import AuthzError
 from ringward.proto.ringward.v1.insight_pb2 import Decision
@@ -58,6 +59,7 @@ class DecisionTable:
     def __init__(self, rows: DecisionRows, *, keep_s: float) -> None:
         self._rows = rows
         self._keep_s = keep_s
+        self.removal_failures = FailureStreak()
 
     async def write(self, records: Sequence[str]) -> None:
         """Add records to the table.
@@ -139,7 +141,9 @@ class DecisionTable:
                 removed = await self._rows.remove(datetime.now(UTC) - timedelta(seconds=self._keep_s))
             except AuthzError as error:
                 log.warning("old decisions could not be removed", error=str(error))
+                self.removal_failures.add(str(error))
             else:
+                self.removal_failures.reset()
                 if removed:
                     log.info("removed old decisions", records=removed)
             await asyncio.sleep(_BETWEEN_REMOVALS_S)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -25,13 +24,15 @@ from ringward.node.metrics.store import (
     declare_sizes,
     declare_store,
 )
+from ringward.node.overview.kinds import FINDING_KINDS
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import as_postgres
 from ringward.node.transports import chosen
+from ringward.proto.ringward.v1.inspect_pb2 import ClusterVerdict
 from ringward.storage.base import Storage
 from ringward.telemetry.histogram import Histogram
-from ringward.telemetry.log_writer import LogWriter
-from ringward.telemetry.metrics import Metrics, Numbers
+from ringward.telemetry.log_writer import stderr_lines_lost
+from ringward.telemetry.metrics import Labels, Metrics, Numbers
 
 
 def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSettings) -> None:
@@ -55,10 +56,11 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
     declare_room(metrics, parts.check_stack.room)
     declare_watching(metrics, parts.tails)
     declare_health(metrics, parts.health)
+    declare_findings(metrics, parts.own_verdict)
     declare_loop(metrics, measured.lags_s)
     declare_memory(metrics, parts.collector)
     declare_listeners(metrics, parts.host, parts.tls)
-    declare_telemetry(metrics, parts.export_queues, _lines_lost)
+    declare_telemetry(metrics, parts.export_queues, stderr_lines_lost)
     declare_build(
         metrics,
         version=settings.telemetry.release,
@@ -73,9 +75,20 @@ def lag_of(storage: Storage, settings: NodeSettings) -> ReadLag | None:
     return store.replica_lag_s if store else None
 
 
-def _lines_lost() -> int:
-    """Return how many log lines were dropped by the LogWriter that ``ringward serve`` installs as stderr."""
-    return sys.stderr.lines_lost if isinstance(sys.stderr, LogWriter) else 0
+def declare_findings(metrics: Metrics, judge: Callable[[], ClusterVerdict]) -> None:
+    """Declare the metric of the findings that the node knows of without asking others."""
+
+    def findings() -> Numbers:
+        # With zeros, since a backend of OTLP keeps the last value of a series that disappears.
+        series: dict[Labels, float] = {
+            (kind, severity): 0 for kind, severities in FINDING_KINDS.items() for severity in severities
+        }
+        for finding in judge().findings:
+            series[finding.kind, finding.severity] = 1
+        return series
+
+    meaning = "1 while a finding of the verdict holds, as far as this node knows."
+    metrics.gauges("ringward_finding", meaning, ("kind", "severity"), findings)
 
 
 def declare_watching(metrics: Metrics, tails: Tails[Any]) -> None:

@@ -1,16 +1,19 @@
 """Judges from the reports of a cluster's nodes whether it is well, and says why not.
 
-docs/guides/membership.md lists the kinds of findings.
+kinds.py lists the kinds of findings.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from copy import deepcopy
 
 from ringward.api.health import NodeStatus
 from ringward.node import activity
 from ringward.node.overview.call_findings import call_findings
+from ringward.node.overview.kinds import SEVERITIES
 from ringward.node.overview.lease_findings import lease_findings
+from ringward.node.overview.lockout_findings import lockout_findings
 from ringward.node.overview.member_findings import member_findings
 from ringward.node.overview.wording import about, duration, names_of
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding, ClusterNode, ClusterVerdict, NodeLoad
@@ -19,7 +22,6 @@ from ringward.telemetry.call_outcomes import HANGING_COMMITS, SLOW_S
 MAX_SLOW_SHARE = 0.01
 MIN_HIGH_USAGE = 0.9
 
-_WORST_FIRST = ("failing", "degraded", "unknown", "note")
 _SERVING = NodeStatus.SERVING.value
 
 
@@ -34,12 +36,14 @@ def verdict_of(nodes: Sequence[ClusterNode], *, with_causes: bool) -> ClusterVer
         *member_findings(nodes),
         *_of_health(reporting),
         *_of_commits(reporting),
+        *lockout_findings(reporting),
+        *_reported_by(reporting),
         *call_findings(nodes),
         *lease_findings(reporting),
         *_of_load(reporting),
         *_of_unknowns(reporting),
     ]
-    findings.sort(key=lambda finding: _WORST_FIRST.index(finding.severity))
+    findings.sort(key=lambda finding: SEVERITIES.index(finding.severity))
     if not with_causes:
         for finding in findings:
             finding.cause = ""
@@ -66,6 +70,21 @@ def _of_health(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
             yield from about(found, severity="degraded", kind="node_not_serving", text=text, advice=advice)
     for warning, found in by_warning.items():
         yield from about(found, severity="degraded", kind="node_warning", text=warning)
+
+
+def _reported_by(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
+    """Yield the nodes' own findings, each once for all nodes that report it, with the cause of the first."""
+    merged: dict[tuple[str, str, str], ClusterFinding] = {}
+    for node in nodes:
+        for own in node.load.own_findings.findings:
+            finding = merged.setdefault((own.kind, own.severity, own.text), deepcopy(own))
+            finding.nodes.append(node.address)
+    for finding in merged.values():
+        finding.text = f"{names_of(finding.nodes)}: {finding.text}."
+        # A node of a later release may have more severities.
+        if finding.severity not in SEVERITIES:
+            finding.severity = "unknown"
+        yield finding
 
 
 def _of_commits(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
@@ -160,6 +179,13 @@ def _of_unknowns(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
         severity="unknown",
         kind="writes_unknown",
         text="whether writes succeed is unknown, since releases up to 0.5.0 do not report it",
+        advice="Upgrade the node.",
+    )
+    yield from about(
+        [node for node in with_load if not node.load.HasField("own_findings")],
+        severity="unknown",
+        kind="faults_unknown",
+        text="faults of keys, certificates and background work are unknown: releases up to 0.6.0 do not report them",
         advice="Upgrade the node.",
     )
     yield from about(
