@@ -109,7 +109,10 @@ class _Worker:
     async def warm_up(self, schedule: Schedule, warm_up_s: float) -> None:
         """Send the operations that must be cached, then unmeasured load, and encode the requests of the measurement."""
         if self._task.process == 0:
-            await self._send_once(self._encode(self._task.source.warm_up()))
+            # A server that has stalled must fail the trial, not keep it from starting.
+            with suppress(TimeoutError):
+                async with asyncio.timeout(schedule.deadline_s if schedule.is_trial else None):
+                    await self._send_once(self._encode(self._task.source.warm_up()))
         warmed = await self._load(_warm_up_schedule(schedule, warm_up_s))
         # Estimate how many requests this process will send in the measurement.
         if schedule.rate_per_s is not None:

@@ -19,6 +19,9 @@ from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 BATCH = 500
 """The number of tuples in each write that loads a dataset."""
 
+NO_SOCKET = "NO_SOCKET"
+"""The status of a request for which this machine had no file descriptor or port left."""
+
 Feature: TypeAlias = Literal["permify-api", "rest", "authzen", "restart", "index", "times", "changes", "import"]
 """A capability that only some systems have.
 
@@ -60,12 +63,16 @@ class Check:
 
     Attributes:
         expected: The correct result, if the workload knows it.
+        depth: The depth of a request of Permify's API; 0 for one that is always enough.
+        number: Equal for equal checks, if their repeats are to be counted.
     """
 
     question: Question
     expected: bool | None = None
     tenant: int = 0
     context: Context = field(default=NO_CONTEXT, hash=False)
+    depth: int = 0
+    number: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,20 +1,27 @@
-"""Searches for the highest rate of requests at which a system keeps its p99 latency under a limit.
+"""Searches for the highest rate of requests at which a system meets its latency targets.
 
 A closed loop gives the highest rate of all, but its latency is mostly queueing. So the search tries open loops at
 lower rates. It begins at half of the closed loop's rate, and halves its step after each trial.
+
+A cluster that has other users should not be saturated first. There the search doubles a given rate until one fails.
 """
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from itertools import count
+from typing import TypeAlias
 
 from ringward.bench.generator import LoadGenerator
 from ringward.bench.load.load import WRONG, Schedule
 from ringward.bench.operations import RequestFailed
 
-_TRIALS = 4  # the result is a multiple of a sixteenth of the closed loop's rate
+_TRIALS = 4  # they narrow a range of rates to a sixteenth
+_MAX_HALVINGS = 4  # of a first rate that fails
 _MAX_SLOW_SHARE = 0.01
+
+_Passes: TypeAlias = Callable[[float], Awaitable[bool]]
 
 
 async def highest_rate(generator: LoadGenerator, schedule: Schedule, *, ceiling_per_s: float, p99_ms: float) -> float:
@@ -28,11 +35,35 @@ async def highest_rate(generator: LoadGenerator, schedule: Schedule, *, ceiling_
         RequestFailed: An answer was wrong.
         GeneratorFailed: The workload ran out of operations.
     """
+
+    async def passes(rate_per_s: float) -> bool:
+        return await _keeps_p99(generator, schedule, rate_per_s=rate_per_s, p99_ms=p99_ms)
+
+    return await _bisect(passes, passed_per_s=0.0, failed_per_s=ceiling_per_s)
+
+
+async def search_from(passes: _Passes, *, first_per_s: float, max_per_s: float) -> float:
+    """Return the highest tried rate that passes, or 0 if even a sixteenth of the first one fails."""
     passed_per_s = 0.0
-    failed_per_s = ceiling_per_s
+    rate_per_s = first_per_s
+    while await passes(rate_per_s):
+        if rate_per_s >= max_per_s:
+            return rate_per_s
+        passed_per_s = rate_per_s
+        rate_per_s = min(2 * rate_per_s, max_per_s)
+    if passed_per_s:
+        return await _bisect(passes, passed_per_s=passed_per_s, failed_per_s=rate_per_s)
+    for _ in range(_MAX_HALVINGS):
+        rate_per_s /= 2
+        if await passes(rate_per_s):
+            return await _bisect(passes, passed_per_s=rate_per_s, failed_per_s=2 * rate_per_s)
+    return 0.0
+
+
+async def _bisect(passes: _Passes, *, passed_per_s: float, failed_per_s: float) -> float:
     for _ in range(_TRIALS):
         rate_per_s = (passed_per_s + failed_per_s) / 2
-        if await _keeps_p99(generator, schedule, rate_per_s=rate_per_s, p99_ms=p99_ms):
+        if await passes(rate_per_s):
             passed_per_s = rate_per_s
         else:
             failed_per_s = rate_per_s

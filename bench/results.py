@@ -13,6 +13,11 @@ from ringward.text.limits import parse_json
 Parameter = str | int | float
 """A parameter of a workload or system: a size (tuples, depth, members, width, batch, writes, nodes), or a label."""
 
+LoadVerdict = Literal["met", "missed", "no verdict"]
+
+PERCENTILES = {"p50": 50.0, "p90": 90.0, "p95": 95.0, "p99": 99.0, "p99.9": 99.9, "max": 100.0}
+"""The percentiles of a trial, by name."""
+
 _FORMAT = 1  # the version of the JSON format
 
 
@@ -108,6 +113,69 @@ class SystemRecord:
     note: str
 
 
+@dataclass(frozen=True, slots=True)
+class LatencyTarget:
+    """The most that one of ``PERCENTILES`` may be."""
+
+    percentile: float
+    limit_ms: float
+
+    @property
+    def name(self) -> str:
+        """The name of the percentile, such as ``p99``."""
+        return next(name for name, each in PERCENTILES.items() if each == self.percentile)
+
+
+@dataclass(frozen=True, slots=True)
+class TargetVerdict:
+    """The verdict on one target in one trial, with the reason if it is not met."""
+
+    target: LatencyTarget
+    verdict: LoadVerdict
+    reason: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """One measurement of a running cluster at one rate.
+
+    Attributes:
+        latency_ms: The ``PERCENTILES`` of all calls; None for one that falls on a failed or unsent call.
+        calls: The number of calls that were due.
+        repeats: How many of the sent calls had a question that the run had sent before; None if that is not counted.
+        failures: The calls without an answer, by status.
+        max_lag_ms: The longest time from an intended to an actual start.
+    """
+
+    rate_per_s: float
+    duration_s: float
+    verdict: LoadVerdict
+    targets: Sequence[TargetVerdict]
+    latency_ms: Mapping[str, float | None]
+    calls: int
+    sent: int
+    answered: int
+    allowed: int
+    repeats: int | None
+    failures: Mapping[str, int]
+    max_lag_ms: float
+
+
+@dataclass(slots=True)
+class LoadTest:
+    """The trials of one workload in their order, and the verdict on them.
+
+    Attributes:
+        highest_rate_per_s: The result of a search, if its verdict is ``met``.
+    """
+
+    workload: str
+    verdict: LoadVerdict = "no verdict"
+    summary: str = "the test did not finish"
+    highest_rate_per_s: float | None = None
+    trials: list[Trial] = field(default_factory=list)
+
+
 @dataclass(slots=True)
 class BenchRun:
     """The results of a whole run.
@@ -118,6 +186,8 @@ class BenchRun:
         complete: Whether the run ended without being interrupted.
         measures: Figures that belong to no row, such as ``ringward: start to ready, s``.
         conditions: Descriptions of the machine and of the method, by name.
+        load_tests: The comparison of a running cluster with the user's targets.
+        warnings: How the checks that were sent differ from the user's files.
     """
 
     machine: str
@@ -128,6 +198,8 @@ class BenchRun:
     rows: list[ResultRow] = field(default_factory=list)
     measures: dict[str, float] = field(default_factory=dict)
     conditions: dict[str, str] = field(default_factory=dict)
+    load_tests: list[LoadTest] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
 
 
 class InvalidResults(ValueError):
@@ -136,7 +208,9 @@ class InvalidResults(ValueError):
 
 def to_json(run: BenchRun) -> str:
     """Encode a run."""
-    return json.dumps({"format": _FORMAT, **asdict(run)}, indent=1, allow_nan=False) + "\n"
+    # Earlier releases refuse these fields, and should still read the kinds of runs that they know.
+    fields = {name: value for name, value in asdict(run).items() if value or name not in ("load_tests", "warnings")}
+    return json.dumps({"format": _FORMAT, **fields}, indent=1, allow_nan=False) + "\n"
 
 
 def from_json(text: str) -> BenchRun:

@@ -21,7 +21,7 @@ from ringward.bench.cpu_limit import CpuLimitUnavailable, limited_cpu
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
 from ringward.bench.load.h2load import H2load, H2loadFailed, h2load_version
 from ringward.bench.load.latency import encode_latencies
-from ringward.bench.load.load import WRONG, CallResult, Schedule, percentile_ms
+from ringward.bench.load.load import WRONG, CallResult, LoadResult, Schedule, percentile_ms
 from ringward.bench.machine import CpuMeter, idle_s
 from ringward.bench.node_metrics import MetricsUnavailable, read_ring_counts
 from ringward.bench.operations import Answer, BenchEndpoint, Operation, RequestFailed, expected_answer
@@ -326,14 +326,8 @@ class Runner:
             cores |= {f"{use.name}_cores": use.cpu_s / took_s for use in overhead.read()}
         ring = await read_ring_counts(running.metrics) if cpu_limit else {}
         after = await running.check_counts()
-        sample = Sample(
-            sent=result.sent,
-            completed=result.completed,
-            errors=dict(result.errors),
-            dropped=result.dropped,
-            elapsed_s=result.ended_s - result.began_s,
-            latency=encode_latencies(result.latencies_s),
-            lateness_p99_ms=percentile_ms(result.delays_s, 99) if result.delays_s else 0.0,
+        sample = replace(
+            sample_of(result),
             processes=processes,
             checks=after.since(before) if before and after else None,
             cpu_limit=cpu_limit,
@@ -372,6 +366,20 @@ class Runner:
         folder = self._folder / name.replace(" ", "-")
         folder.mkdir()
         return folder
+
+
+def sample_of(result: LoadResult) -> Sample:
+    """Return a sample with what the load generator knows, and nothing about the servers."""
+    return Sample(
+        sent=result.sent,
+        completed=result.completed,
+        errors=dict(result.errors),
+        dropped=result.dropped,
+        elapsed_s=result.ended_s - result.began_s,
+        latency=encode_latencies(result.latencies_s),
+        lateness_p99_ms=percentile_ms(result.delays_s, 99) if result.delays_s else 0.0,
+        processes=(),
+    )
 
 
 def schedule_of(workload: Workload, options: BenchOptions, turn: int = 0, *, nodes: int = 1) -> Schedule:

@@ -25,11 +25,13 @@ from ringward.bench.load.timer import PreciseTimer
 from ringward.bench.operations import (
     BenchConnection,
     BenchEndpoint,
+    Check,
     Operation,
     Reply,
     Request,
     RequestFailed,
     Write,
+    expected_answer,
     is_expected,
 )
 
@@ -39,6 +41,9 @@ WRONG = "WRONG"
 UNANSWERED = "UNANSWERED"
 """The error of a request that was not answered within ``ANSWER_TIMEOUT_S`` after the end of the load."""
 
+NOT_SENT = "NOT_SENT"
+"""The error of a trial's call that was dropped, because too many were unanswered."""
+
 REFUSED = "RESOURCE_EXHAUSTED"
 TIMED_OUT = "DEADLINE_EXCEEDED"
 
@@ -46,7 +51,8 @@ ANSWER_TIMEOUT_S = 60.0
 CHECKED_ANSWERS = 500
 """The number of answers, chosen at random, that are checked after the load: decoding them would take time from it."""
 
-_MAX_OPEN = 2_000
+MAX_OPEN = 2_000
+
 _COUNTED_LOAD_TIMEOUT_S = 600.0  # the time limit for a fixed number of requests
 _LEAD_S = 0.02  # from setting up an open loop to its first request
 
@@ -67,12 +73,16 @@ class CallResult(NamedTuple):
     Attributes:
         start_s: Its intended start, counted from the start of the load.
         error: Empty if the call was answered.
+        delay_s: The time from its intended to its actual start.
+        number: That of its ``Check``.
     """
 
     start_s: float
     latency_s: float
     error: str = ""
     tenant: int = 0
+    delay_s: float = 0.0
+    number: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,12 +96,14 @@ class Schedule:
         seed: The seed for random arrivals.
         max_open: An open loop drops requests while this many are unanswered.
         max_requests: The load ends early after this many requests.
-        deadline_s: Requests time out this long after their intended start, and none is dropped.
+        deadline_s: Requests time out this long after their intended start, and none is dropped, except in a trial.
         before: A phase of an open loop at another rate, before ``duration_s`` begins.
         after: Such a phase after ``duration_s`` has ended.
         pins_callers: Whether each caller stays with one server. Otherwise callers pile up at a throttled server, and
             the other servers are not saturated.
         min_requests: A closed loop continues past its duration until it has sent this many requests.
+        is_trial: Whether every answer is decoded, and dropped calls have a result too. It needs a deadline, and
+            measures only checks.
     """
 
     duration_s: float
@@ -100,13 +112,14 @@ class Schedule:
     rate_per_s: float | None = None
     arrivals: Arrivals = "poisson"
     seed: int = 0
-    max_open: int = _MAX_OPEN
+    max_open: int = MAX_OPEN
     max_requests: int | None = None
     deadline_s: float | None = None
     before: Phase | None = None
     after: Phase | None = None
     pins_callers: bool = False
     min_requests: int = 0
+    is_trial: bool = False
 
     def __str__(self) -> str:
         if self.rate_per_s is not None:
@@ -140,6 +153,8 @@ class LoadResult:
         latencies_s: The times from the intended start to the answer.
         delays_s: The times from the intended to the actual start.
         calls: The result of each call; recorded only if calls have a deadline.
+        messages: The first error message of each status; likewise.
+        allowed: How many checks were allowed; counted only in a trial.
     """
 
     began_s: float
@@ -150,6 +165,8 @@ class LoadResult:
     latencies_s: array[float] = field(default_factory=lambda: array("d"))
     delays_s: array[float] = field(default_factory=lambda: array("d"))
     calls: list[CallResult] = field(default_factory=list)
+    messages: dict[str, str] = field(default_factory=dict)
+    allowed: int = 0
 
     @property
     def completed(self) -> int:
@@ -167,6 +184,8 @@ class LoadResult:
             merged.latencies_s += part.latencies_s
             merged.delays_s += part.delays_s
             merged.calls += part.calls
+            merged.messages |= part.messages
+            merged.allowed += part.allowed
         return merged
 
 
@@ -192,7 +211,7 @@ async def generate_load(
         processes: How many processes share the schedule.
         answer_timeout_s: How long to wait for answers after the end of the load.
     """
-    recorder = _Recorder(connection, schedule.deadline_s)
+    recorder = _Recorder(connection, schedule)
     if schedule.max_requests is not None:
         calls = islice(calls, _share(schedule.max_requests, process, processes))
     duration_s = schedule.duration_s if schedule.requests is None else _COUNTED_LOAD_TIMEOUT_S
@@ -200,9 +219,10 @@ async def generate_load(
     overtime_s = _COUNTED_LOAD_TIMEOUT_S if schedule.min_requests else 0
     # A timeout is a result, not a failure: it cancels the open requests, which then count as UNANSWERED.
     with suppress(TimeoutError), _no_garbage_collection():
-        async with asyncio.timeout(duration_s + answer_timeout_s + overtime_s):
+        async with asyncio.timeout(duration_s + answer_timeout_s + overtime_s + (schedule.deadline_s or 0)):
             if schedule.rate_per_s is not None:
-                max_open = math.inf if schedule.deadline_s else math.ceil(schedule.max_open / processes)
+                drops = schedule.is_trial or not schedule.deadline_s
+                max_open = math.ceil(schedule.max_open / processes) if drops else math.inf
                 await _open_loop(recorder, calls, islice(schedule.starts_s(), process, None, processes), max_open)
             else:
                 if schedule.requests is not None:
@@ -221,21 +241,26 @@ def _share(total: int, process: int, processes: int) -> int:
     return len(range(process, total, processes))
 
 
+def _is_measured(operation: Operation) -> bool:
+    return not (isinstance(operation, Write) and operation.in_background)
+
+
 class _Recorder:
     """Sends requests and records their results."""
 
-    def __init__(self, connection: BenchConnection, deadline_s: float | None) -> None:
+    def __init__(self, connection: BenchConnection, schedule: Schedule) -> None:
         now_s = time.monotonic()
         self.result = LoadResult(now_s, now_s)
         self._connection = connection
-        self._deadline_s = deadline_s
+        self._deadline_s = schedule.deadline_s
+        self._is_trial = schedule.is_trial
         self._answered = 0
         self._rng = random.Random(1)
         self._to_check: list[tuple[Operation, Reply]] = []
 
     async def send(self, call: Call, intended_s: float) -> None:
         operation, request = call
-        is_measured = not (isinstance(operation, Write) and operation.in_background)
+        is_measured = _is_measured(operation)
         result = self.result
         if is_measured:
             result.sent += 1
@@ -253,10 +278,32 @@ class _Recorder:
                 self._sample_answer(operation, reply)
         result.ended_s = time.monotonic()
 
+    def drop(self, intended_s: float) -> None:
+        """Record a request that is not sent."""
+        result = self.result
+        result.sent += 1
+        result.dropped += 1
+        if self._is_trial:
+            delay_s = time.monotonic() - intended_s
+            result.calls.append(CallResult(intended_s - result.began_s, 0.0, NOT_SENT, delay_s=delay_s))
+
     def check_answers(self, endpoint: BenchEndpoint) -> None:
         """Verify the sampled answers, and count the wrong ones as errors."""
+        if self._is_trial:
+            self._count_answers(endpoint)
+            return
         wrong = sum(not is_expected(endpoint, operation, reply) for operation, reply in self._to_check)
         self.result.errors += Counter({WRONG: wrong})
+
+    def _count_answers(self, endpoint: BenchEndpoint) -> None:
+        for operation, reply in self._to_check:
+            try:
+                answer = endpoint.answer(operation, reply)
+            except ValueError:
+                answer = None
+            self.result.allowed += answer is True
+            if answer is None or expected_answer(operation) not in (None, answer):
+                self.result.errors[WRONG] += 1
 
     async def _call_in_time(self, call: Call, intended_s: float) -> Reply:
         """Send a call and record its result, cancelling it at its deadline as gRPC clients do.
@@ -267,6 +314,7 @@ class _Recorder:
         assert self._deadline_s is not None
         operation, request = call
         error = ""
+        delay_s = time.monotonic() - intended_s
         try:
             async with asyncio.timeout(intended_s + self._deadline_s - time.monotonic()):
                 reply = await self._connection.call(request._replace(timeout_s=self._deadline_s))
@@ -274,11 +322,15 @@ class _Recorder:
             error = TIMED_OUT
         except RequestFailed as failed:
             error = failed.status
+            self.result.messages.setdefault(error, str(failed))
         latency_s = time.monotonic() - intended_s
         # An answer or a refusal can arrive after the deadline, but before a busy event loop has run the timeout.
         if latency_s > self._deadline_s:
             error = TIMED_OUT
-        self.result.calls.append(CallResult(intended_s - self.result.began_s, latency_s, error, operation.tenant))
+        if error or _is_measured(operation):
+            number = operation.number if isinstance(operation, Check) else None
+            start_s = intended_s - self.result.began_s
+            self.result.calls.append(CallResult(start_s, latency_s, error, operation.tenant, delay_s, number))
         if error:
             raise RequestFailed(error, "no answer within the deadline")
         return reply
@@ -286,7 +338,7 @@ class _Recorder:
     def _sample_answer(self, operation: Operation, reply: Reply) -> None:
         """Sample answers for verification, each with the same probability (reservoir sampling)."""
         self._answered += 1
-        if len(self._to_check) < CHECKED_ANSWERS:
+        if self._is_trial or len(self._to_check) < CHECKED_ANSWERS:
             self._to_check.append((operation, reply))
         elif (place := self._rng.randrange(self._answered)) < CHECKED_ANSWERS:
             self._to_check[place] = (operation, reply)
@@ -301,8 +353,7 @@ async def _open_loop(recorder: _Recorder, calls: Iterator[Call], starts_s: Itera
             for start_s, call in zip(starts_s, calls, strict=False):  # the calls may end first
                 await timer.wait_until(began_s + start_s)
                 if len(unanswered) >= max_open:
-                    result.sent += 1
-                    result.dropped += 1
+                    recorder.drop(began_s + start_s)
                     continue
                 task = group.create_task(recorder.send(call, began_s + start_s))
                 unanswered.add(task)

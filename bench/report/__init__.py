@@ -12,4 +12,6 @@ Start at report.py, which writes the files of a report.
     imports.py    the table of an import's rate as the database grows
     overload.py   the schedule, figures and table of --overload
     scale_out.py  the figures and tables of --scale-out
+
+trial_tables.py has the table of a load test of a running cluster.
 """

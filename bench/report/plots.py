@@ -1,4 +1,4 @@
-"""Draws the plots of the report: an overview, overload, latency by percentile, and cost by size."""
+"""Draws the plots of the report: an overview, overload, latency by load and by percentile, and cost by size."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ from matplotlib import rc_context
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure as Drawing
 from matplotlib.patches import Patch
+from matplotlib.ticker import LogLocator
 
 from ringward.bench.load.latency import percentiles_ms
 from ringward.bench.report.figures import FIGURES, figures_of, load_text, size_text, system_text
-from ringward.bench.results import BenchRun, ResultRow
+from ringward.bench.results import BenchRun, LoadTest, ResultRow
 
 _PERCENTILES = (25, 50, 75, 90, 95, 97.5, 99, 99.5, 99.75, 99.9, 99.95, 99.975, 99.99)
 _TICKS = (50, 90, 99, 99.9, 99.99)
@@ -37,8 +38,13 @@ def draw_overview(run: BenchRun) -> str:
     """Return an SVG element with a bar for each workload, system and main figure; empty if nothing was measured.
 
     The overview of an overload benchmark shows answers and latency against the offered load instead, and that of
-    ``--jobs`` the latency beside each job.
+    ``--jobs`` the latency beside each job. That of a load test shows latency against load.
     """
+    if tests := [test for test in run.load_tests if test.trials]:
+        drawing = Drawing(figsize=(10, 4 * len(tests)), layout="constrained")
+        for test, (axes,) in zip(tests, drawing.subplots(len(tests), squeeze=False), strict=True):
+            _plot_trials(axes, test)
+        return _svg(drawing)
     rows = [row for row in run.rows if figures_of(row)]
     if overloads := [row for row in rows if row.workload == "overload"]:
         return _svg(_overload(overloads, run.machine))
@@ -125,6 +131,53 @@ def _overload(rows: Sequence[ResultRow], machine: str) -> Drawing:
     )
     drawing.supxlabel(machine, fontsize=7, color="#555555", parse_math=False)
     return drawing
+
+
+def _plot_trials(axes: Axes, test: LoadTest) -> None:
+    """Plot the percentiles that have targets against the rate; trials without a verdict are not on the curves."""
+    trials = sorted(test.trials, key=lambda trial: trial.rate_per_s)
+    judged = [trial for trial in trials if trial.verdict != "no verdict"]
+    unjudged = [trial for trial in trials if trial.verdict == "no verdict"]
+    for each, colour, marker in zip(trials[0].targets, _COLOURS, _MARKERS, strict=False):
+        name = each.target.name
+        for shown, line, fill, label in ((judged, "-", colour, name), (unjudged, "", "none", f"{name}, no verdict")):
+            if shown:
+                rates = [trial.rate_per_s for trial in shown]
+                values = [trial.latency_ms[name] or math.nan for trial in shown]
+                axes.plot(rates, values, marker + line, color=colour, markerfacecolor=fill, label=label)
+        if failed := [trial.rate_per_s for trial in trials if trial.latency_ms[name] is None]:
+            # These have no latency, so they go on the upper edge.
+            edge = axes.get_xaxis_transform()
+            axes.plot(
+                failed,
+                [1] * len(failed),
+                "x",
+                color=colour,
+                transform=edge,
+                clip_on=False,
+                label=f"{name} is a failed call",
+            )
+        axes.axhline(
+            each.target.limit_ms, color=colour, linestyle="--", label=f"{name} target, {each.target.limit_ms:g} ms"
+        )
+    if highest := test.highest_rate_per_s:
+        axes.axvline(highest, color="#555555", linestyle=":", label=f"highest rate, {size_text(highest)}")
+    drawn_ms = [
+        value
+        for trial in trials
+        for each in trial.targets
+        for value in (each.target.limit_ms, trial.latency_ms[each.target.name])
+        if value
+    ]
+    axes.set(xlabel="calls a second", xlim=(0, trials[-1].rate_per_s * 1.08))
+    axes.set(ylabel="latency, ms", ylim=(min(drawn_ms) / 2, max(drawn_ms) * 2))
+    axes.set_yscale("log")
+    axes.yaxis.set_major_locator(LogLocator(subs=(1, 3)))
+    axes.yaxis.set_major_formatter(lambda value, _: size_text(value))
+    axes.minorticks_off()
+    axes.set_title(f"{test.workload}: latency against load", fontsize=10, loc="left")
+    axes.grid(linewidth=0.3)
+    axes.legend(loc="upper left", bbox_to_anchor=(1, 1), frameon=False, fontsize=9)
 
 
 def _style_overview(axes: Axes, title: str, lines: Sequence[str]) -> None:

@@ -24,6 +24,7 @@ from ringward.bench.report.plots import draw_overview, draw_plots
 from ringward.bench.report.scale_out import scale_out_tables
 from ringward.bench.report.tables import MISSING, ReportTable, markdown_text
 from ringward.bench.report.targets import TargetResult, is_same_load
+from ringward.bench.report.trial_tables import trial_table, verdict_text
 from ringward.bench.results import BenchRun, ResultRow, to_json
 
 _TITLE = "Ringward benchmarks"
@@ -52,13 +53,22 @@ def write_report(run: BenchRun, results: Sequence[TargetResult], folder: Path) -
     """Write the files of the report, or raise OSError."""
     facts = {"machine": run.machine, "began": run.began, "command": run.command, **run.conditions}
     overview = draw_overview(run)
-    warnings = tuple(_warnings(run))
-    tables = tuple(_tables(run, results))
+    if run.load_tests:
+        # The percentiles of the rows leave out failed calls, so they would contradict those of the trials.
+        caption = "Latency against load, with the targets"
+        warnings = (*map(verdict_text, run.load_tests), *(f"warning: {each}" for each in run.warnings))
+        tables = tuple(map(trial_table, run.load_tests))
+        plots = [overview]
+    else:
+        caption = "Throughput, CPU time and latency of each workload"
+        warnings = tuple(_warnings(run))
+        tables = tuple(_tables(run, results))
+        plots = [overview, *draw_plots(run.rows)]
     markdown = (
         f"# {_TITLE}",
         "\n".join(f"- {name}: {markdown_text(value)}" for name, value in facts.items()),
         *(f"**{markdown_text(warning)}**" for warning in warnings),
-        *(["![Throughput, CPU time and latency of each workload](overview.svg)"] if overview else []),
+        *([f"![{caption}](overview.svg)"] if overview else []),
         *(table.markdown() for table in tables),
     )
     html = (
@@ -67,7 +77,7 @@ def write_report(run: BenchRun, results: Sequence[TargetResult], folder: Path) -
         *(f"<li>{name}: {escape(value)}</li>" for name, value in facts.items()),
         "</ul>",
         *(f"<p><strong>{escape(warning)}</strong></p>" for warning in warnings),
-        *(f"<figure>{plot}</figure>" for plot in (overview, *draw_plots(run.rows)) if plot),
+        *(f"<figure>{plot}</figure>" for plot in plots if plot),
         *(table.html() for table in tables),
         "</body></html>",
     )
@@ -79,7 +89,8 @@ def write_report(run: BenchRun, results: Sequence[TargetResult], folder: Path) -
     # renames stay on one file system.
     with tempfile.TemporaryDirectory(prefix=".report-", dir=folder) as temporary:
         for name, text in files.items():
-            Path(temporary, name).write_text(text, encoding="utf-8")
+            # The command may name a file whose name is not UTF-8.
+            Path(temporary, name).write_text(text, encoding="utf-8", errors="backslashreplace")
         for name in files:
             Path(temporary, name).replace(folder / name)
 

@@ -8,17 +8,20 @@ the same reason: a client that is slower than the server cannot keep the intende
 from __future__ import annotations
 
 import asyncio
+import errno
+import ssl
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from http import HTTPStatus
 from importlib.util import find_spec
 from itertools import cycle
+from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Generic, TypeVar, cast
 
 import grpc.aio
 import httptools
 
-from ringward.bench.operations import BenchConnection, Reply, Request, RequestFailed
+from ringward.bench.operations import NO_SOCKET, BenchConnection, Reply, Request, RequestFailed
 from ringward.node_access.connection import NodeAccess, channel_options
 from ringward.transport.calls import StatusError, TransportLimits
 
@@ -28,6 +31,7 @@ if TYPE_CHECKING:
 
 C = TypeVar("C")
 
+_OUT_OF_SOCKETS = (errno.EMFILE, errno.ENFILE, errno.EADDRNOTAVAIL)
 _LIMITS = TransportLimits(
     message_bytes=2**30, metadata_bytes=2**20, connections=0, calls_per_connection=0, ping_s=60.0, pong_s=20.0
 )
@@ -61,9 +65,11 @@ async def connect_grpc(
 
 
 @asynccontextmanager
-async def connect_http(addresses: Sequence[str], headers: Mapping[str, str]) -> AsyncIterator[BenchConnection]:
+async def connect_http(
+    addresses: Sequence[str], headers: Mapping[str, str], access: NodeAccess | None = None
+) -> AsyncIterator[BenchConnection]:
     """Send to the addresses in turn, over as many connections as there are concurrent requests."""
-    connection = _RestConnection(addresses, headers)
+    connection = _RestConnection(addresses, headers, access or NodeAccess())
     try:
         yield connection
     finally:
@@ -78,6 +84,21 @@ def _channel(target: str, access: NodeAccess) -> grpc.aio.Channel:
     return grpc.aio.secure_channel(
         target, grpc.ssl_channel_credentials(access.ca, access.key, access.certificate), options
     )
+
+
+def _tls_context(access: NodeAccess) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if access.ca:
+        context.load_verify_locations(cadata=access.ca.decode("ascii", "ignore"))
+    else:
+        context.load_default_certs()
+    if access.certificate and access.key:
+        # Python loads a key only from a file. Other users cannot read this one.
+        with NamedTemporaryFile() as file:
+            file.write(access.certificate + b"\n" + access.key)
+            file.flush()
+            context.load_cert_chain(file.name, password="")
+    return context
 
 
 class _GrpcChannels(Generic[C]):
@@ -129,8 +150,10 @@ class _GrpcConnection:
 
 
 class _RestConnection:
-    def __init__(self, addresses: Sequence[str], headers: Mapping[str, str]) -> None:
+    def __init__(self, addresses: Sequence[str], headers: Mapping[str, str], access: NodeAccess) -> None:
         self._addresses = cycle(addresses)
+        self._tls = _tls_context(access) if access.is_encrypted else None
+        self._server_name = access.server_name or None
         self._headers = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         self._idle: dict[str, list[_HttpSocket]] = {address: [] for address in addresses}
 
@@ -141,7 +164,7 @@ class _RestConnection:
             socket = await self._socket(address)
             status, body = await socket.exchange(f"{head}{self._headers}\r\n".encode() + request.body)
         except OSError as error:
-            raise RequestFailed("UNAVAILABLE", str(error)) from error
+            raise RequestFailed(NO_SOCKET if error.errno in _OUT_OF_SOCKETS else "UNAVAILABLE", str(error)) from error
         self._idle[address].append(socket)
         if status >= HTTPStatus.MULTIPLE_CHOICES:
             raise RequestFailed(f"HTTP_{status}", body.decode(errors="replace"))
@@ -150,7 +173,8 @@ class _RestConnection:
     def close(self) -> None:
         for sockets in self._idle.values():
             for socket in sockets:
-                socket.transport.close()
+                # Closing TLS in order would outlast the event loop.
+                socket.transport.abort()
 
     async def _socket(self, address: str) -> _HttpSocket:
         # The server may have closed an idle connection.
@@ -159,7 +183,10 @@ class _RestConnection:
             if not socket.transport.is_closing():
                 return socket
         host, _, port = address.rpartition(":")
-        return (await asyncio.get_running_loop().create_connection(_HttpSocket, host.strip("[]"), int(port)))[1]
+        _, socket = await asyncio.get_running_loop().create_connection(
+            _HttpSocket, host.strip("[]"), int(port), ssl=self._tls, server_hostname=self._server_name
+        )
+        return socket
 
 
 class _HttpSocket(asyncio.Protocol):

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from itertools import cycle, groupby
 from pathlib import Path
 from typing import Any, Literal, TypeVar, assert_never
+from urllib.parse import quote
 
 from google.protobuf import json_format
 from google.protobuf.message import DecodeError, Message
@@ -179,7 +180,7 @@ class PermifyEndpoint:
     def connect(self, connections: int) -> AbstractAsyncContextManager[BenchConnection]:
         """Connect by gRPC or HTTP."""
         if self.transport == "http":
-            return connect_http(self.addresses, self.headers)
+            return connect_http(self.addresses, self.headers, self.access)
         connecting = connect_grpc(self.addresses, connections, self.headers, self.access)
         if self.style.page_size is None:
             return connecting
@@ -198,7 +199,7 @@ class PermifyEndpoint:
         if self.transport == "grpc":
             return Request(f"/base.v1.{method}", message.SerializeToString())
         body = json_format.MessageToDict(message, preserving_proto_field_name=True)
-        path = f"/v1/tenants/{body.pop('tenant_id')}/{_ROUTES[method]}"
+        path = f"/v1/tenants/{quote(body.pop('tenant_id'), safe='@:+')}/{_ROUTES[method]}"
         return Request(path, json.dumps(body).encode())
 
     def answer(self, operation: Operation, reply: Reply) -> Answer:
@@ -259,6 +260,7 @@ class PermifyEndpoint:
                     tenant_id=tenant,
                     metadata=self._metadata(operation),
                     context=_context(operation.context),
+                    arguments=[{"computed_attribute": {"name": name}} for name in question.arguments],
                     **_question(question),
                 )
             case BulkCheck(questions):
@@ -306,7 +308,7 @@ class PermifyEndpoint:
                 assert_never(operation)
 
     def _metadata(self, check: Check) -> dict[str, Any]:
-        metadata: dict[str, Any] = {"depth": _DEPTH}
+        metadata: dict[str, Any] = {"depth": check.depth or _DEPTH}
         if self.style.snapshot != "head":
             entity = check.question.entity if self.style.snapshot == "entity" else None
             metadata["snap_token"] = self.tokens[check.tenant, entity]

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -40,23 +40,32 @@ class RunningCluster:
 
     @asynccontextmanager
     async def start(self, folder: Path, start_postgres: StartPostgres) -> AsyncIterator[RunningSystem]:  # noqa: ARG002
+        """Provide the temporary tenant as a system."""
+        with self.temporary_tenant():
+            yield RunningSystem("unknown", f"tenant {self.tenant} at {', '.join(self.endpoint.addresses)}", self.load)
+
+    @property
+    def endpoint(self) -> PermifyEndpoint:
+        """The tenant at all nodes."""
+        return PermifyEndpoint((self.node.address, *self.more_addresses), self.tenant, access=self.node.access)
+
+    async def load(self, dataset: Dataset) -> PermifyEndpoint:
+        """Store a dataset in the tenant, or raise RequestFailed."""
+        request = pb.SchemaWriteRequest(tenant_id=self.tenant, schema=dataset.schema)
+        try:
+            self.node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse)
+        except CallFailed as error:
+            raise RequestFailed(error.code.name, str(error)) from error
+        async with self.endpoint.connect(1) as connection:
+            await store(self.endpoint, connection, dataset, None)
+        return self.endpoint
+
+    @contextmanager
+    def temporary_tenant(self) -> Iterator[None]:
         """Create the tenant, and delete it at the end of the context; raise NotStarted if it exists already."""
-        addresses = (self.node.address, *self.more_addresses)
-        endpoint = PermifyEndpoint(addresses, self.tenant, access=self.node.access)
-
-        async def load(dataset: Dataset) -> PermifyEndpoint:
-            request = pb.SchemaWriteRequest(tenant_id=self.tenant, schema=dataset.schema)
-            try:
-                self.node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse)
-            except CallFailed as error:
-                raise RequestFailed(error.code.name, str(error)) from error
-            async with endpoint.connect(1) as connection:
-                await store(endpoint, connection, dataset, None)
-            return endpoint
-
         self._create_tenant()
         try:
-            yield RunningSystem("unknown", f"tenant {self.tenant} at {', '.join(addresses)}", load)
+            yield
         finally:
             self._delete_tenant()
 

@@ -11,4 +11,5 @@ Start at workload.py, which defines a workload, then catalogue.py, which lists a
     request shapes  applications.py has three schemas with data; requests.py and questions.py send requests to them
     extreme shapes  shapes.py: deep nesting, wide groups and fan-out; company.py: nested groups of 20 000 people;
                     long_lists.py: lookups with thousands of results
+    a user's own    recorded.py holds the checks of ``ringward bench checks``
 """

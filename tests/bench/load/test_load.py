@@ -284,3 +284,17 @@ def test_with_a_deadline_no_request_is_dropped_and_late_ones_time_out(on_virtual
     result = on_virtual_time(load(connection, calls(), schedule))
     assert (result.sent, result.dropped, result.completed) == (20, 0, 14)
     assert [call.error for call in sorted(result.calls)] == ["DEADLINE_EXCEEDED"] * 5 + [""] * 14 + ["UNAVAILABLE"]
+
+
+def test_a_trial_has_a_result_for_each_call_that_a_stall_keeps_from_being_sent(on_virtual_time) -> None:
+    schedule = Schedule(1, rate_per_s=10, arrivals="constant", max_open=3, deadline_s=100, is_trial=True)
+    result = on_virtual_time(load(StubConnection(takes_s=999), calls(), schedule))
+    assert [call.error for call in sorted(result.calls)] == ["DEADLINE_EXCEEDED"] * 3 + ["NOT_SENT"] * 7
+    assert max(call.delay_s for call in result.calls) == pytest.approx(0, abs=1e-6)
+
+
+def test_a_trial_decodes_every_answer(on_virtual_time) -> None:
+    sent = ((stub_check("any"), Request("/m", body)) for body in [b"right"] * 599 + [b"wrong"])
+    schedule = Schedule(1, rate_per_s=600, arrivals="constant", deadline_s=1, is_trial=True)
+    result = on_virtual_time(load(StubConnection(), sent, schedule))
+    assert (result.allowed, result.errors) == (599, {WRONG: 1})

@@ -10,7 +10,7 @@ from ringward.bench.results import from_json
 from ringward.bench.workloads.drive import DriveData
 from ringward.cli.main import main
 from tests.support.certificates import Files
-from tests.support.patience import PATIENCE_S
+from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.programs import finished, node, read_until, started
 
 KEY = "open-sesame-hush-hush"
@@ -83,3 +83,28 @@ def test_wrong_answers_fail_the_run(access, monkeypatch):
     result = run("bench", "load", *access, *SMALL, "-w", "cached", "--tenant=wrong")
     assert (result.exit_code, "answers False" in result.output) == (1, True), result.output
     assert is_gone("wrong", access)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("words", "code", "text"),
+    [
+        ("--p50=30s", 0, "met: mixed"),
+        ("--p50=30s -w cached --find-rate --max-rate=200", 0, "met at 200 a second"),
+        ("--p99=30s -w cached", 2, "too few samples"),
+        ("--p50=30s --token=wrong", 2, "cannot create tenant"),
+        ("--token=wrong", 1, "cannot create tenant"),
+    ],
+)
+def test_targets_decide_the_exit_code(access, monkeypatch, words, code, text):
+    monkeypatch.setattr("ringward.bench.verdict._MAX_LAG_S", NEVER_S)
+    result = run("bench", "load", *access, *SMALL, "--tenant=judged", *words.split())
+    assert (result.exit_code, text in result.output) == (code, True), result.output
+    assert is_gone("judged", access)
+
+
+@pytest.mark.extended
+def test_wrong_answers_miss_any_target(access, monkeypatch):
+    monkeypatch.setattr(DriveData, "tuples", lambda _: iter(()))
+    result = run("bench", "load", *access, *SMALL, "--p50=30s")
+    assert (result.exit_code, "were wrong" in result.output) == (1, True), result.output

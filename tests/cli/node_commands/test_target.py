@@ -23,6 +23,7 @@ READING = [
     "data token", "data watch", "data delete doc --dry-run", "check x", "lookup x", "filter x --column c", "explain x",
     "replay f", "import f --dry-run", "export f", "compare f", "reconcile db", "shadow --primary localhost:3",
     "decisions", "history", "erase user:zoe --dry-run", "tenant list", "undo --dry-run", "lease show",
+    "bench checks f",
 ]  # fmt: skip
 ON_PEER_PORT = ["cluster members", "cluster zones", "cluster status", "cluster owner t a:1 b c:1", "cluster drain m"]
 CALLING_NO_GIVEN_NODE = [

@@ -6,20 +6,17 @@ The package ``ringward.bench`` needs the extra ``bench``. So each command import
 from __future__ import annotations
 
 import re
-import secrets
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any
 
 import click
 from click.core import ParameterSource
 
-from ringward.cli.addresses import refuse_urls
-from ringward.cli.node_commands.command import ClientCommand
-from ringward.cli.terminal import give_up, require_unix
-from ringward.node_access.connection import NodeClient
+from ringward.cli.bench_commands.bench_cluster import checks, load
+from ringward.cli.bench_commands.extra import give_up_without
+from ringward.cli.terminal import give_up
 from ringward.text.limits import read_limited
-from ringward.version import install_command
 
 _EPILOG = """\b
 Examples:
@@ -41,20 +38,12 @@ Examples:
   ringward bench --lease --check                          a distant database, with and without the read lease
   ringward bench compare before/ after/
   ringward bench load --address node1:3478 --rate 2000    load a running cluster
+  ringward bench checks questions.txt --p99 30ms          test a running cluster with your own checks
 
 Exit code: 0 if everything was measured (and, with --check, every target is met), 1 if not, 130 after Ctrl-C. An
 interrupted run has a report of what was measured."""
 
-_LOAD_EPILOG = """\b
-Examples:
-  ringward bench load --address node1:3478
-  ringward bench load --context staging --node node2:3478 --node node3:3478 --callers 32
-  ringward bench load -w mixed --rate 500 --duration 600
-
-Exit code: 0 if all requests were answered and no answer was wrong, 1 if not, 130 after Ctrl-C."""
-
 _RUN = "run"
-_DEFAULT_RATE = 1_000.0
 _MIN_CPU_LIMIT = 0.01  # the smallest quota of Linux, 1 ms
 _COMPANY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 7, "duration": 1.0, "warm_up": 0.2, "generators": 1}
 _LARGE_DEFAULTS = {"systems": ("ringward-postgres",), "tuples": (100_000, 5_000_000, 50_000_000), "runs": 5}
@@ -286,7 +275,7 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         from ringward.bench.report import overload, scale_out  # noqa: PLC0415 - see above
         from ringward.cli.bench_commands.bench_run import run_bench  # noqa: PLC0415 - see above
     except ModuleNotFoundError as error:
-        _give_up_without(error)
+        give_up_without(error)
     benchmarks: dict[str, Mapping[str, Any]] = {
         "scale_out": scale_out.DEFAULTS,
         "overload": overload.DEFAULTS,
@@ -325,54 +314,12 @@ def application(*, rows: int, baseline: Path | None) -> None:
     try:
         from ringward.cli.bench_commands.bench_run import run_application  # noqa: PLC0415 - see above
     except ModuleNotFoundError as error:
-        _give_up_without(error)
+        give_up_without(error)
     raise click.exceptions.Exit(run_application(rows=rows, baseline=baseline))
 
 
-@bench.command(
-    cls=ClientCommand, takes_tenant=False, changes=True, epilog=_LOAD_EPILOG, short_help="Load a running cluster."
-)
-@click.option(
-    "-w",
-    "--workload",
-    "workloads",
-    type=click.Choice(("cached", "never-seen", "mixed")),
-    multiple=True,
-    help="Repeated checks, new checks, or both with 1 % of writes; default all three in turn.",
-)
-@click.option("--rate", type=click.FloatRange(1, 1e6), metavar="PER_S", help="Requests a second; default 1000.")
-@click.option("--callers", type=click.IntRange(1), metavar="N", help="In place of a rate: N concurrent callers.")
-@click.option("--duration", type=click.FloatRange(0.1, 3600), default=10, metavar="S", help="Of each; default 10.")
-@click.option("--warm-up", type=click.FloatRange(0, 3600), default=2, metavar="S", help="Before each; default 2.")
-@click.option("--tuples", type=click.IntRange(1_000), default=100_000, metavar="N", help="Data size; default 100000.")
-@click.option("--generators", type=click.IntRange(1), default=1, metavar="N", help="Processes that send; default 1.")
-@click.option("--node", "more_addresses", multiple=True, metavar="HOST:PORT", help="Another node to share the load.")
-@click.option("--tenant", "tenant_id", default="", metavar="ID", help="A new tenant; default bench-RANDOM.")
-@click.option(
-    "-o", "--output", type=click.Path(file_okay=False, path_type=Path), metavar="FOLDER", help="For a report."
-)
-def load(
-    node: NodeClient, *, more_addresses: tuple[str, ...], tenant_id: str, tuples: int, output: Path | None, **given: Any
-) -> None:
-    """Load a running cluster over gRPC, verify its answers, and print throughput and latency.
-
-    The data goes into a new tenant, which is deleted at the end, also after Ctrl-C. Other tenants are not touched.
-    """
-    if given["rate"] and given["callers"]:
-        raise click.UsageError("--rate and --callers exclude each other")
-    refuse_urls(*more_addresses)
-    try:
-        from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
-        from ringward.bench.systems.running_cluster import RunningCluster  # noqa: PLC0415 - see above
-        from ringward.cli.bench_commands.bench_run import load_cluster  # noqa: PLC0415 - see above
-    except ModuleNotFoundError as error:
-        _give_up_without(error)
-    if given["callers"]:
-        given["rate"] = None
-    elif not given["rate"]:
-        given["rate"] = _DEFAULT_RATE
-    cluster = RunningCluster(node, tenant_id or f"bench-{secrets.token_hex(6)}", more_addresses)
-    raise click.exceptions.Exit(load_cluster(BenchOptions(tuples=(tuples,), runs=1, **given), cluster, output=output))
+bench.add_command(checks)
+bench.add_command(load)
 
 
 @bench.command(short_help="Show what changed between two runs.")
@@ -389,7 +336,7 @@ def compare(before: Path, after: Path) -> None:
         from ringward.bench.report.compare import compare_runs  # noqa: PLC0415 - see above
         from ringward.bench.results import InvalidResults, from_json  # noqa: PLC0415 - see above
     except ModuleNotFoundError as error:
-        _give_up_without(error)
+        give_up_without(error)
     problems: list[str] = []
     runs = []
     for path in (before, after):
@@ -447,9 +394,3 @@ def _refuse_unused(benchmark: str, unused: tuple[str, ...]) -> None:
             continue
         if context.get_parameter_source(option.name) is not ParameterSource.DEFAULT:
             raise click.UsageError(f"{benchmark} excludes {option.opts[-1]}")
-
-
-def _give_up_without(error: ModuleNotFoundError) -> NoReturn:
-    if error.name in {"fcntl", "pwd", "resource", "uvloop"}:
-        require_unix("running a benchmark")
-    give_up(f"benchmarks need {error.name}, which is not installed: {install_command('bench')}")

@@ -44,7 +44,7 @@ from ringward.cli.running import StopRequested, cancel_on, run_until_signal
 from ringward.cli.terminal import TextTable, console, give_up, say, stdout_is_terminal
 from ringward.local.postgres_server import PostgresMissing
 
-_SECRETS = ("--token", "--spicedb-key")
+_SECRETS = ("--token", "--spicedb-key", "--data", "--with")
 
 
 def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None, is_check: bool, is_list: bool) -> int:
@@ -68,7 +68,7 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
     if is_list:
         _print_list(workloads, systems, options)
         return 0
-    results = _new_run(options)
+    results = new_run(options)
     problems: list[str] = []
     try:
         is_complete = _measure(
@@ -79,7 +79,7 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
         compared = compare_with_targets(results, targets)
         # An empty report must not replace an older one.
         if results.rows or (large and results.measures):
-            _write_report(results, compared, output)
+            save_report(results, compared, output)
     for table in share_tables(results, targets):
         say(f"\n{table.title}")
         TextTable(table.columns, table.rows, right_aligned=frozenset(range(2, len(table.columns) - 1))).print()
@@ -102,7 +102,7 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
     Args:
         output: The folder for a report; None for no report.
     """
-    results = _new_run(options)
+    results = new_run(options)
     # Share the cluster's list, to which it adds a line if it cannot delete the temporary tenant.
     problems = cluster.problems
     say(f"loading {cluster.node.address} in the temporary tenant {cluster.tenant}")
@@ -123,7 +123,7 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
         if counts := ", ".join(f"{count} {status}" for status, count in failures.items()):
             problems.append(f"{row.workload}: requests failed: {counts}")
     if output is not None and results.rows:
-        _write_report(results, (), output)
+        save_report(results, (), output)
     return _exit_code(problems, is_complete=is_complete)
 
 
@@ -157,9 +157,10 @@ def _with_possible_limit(options: BenchOptions) -> BenchOptions:
     return options
 
 
-def _new_run(options: BenchOptions) -> BenchRun:
+def new_run(options: BenchOptions) -> BenchRun:
+    """Return empty results that describe this machine and this command."""
     words = ["ringward"]
-    for word in sys.argv[1:]:  # reports are passed around, so keys are masked
+    for word in sys.argv[1:]:  # reports are passed around, so keys and contexts are masked
         name, equals, _ = word.partition("=")
         if words[-1] in _SECRETS:
             words.append("****")
@@ -270,7 +271,8 @@ def _print_list(workloads: Sequence[Workload], systems: Sequence[BenchSystem], o
     TextTable(("WORKLOAD", "LOAD", "SYSTEMS"), rows).print()
 
 
-def _write_report(results: BenchRun, compared: Sequence[TargetResult], folder: Path) -> None:
+def save_report(results: BenchRun, compared: Sequence[TargetResult], folder: Path) -> None:
+    """Write the report and say where it is, or end the command."""
     logging.getLogger("matplotlib.font_manager").setLevel(logging.ERROR)  # it warns that its first start takes long
     from ringward.bench.report.report import write_report  # noqa: PLC0415 - plots would take memory during the run
 
