@@ -36,6 +36,7 @@ const OPENED: u8 = 5;
 const ENDED: u8 = 6;
 const CLOSED: u8 = 7;
 const KNOWN: u8 = 8;
+const ABANDONED: u8 = 9;
 
 const ONE: u8 = 0;
 const STREAM_FROM_FIRST: u8 = 1;
@@ -215,7 +216,10 @@ impl Common {
         let mut sorted = Sorted::default();
         for event in arrived {
             match event {
-                Event::Began(call, _) if !call.begin() => {}
+                Event::Began(call, _) if !call.begin() => {
+                    let call = PyCall { call, replies: replies.clone() };
+                    events.append((ABANDONED, Bound::new(py, call)?, py.None()))?;
+                }
                 Event::Began(call, Some(message))
                     if known.get(&call.method).is_some_and(|it| sorted.add(py, it, replies, &call, &message)) => {}
                 Event::Began(call, message) => {
@@ -496,6 +500,7 @@ fn ringward_native(module: &Bound<'_, PyModule>) -> PyResult<()> {
         ("GONE", GONE),
         ("CLOSED", CLOSED),
         ("KNOWN", KNOWN),
+        ("ABANDONED", ABANDONED),
     ];
     for (name, number) in numbers {
         module.add(name, number)?;

@@ -29,6 +29,8 @@ ENDED: int
 """Event: an outgoing call ended. The value is the code and the message of its status."""
 CLOSED: int
 """Event: a listener has closed its last connection."""
+ABANDONED: int
+"""Event: a ``Call`` expired, or its client left, before the event loop took it. It comes in place of ``BEGAN``."""
 KNOWN: int
 """Event: calls with cached answers arrived, as ``KnownCalls``. The value is None."""
 

@@ -279,6 +279,7 @@ async def test_metrics_are_exported_periodically_and_at_shutdown(
     by_rpc = {
         values_of(point.attributes)["rpc"]: point
         for point in last["ringward_request_duration_seconds"].histogram.data_points
+        if point.count
     }
     check = by_rpc["base.v1.Permission/Check"]
     assert check.count == 3

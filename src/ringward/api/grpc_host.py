@@ -7,8 +7,10 @@ native transport and on grpcio.
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from contextvars import Context
+from dataclasses import replace
 from functools import partial
 
 from google.protobuf.message import Message
@@ -32,12 +34,13 @@ from ringward.api.ignored_input import warn_of_headers
 from ringward.api.limits.admission import Admission, AdmissionControl, CallOrigin, tenant_in
 from ringward.api.limits.request_memory import Reservation
 from ringward.api.limits.send_budget import LargeResponse
-from ringward.api.limits.time_limits import TimeLimits
+from ringward.api.limits.time_limits import TimeLimits, parse_timeout
 from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
 from ringward.api.tls import ListenerTls
-from ringward.model.current_call import EXACT, time_limited
+from ringward.model.current_call import EXACT, note_queue_wait, time_limited
+from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import (
     SMALL_MESSAGE_BYTES,
     Handle,
@@ -134,11 +137,13 @@ class GrpcHost:
 
     def _methods(self) -> Iterator[Method]:
         for endpoint in self._context.services.endpoints.values():
+            name = endpoint.rpc.name
             if isinstance(endpoint, StreamEndpoint):
                 handle = _streaming(endpoint, self._context.admission)
-                yield Method(endpoint.rpc.name, self._observed(endpoint.rpc.name, handle), MethodKind.SERVER_STREAMING)
+                method = Method(name, self._observed(name, handle), MethodKind.SERVER_STREAMING)
             else:
-                yield self._unary_method(endpoint)
+                method = self._unary_method(endpoint)
+            yield replace(method, abandoned=self._observer_of_abandoned(name))
         health = HealthService(self._context.health.is_serving, self._context.names)
         public = (
             (CHECK_HEALTH, health.check, MethodKind.UNARY),
@@ -196,6 +201,23 @@ class GrpcHost:
                     fail_call(name, call, record, error)
 
         return handle_observed
+
+    def _observer_of_abandoned(self, name: str) -> Callable[[ServerCall], None]:
+        """Return a function that records a call whose caller gave up before the node began it."""
+        observe = self._context.observation.of(EdgeTransport.GRPC, name)
+
+        def record_wait(call: ServerCall) -> None:
+            waited_s = call.waited_s()
+            # The node is late, so the caller may have stopped waiting long ago.
+            if timeout := call.header("grpc-timeout"):
+                with suppress(InvalidRequest):  # the native transport has its own parser, which may accept more
+                    waited_s = min(waited_s, parse_timeout(timeout))
+            record = observe(call)
+            record.began_s -= waited_s
+            note_queue_wait(waited_s)
+            record.end("CANCELLED")
+
+        return lambda call: Context().run(record_wait, call)
 
 
 class UnaryHandler:

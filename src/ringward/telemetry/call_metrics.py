@@ -24,6 +24,7 @@ from ringward.telemetry.tenant_tally import TenantTally
 
 _OK = "OK"
 _NOT_OF_A_TENANT = frozenset({"UNAUTHENTICATED", "PERMISSION_DENIED"})  # such a caller can name any tenant
+_SINGLE_CHECKS = frozenset({"base.v1.Permission/Check", "access/v1/evaluation"})  # those of the latency objective
 
 GetCurrentSpan = Callable[[], Span | None]
 """Returns the span of the current call, or None if it is not traced."""
@@ -172,3 +173,11 @@ class CallMetrics:
     def seen(self) -> Mapping[tuple[str, str], RpcCalls]:
         """The counters of the RPCs that have been called, by transport and name."""
         return {place: calls for place, calls in self._calls.items() if calls.begun}
+
+    @property
+    def exported(self) -> Mapping[tuple[str, str], RpcCalls]:
+        """The counters that have series: ``seen``, and those of single checks even before their first call.
+
+        All RPCs together would have thousands of series.
+        """
+        return {place: calls for place, calls in self._calls.items() if calls.begun or place[1] in _SINGLE_CHECKS}

@@ -187,6 +187,7 @@ class Method:
         max_message_bytes: The largest message that it takes, if that is less than the listener's limit.
         batched: Given the ``NativeTransport``, creates the handler that this transport calls in place of ``handle``.
             grpcio calls ``handle``, but starts the waiting calls of such methods together.
+        abandoned: Called in place of a handler for a call that ended while it waited in the native transport.
     """
 
     name: str
@@ -194,6 +195,7 @@ class Method:
     kind: MethodKind = MethodKind.UNARY
     max_message_bytes: int | None = None
     batched: Callable[[Any], BatchHandler] | None = None
+    abandoned: Callable[[ServerCall], None] | None = None
 
 
 class GrpcListener(Protocol):

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict, deque
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from time import perf_counter
@@ -49,6 +49,7 @@ class _Served(NamedTuple):
     handle: Handle
     receives_stream: bool
     sends_stream: bool
+    abandoned: Callable[[NativeCall], None] | None
 
 
 class TasklessCall(Protocol):
@@ -167,7 +168,7 @@ class NativeTransport:
 
     def start(self, call: native.Call, message: bytes | None) -> None:
         """Run the ``handle`` of the call's method in a task."""
-        handle, receives_stream, sends_stream = self._methods[call.method]
+        handle, receives_stream, sends_stream, _ = self._methods[call.method]
         served = self._served[call.id] = NativeCall(call, message, is_stream=receives_stream)
         served.task = asyncio.get_running_loop().create_task(self._handle(served, handle, streams=sends_stream))
 
@@ -295,6 +296,8 @@ class NativeTransport:
         """Pass an event to its call or listener; the call may have ended already."""
         if kind == native.GONE:
             self._cancel(target)
+        elif kind == native.ABANDONED:
+            self._report_abandoned(target)
         elif kind == native.CLOSED:
             self._listeners.pop(target).is_closed.set()
         elif outgoing := self._outgoing.get(target):
@@ -358,7 +361,8 @@ class NativeTransport:
             # A task that has not started yet ends without running ``_handle``, which would remove the call.
             served.task.add_done_callback(lambda _: self._served.pop(call_id, None))
             return
-        if self._queued.pop(call_id, None):
+        if queued := self._queued.pop(call_id, None):
+            self._report_abandoned(queued[0])
             return
         # The call may be waiting in a group. Splitting that puts its calls into ``taskless``.
         if call_id not in self.taskless:
@@ -366,6 +370,10 @@ class NativeTransport:
                 group.split()
         if call := self.taskless.pop(call_id, None):
             call.cancel()
+
+    def _report_abandoned(self, call: native.Call) -> None:
+        if abandoned := self._methods[call.method].abandoned:
+            abandoned(NativeCall(call, None))
 
 
 class NativeListener:
@@ -474,4 +482,4 @@ class NativeClient:
 
 def _served(method: Method) -> _Served:
     receives_stream = method.kind in (MethodKind.BIDI_STREAMING, MethodKind.BIDI_FROM_FIRST)
-    return _Served(method.handle, receives_stream, method.kind is not MethodKind.UNARY)
+    return _Served(method.handle, receives_stream, method.kind is not MethodKind.UNARY, method.abandoned)

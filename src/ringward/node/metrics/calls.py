@@ -17,15 +17,21 @@ _RPC = ("transport", "rpc")
 _MAX_TYPE_SERIES = 100
 _OTHER_TYPES = "(other)"
 
+_FIRST_ZEROS = dict.fromkeys(("OK", "CANCELLED", "DEADLINE_EXCEEDED", "INTERNAL", "UNAVAILABLE"), 0)
+"""The statuses that have a series before they occur, since ``rate`` misses what a series counted before it appeared."""
+
 
 def declare_calls(metrics: Metrics, calls: CallMetrics) -> None:
     """Declare the metrics of requests, by RPC."""
-    metrics.counters(
-        "ringward_requests_total",
-        "Calls that have ended.",
-        (*_RPC, "code"),
-        lambda: {(*place, code): count for place, rpc in calls.seen.items() for code, count in rpc.codes.items()},
-    )
+
+    def by_status() -> Numbers:
+        return {
+            (*place, code): count
+            for place, rpc in calls.exported.items()
+            for code, count in {**_FIRST_ZEROS, **rpc.codes}.items()
+        }
+
+    metrics.counters("ringward_requests_total", "Calls that have ended.", (*_RPC, "code"), by_status)
     metrics.counters(
         "ringward_call_outcomes_total",
         "Calls that have ended, and failed items of bulk calls, by kind and by whose fault an error was.",
@@ -36,13 +42,13 @@ def declare_calls(metrics: Metrics, calls: CallMetrics) -> None:
         "ringward_request_duration_seconds",
         "From the arrival of calls to the end of their answers.",
         _RPC,
-        lambda: {place: rpc.durations_s for place, rpc in calls.seen.items()},
+        lambda: {place: rpc.durations_s for place, rpc in calls.exported.items()},
     )
     metrics.gauges(
         "ringward_requests_in_progress",
         "Calls that have not ended yet.",
         _RPC,
-        lambda: {place: rpc.in_progress for place, rpc in calls.seen.items()},
+        lambda: {place: rpc.in_progress for place, rpc in calls.exported.items()},
     )
 
 
