@@ -21,9 +21,19 @@ CLIENT_ERRORS = f'ringward_requests_total{{{_SELECTED}, code!~"OK|{_FAULT_CODES}
 IN_PROGRESS = f"ringward_requests_in_progress{{{_SELECTED}}}"
 DURATIONS = f"ringward_request_duration_seconds_bucket{{{_SELECTED}, {_WITHOUT_ENDLESS}}}"
 
-# What the objectives of alerts.yaml count.
-OBJECTIVE_CALLS = f"ringward_requests_total{{{_SELECTED}, {_WITHOUT_ENDLESS}}}"
-OBJECTIVE_FAULTS = f'ringward_requests_total{{{_SELECTED}, {_WITHOUT_ENDLESS}, code=~"{_FAULT_CODES}"}}'
+# What the latency objective of alerts.yaml counts.
 OBJECTIVE_DURATIONS = (
     'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"base.v1.Permission/Check|access/v1/evaluation"}'
 )
+
+
+def objective_rates(window: str) -> tuple[str, str]:
+    """Return the rates of each node's failed calls, and of all its calls that the availability objective counts."""
+
+    def rate(outcomes: str, codes: str) -> str:
+        by_outcome = f'ringward_call_outcomes_total{{<nodes>, outcome=~"{outcomes}"}}'
+        # Nodes of 0.5.0 and earlier have only statuses.
+        by_status = f'ringward_requests_total{{<nodes>, {OF_CLIENTS}, {_WITHOUT_ENDLESS}, code=~"{codes}"}}'
+        return f"(rate({by_outcome}[{window}]) or on (namespace, job, instance) rate({by_status}[{window}]))"
+
+    return rate("failed", _FAULT_CODES), rate("ok|failed", f"OK|{_FAULT_CODES}")

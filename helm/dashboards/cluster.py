@@ -20,9 +20,12 @@ _MEMBERS = PanelRow(
         ),
         Panel(
             "Members by zone",
-            "The same number in each zone.",
+            "The same number in each zone, and none lost. A node that shut down gracefully is not lost.",
             "A zone that is gone: the others carry its load; see RingwardZoneLost in the runbook.",
-            (PanelQuery("max by (zone) (ringward_cluster_members{<nodes>})", "zone {{zone}}"),),
+            (
+                PanelQuery("max by (zone) (ringward_cluster_members{<nodes>})", "zone {{zone}}"),
+                PanelQuery("max by (zone) (ringward_cluster_lost_members{<nodes>})", "lost in zone {{zone}}"),
+            ),
             form=PanelStyle.STACK,
         ),
         Panel(

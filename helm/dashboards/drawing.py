@@ -19,12 +19,13 @@ from grafana_foundation_sdk.models import heatmap as heatmap_models
 from grafana_foundation_sdk.models import prometheus as prometheus_models
 
 from helm.dashboards.calls import OF_CLIENTS
-from helm.dashboards.panels import NODES, Dashboard, Panel, PanelQuery, PanelRow, PanelStyle
+from helm.dashboards.panels import NODES, WHOLE_CLUSTER, Dashboard, Panel, PanelQuery, PanelRow, PanelStyle
 
 SOURCE = models.DataSourceRef(type_val="prometheus", uid="${datasource}")
 TAG = "ringward"
 
-_MATCHERS = 'namespace=~"$namespace", job="$job", instance=~"$instance"'
+_CLUSTER_MATCHERS = 'namespace=~"$namespace", job="$job"'
+_MATCHERS = f'{_CLUSTER_MATCHERS}, instance=~"$instance"'
 _GREEN = "green"
 _AMBER = "orange"
 _RED = "red"
@@ -41,8 +42,8 @@ def draw(dashboard: Dashboard) -> str:
 
 
 def expression_of(query: PanelQuery) -> str:
-    """Return the PromQL of a query, with ``<nodes>`` replaced by matchers on the dashboard's variables."""
-    return query.expression.replace(NODES, _MATCHERS)
+    """Return the PromQL of a query, with its placeholders replaced by matchers on the dashboard's variables."""
+    return query.expression.replace(NODES, _MATCHERS).replace(WHOLE_CLUSTER, _CLUSTER_MATCHERS)
 
 
 def _page_of(dashboard: Dashboard) -> page.Dashboard:

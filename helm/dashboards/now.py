@@ -9,7 +9,7 @@ A query without a result is drawn as a grey "unknown". Two rules keep a number f
 
 from __future__ import annotations
 
-from helm.dashboards.calls import CALLS, DURATIONS, FAULTS, OBJECTIVE_DURATIONS
+from helm.dashboards.calls import CALLS, DURATIONS, OBJECTIVE_DURATIONS, objective_rates
 from helm.dashboards.panels import Panel, PanelQuery, PanelRow, PanelStyle, Unit
 
 # If samples just stop arriving, as with a broken remote write, Prometheus repeats the last one for five minutes.
@@ -37,7 +37,11 @@ def _outcomes(matchers: str) -> str:
 
 
 def _share(part: str, whole: str) -> str:
-    return f"(sum({_rate(part)}) or vector(0)) / sum({_rate(whole)})"
+    return _share_of_rates(f"rate({part}[$__rate_interval])", f"rate({whole}[$__rate_interval])")
+
+
+def _share_of_rates(part: str, whole: str) -> str:
+    return f"(sum({_of_reporting(part)}) or vector(0)) / sum({_of_reporting(whole)})"
 
 
 def _percentile(buckets: str) -> str:
@@ -140,8 +144,8 @@ NOW = PanelRow(
             "Calls that failed",
             "Below 0.1 %, which is what the availability objective allows in the long run.",
             "“Failed, by code” below tells how; UNAVAILABLE is most often the database, DEADLINE_EXCEEDED overload. "
-            "If the numbers beside it are 0, callers' deadlines are too short.",
-            share=_share(FAULTS, CALLS),
+            "Callers that gave up waiting count too. Covers all APIs, whichever RPCs are selected.",
+            share=_share_of_rates(*objective_rates("$__rate_interval")),
             source=_ANY_NODE,
         ),
         _failed_share("check", "Checks that failed", "RingwardChecksFailing"),

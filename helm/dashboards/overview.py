@@ -2,15 +2,7 @@
 
 from __future__ import annotations
 
-from helm.dashboards.calls import (
-    CALLS,
-    CLIENT_ERRORS,
-    DURATIONS,
-    FAULTS,
-    IN_PROGRESS,
-    OBJECTIVE_CALLS,
-    OBJECTIVE_FAULTS,
-)
+from helm.dashboards.calls import CALLS, CLIENT_ERRORS, DURATIONS, FAULTS, IN_PROGRESS, objective_rates
 from helm.dashboards.now import NOW
 from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelRow, PanelStyle, Unit
 
@@ -27,7 +19,10 @@ def _quantile(quantile: float, buckets: str, *by: str) -> str:
 
 
 def _burn_rate(window: str) -> str:
-    return f"(sum(rate({OBJECTIVE_FAULTS}[{window}])) or vector(0)) / sum(rate({OBJECTIVE_CALLS}[{window}])) / 0.001"
+    """Return the burn rate that the alerts use, or that of the calls alone if the rules are not installed."""
+    failed, counted = objective_rates(window)
+    recorded = f"max(namespace_job:ringward_requests_failed:ratio_rate{window}{{<cluster>}})"
+    return f"({recorded} or (sum{failed} or vector(0)) / sum{counted}) / 0.001"
 
 
 def _outcomes_of(kind: str, title: str, otherwise: str) -> Panel:
@@ -41,6 +36,27 @@ def _outcomes_of(kind: str, title: str, otherwise: str) -> Panel:
         PanelStyle.STACK,
     )
 
+
+_FAILED, _COUNTED = objective_rates("$__rate_interval")
+
+_FINDINGS = PanelRow(
+    "What the nodes report",
+    (
+        Panel(
+            "Findings",
+            "Empty, but for moments during a rollout. Each line counts the nodes that report a finding. Nodes of 0.6.0 "
+            "and earlier report none.",
+            "Run `ringward cluster status`, which explains each finding, and see RingwardFinding in the runbook.",
+            (
+                PanelQuery(
+                    'sum by (severity, kind) (ringward_finding{<nodes>, severity=~"failing|degraded"}) > 0',
+                    "{{severity}}: {{kind}}",
+                ),
+            ),
+            width=24,
+        ),
+    ),
+)
 
 _KINDS = PanelRow(
     "How calls end, by kind",
@@ -67,7 +83,7 @@ _REQUESTS = PanelRow(
             "Empty, but for single calls while a node is restarted.",
             "UNAVAILABLE: the database or a starting node. DEADLINE_EXCEEDED: too slow, or deadlines too short. "
             "INTERNAL: a bug, and the log has the error.",
-            (PanelQuery(f"sum by (rpc, code) (rate({FAULTS}[$__rate_interval]))", "{{code}} {{rpc}}"),),
+            (PanelQuery(f"sum by (rpc, code) (rate({FAULTS}[$__rate_interval])) > 0", "{{code}} {{rpc}}"),),
             Unit.CALLS_PER_SECOND,
         ),
         Panel(
@@ -76,7 +92,7 @@ _REQUESTS = PanelRow(
             "RESOURCE_EXHAUSTED: a limit, see “Rejected calls”. UNAUTHENTICATED after a change of keys: "
             "callers have the old ones. INVALID_ARGUMENT after a release: a caller's, or a schema that lost something. "
             "CANCELLED: callers gave up, perhaps because calls hang.",
-            (PanelQuery(f"sum by (rpc, code) (rate({CLIENT_ERRORS}[$__rate_interval]))", "{{code}} {{rpc}}"),),
+            (PanelQuery(f"sum by (rpc, code) (rate({CLIENT_ERRORS}[$__rate_interval])) > 0", "{{code}} {{rpc}}"),),
             Unit.CALLS_PER_SECOND,
         ),
         Panel(
@@ -125,7 +141,8 @@ _REQUESTS = PanelRow(
         ),
         Panel(
             "Budget of errors, how fast it is spent",
-            "Below 1: at that rate the 0.1 % that may fail lasts for the whole month.",
+            "Below 1: at that rate the 0.1 % that may fail lasts for the whole month. Covers the whole cluster, and "
+            "includes time without a ready node. Without the alert rules, it shows only the selected nodes' failures.",
             "14.4 for an hour is 2 % of the month, and somebody is paged: see RingwardErrorBudgetFast in the runbook.",
             (PanelQuery(_burn_rate("1h"), "over the last hour"), PanelQuery(_burn_rate("6h"), "over six hours")),
             warns_at=1,
@@ -223,13 +240,7 @@ _NODES = PanelRow(
             "Failed by node",
             "Empty.",
             "One node: restart or remove it, and read its log. All: what they share, the database above all.",
-            (
-                PanelQuery(
-                    f"sum by (instance) (rate({FAULTS}[$__rate_interval]))"
-                    f" / sum by (instance) (rate({CALLS}[$__rate_interval]))",
-                    "{{instance}}",
-                ),
-            ),
+            (PanelQuery(f"sum by (instance) {_FAILED} / sum by (instance) {_COUNTED} > 0", "{{instance}}"),),
             Unit.RATIO,
             warns_at=0.001,
             alarms_at=0.01,
@@ -245,11 +256,7 @@ _NODES = PanelRow(
             "Failed by zone",
             "Empty.",
             "One zone: its network or its replica.",
-            (
-                PanelQuery(
-                    _with_zone(f"sum by (namespace, job, instance) (rate({FAULTS}[$__rate_interval]))"), "{{zone}}"
-                ),
-            ),
+            (PanelQuery(_with_zone(f"sum by (namespace, job, instance) {_FAILED} > 0"), "{{zone}}"),),
             Unit.CALLS_PER_SECOND,
         ),
         Panel(
@@ -273,6 +280,6 @@ OVERVIEW = Dashboard(
     "overview",
     "Ringward: overview",
     "Whether the service is well, and where to look if not.",
-    (NOW, _KINDS, _REQUESTS, _CACHE, _NODES),
+    (NOW, _FINDINGS, _KINDS, _REQUESTS, _CACHE, _NODES),
     picks_rpc=True,
 )

@@ -8,6 +8,9 @@ from enum import Enum
 NODES = "<nodes>"
 """A placeholder among the matchers of a query, for the selected nodes: ``up{<nodes>}``."""
 
+WHOLE_CLUSTER = "<cluster>"
+"""The same for the selected cluster, in the series that alerts.yaml records."""
+
 
 class Unit(Enum):
     """The unit of a value, by Grafana's id for it."""

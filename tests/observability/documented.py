@@ -7,6 +7,7 @@ from collections.abc import Iterator, Set
 
 import grpc
 
+from ringward.node.overview.kinds import FINDING_KINDS
 from tests.observability.promql import matched_values
 from tests.support.catalogue import DOCUMENT, documented, documented_values
 
@@ -30,6 +31,7 @@ def unknown_values(expression: str) -> Iterator[tuple[str, str]]:
     """Labels, and values it picks them by that they never have; of labels whose values are not set free."""
     values: dict[str, Set[str]] = {label: found for label, found in documented_values().items() if found}
     values["code"] = {code.name for code in grpc.StatusCode}
+    values["kind"] = {*values["kind"], *FINDING_KINDS}
     for label, value in matched_values(expression):
         if label in values and value not in values[label]:
             yield label, value

@@ -19,6 +19,11 @@ RECORDED = {rule["record"]: frozenset(rule["record"].split(":")[0].split("_")) f
 GROUP_OF = {rule["alert"]: group["name"] for group in GROUPS for rule in group["rules"] if "alert" in rule}
 
 
+def groups_for(name: str) -> list[dict[str, Any]]:
+    """Return a group, after those that record its inputs, whose names begin with its own."""
+    return [group for group in GROUPS if group["name"].startswith(name)]
+
+
 def written(groups: Sequence[Mapping[str, Any]], folder: Path) -> Path:
     """A file of rules that are looked at as often as whoever reads it wants."""
     hurried = [{key: value for key, value in group.items() if key != "interval"} for group in groups]

@@ -11,7 +11,7 @@ import pytest
 
 from tests.observability.documented import documented_metrics, unknown_values
 from tests.observability.promql import OF_TARGETS, named_labels, selectors, unknown
-from tests.observability.rules import ALERTS, FILE, GROUP_OF, GROUPS, RECORDED, RULES, written
+from tests.observability.rules import ALERTS, FILE, GROUP_OF, RECORDED, RULES, groups_for, written
 from tests.observability.stories import STORIES
 from tests.observability.stories.story import as_promtool_has_it
 from tests.support.prometheus import promtool
@@ -20,6 +20,11 @@ RUNBOOK = Path(__file__).parents[2] / "docs" / "reference" / "alerts.md"
 
 each_rule = pytest.mark.parametrize("rule", RULES, ids=lambda rule: str(rule.get("alert") or rule["record"]))
 each_alert = pytest.mark.parametrize("alert", ALERTS, ids=lambda alert: str(alert["alert"]))
+
+
+def severities_of(alert: dict[str, Any]) -> list[str]:
+    """Return its severity, or those among which its template chooses."""
+    return re.sub(r"\{\{.*?\}\}", " ", alert["labels"]["severity"]).split()
 
 
 def known_metrics() -> dict[str, frozenset[str]]:
@@ -36,12 +41,12 @@ def test_prometheus_accepts_the_rules() -> None:
 @pytest.mark.parametrize(("group", "step"), sorted({(GROUP_OF[story.alert], story.step) for story in STORIES}))
 def test_alerts_fire_when_they_should_and_are_silent_when_they_should_be(group: str, step: str, tmp_path: Path) -> None:
     """Only the rules of a group are looked at, as often as there are samples: all at each minute would take minutes."""
-    rules = written([found for found in GROUPS if found["name"] == group], tmp_path)
+    rules = written(groups_for(group), tmp_path)
     told = [as_promtool_has_it(story) for story in STORIES if (GROUP_OF[story.alert], story.step) == (group, step)]
     stories = tmp_path / "stories.json"
-    stories.write_text(
-        json.dumps({"rule_files": [str(rules)], "evaluation_interval": step, "tests": told}), encoding="utf-8"
-    )
+    order = [each["name"] for each in groups_for(group)]
+    content = {"rule_files": [str(rules)], "evaluation_interval": step, "group_eval_order": order, "tests": told}
+    stories.write_text(json.dumps(content), encoding="utf-8")
     promtool("test", "rules", stories)
 
 
@@ -55,7 +60,7 @@ def test_each_alert_has_firing_and_silent_scenarios(alert: dict[str, Any]) -> No
 @each_alert
 def test_each_alert_has_a_severity_and_a_description(alert: dict[str, Any]) -> None:
     assert alert["labels"] == {"severity": alert["labels"]["severity"]}
-    assert alert["labels"]["severity"] in {"critical", "warning", "info"}
+    assert set(severities_of(alert)) <= {"critical", "warning", "info"}
     assert set(alert["annotations"]) == {"summary", "description", "runbook_url"}
 
 
@@ -94,10 +99,12 @@ def test_each_rule_picks_labels_by_values_that_are_documented(rule: dict[str, An
 @each_alert
 def test_the_runbook_lists_severity_and_pending_duration_of_each_alert(alert: dict[str, Any]) -> None:
     said = re.search(
-        rf"^## {alert['alert']}\n\n\*(\w+)(?:, after (\d+) (\w+))?", RUNBOOK.read_text(encoding="utf-8"), re.MULTILINE
+        rf"^## {alert['alert']}\n\n\*([\w ]+)(?:, after (\d+) (\w+))?",
+        RUNBOOK.read_text(encoding="utf-8"),
+        re.MULTILINE,
     )
     assert said is not None
-    assert said[1] == alert["labels"]["severity"]
+    assert said[1] == " or ".join(severities_of(alert))
     assert alert.get("for", "") == (f"{said[2]}{said[3][0]}" if said[2] else "")
 
 
@@ -105,7 +112,8 @@ def test_the_runbook_lists_severity_and_pending_duration_of_each_alert(alert: di
 def test_each_recorded_series_is_named_by_its_labels(rule: dict[str, Any]) -> None:
     level = rule["record"].split(":")[0].split("_")
     assert level[:2] == ["namespace", "job"]
-    assert set(level) <= named_labels(rule["expr"])
+    inherited = (RECORDED.get(selector.metric, ()) for selector in selectors(rule["expr"]))
+    assert set(level) <= named_labels(rule["expr"]).union(*inherited)
 
 
 def test_alert_names_are_unique() -> None:

@@ -17,6 +17,7 @@ from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelStyle
 from tests.observability.documented import documented_metrics, unknown_values
 from tests.observability.files import file_of, panels_of, queries_of
 from tests.observability.promql import unknown
+from tests.observability.rules import RECORDED
 from tests.support.prometheus import check_expressions
 
 each_dashboard = pytest.mark.parametrize("dashboard", DASHBOARDS, ids=lambda dashboard: dashboard.name)
@@ -37,7 +38,7 @@ def test_queries_are_valid_promql(dashboard: Dashboard, tmp_path: Path) -> None:
 
 @each_dashboard
 def test_queries_use_documented_metrics_and_labels(dashboard: Dashboard) -> None:
-    metrics = documented_metrics()
+    metrics = documented_metrics() | RECORDED
     wrong = {title: found for title, query in queries_of(dashboard).items() if (found := unknown(query, metrics))}
     assert not wrong
 
@@ -73,8 +74,9 @@ def test_every_query_uses_the_selected_data_source_and_nodes(dashboard: Dashboar
         for target in panel["targets"]:
             assert target["datasource"] == chosen
             read = len(re.findall(r"(?:ringward|process|python)_\w+|\bup\b", target["expr"]))
-            for variable in ("$namespace", "$job", "$instance"):
-                assert target["expr"].count(variable) == read, (panel["title"], variable)
+            of_nodes = read - target["expr"].count("namespace_job:")
+            for variable, count in {"$namespace": read, "$job": read, "$instance": of_nodes}.items():
+                assert target["expr"].count(variable) == count, (panel["title"], variable)
 
 
 @each_dashboard

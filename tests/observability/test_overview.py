@@ -93,9 +93,9 @@ def test_a_healthy_cluster_shows_no_failures(expect):
         "access/v1/search/resource",
     ],
 )
-def test_half_of_all_calls_failing_through_one_api_is_shown_under_its_kind(expect, rpc):
+def test_calls_that_fail_through_one_api_are_shown_under_their_kind(expect, rpc):
     shares = dict.fromkeys(SHARE_OF.values(), 0) | {SHARE_OF[kind_of(rpc)]: 0.5}
-    expect(node("a", failing=rpc) + node("b", failing=rpc), shares | {"Calls that failed": 0.5, "Calls": 4})
+    expect(node("a", failing=rpc) + node("b", failing=rpc), shares | {"Calls that failed": 0.25, "Calls": 4})
 
 
 @pytest.mark.parametrize("rate_interval", ["4m", "1h"])  # Grafana widens it with the dashboard's time range
@@ -120,7 +120,7 @@ def test_good_values_are_unknown_while_one_node_is_silent(expect):
 
 def test_failures_stay_visible_while_one_node_is_silent(expect):
     series = node("a", failing="ringward.v1.Changes/Apply") + node("b", until=19, then="down")
-    expect(series, {"Calls that failed": 0.5, "Writes that failed": 0.5, "Failed writes, last hour": 1200})
+    expect(series, {"Calls that failed": 0.25, "Writes that failed": 0.5, "Failed writes, last hour": 1200})
 
 
 def test_numbers_return_with_the_node_that_replaces_a_silent_one(expect):

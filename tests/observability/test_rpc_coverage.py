@@ -41,7 +41,7 @@ def counts_failures(expression, rpc):
     if (True, False, False) in zip(failed, succeeded, refused, strict=True):
         return True
     used = [recorded for name, recorded in RECORDS.items() if any(reads(expression, name, {"kind": kind}))]
-    return any(counts_failures(recorded, rpc) for recorded in used)
+    return any(counts_failures(recorded, rpc) for recorded in used if recorded != expression)
 
 
 def panels_that_omit(rpc):
@@ -58,7 +58,7 @@ def test_every_rpc_can_be_selected_on_the_overview():
     assert [rpc for rpc in RPCS if reads(variable["query"]["query"], REQUESTS, {"rpc": rpc}) != [True]] == []
 
 
-@pytest.mark.parametrize("panel", ["Calls", "Calls by RPC", "Calls that failed", "Failed, by code"])
+@pytest.mark.parametrize("panel", ["Calls", "Calls by RPC", "Failed, by code"])
 def test_the_overview_counts_every_rpc(panel):
     query = QUERIES[f"{panel} A"]
     assert [rpc for rpc in RPCS if set(reads(query, REQUESTS, {"rpc": rpc})) != {True}] == []
@@ -70,10 +70,9 @@ def test_only_the_latency_objective_leaves_out_rpcs_that_are_not_open_ended():
     }
 
 
-def test_the_availability_objective_leaves_out_only_open_ended_streams():
-    for name, expression in RECORDS.items():
-        if "ringward_requests_failed" in name:
-            assert {rpc for rpc in RPCS if not all(reads(expression, REQUESTS, {"rpc": rpc}))} == OPEN_ENDED_RPCS
+def test_the_availability_of_nodes_without_outcomes_leaves_out_only_open_ended_streams():
+    for expression in (RECORDS["namespace_job_instance_outcome:ringward_calls:total"], QUERIES["Calls that failed A"]):
+        assert {rpc for rpc in RPCS if not all(reads(expression, REQUESTS, {"rpc": rpc}))} == OPEN_ENDED_RPCS
 
 
 def test_the_overview_leaves_out_probes_and_reflection():

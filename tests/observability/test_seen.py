@@ -28,6 +28,7 @@ OF_BUSY_MACHINES = {
     "RingwardLatencyBudgetFast",
     "RingwardLatencyBudgetSlow",
     "RingwardEventLoopLag",
+    "RingwardFinding",  # high CPU use, or slow checks
     "RingwardStoreSlow",
     "RingwardReplicaUnused",
     "RingwardOverloaded",  # calls wait for 100 ms
@@ -51,7 +52,7 @@ def test_real_nodes_export_all_dashboard_metrics(scene: Scene) -> None:
         (dashboard.name, title): found
         for dashboard in DASHBOARDS
         for title, query in queries_of(dashboard).items()
-        if (found := unknown(query, scene.exported))
+        if (found := unknown(query, {**scene.exported, **RECORDED}))
     }
     assert not wrong
 
@@ -69,7 +70,7 @@ def test_real_nodes_export_all_rule_metrics(scene: Scene) -> None:
 @pytest.mark.extended
 def test_every_panel_has_data_in_a_healthy_cluster(scene: Scene) -> None:
     empty = {place for place, queries in scene.well.panels.items() if not all(queries)}
-    assert empty == EMPTY_WHEN_WELL
+    assert empty - {("Ringward: overview", "Findings")} == EMPTY_WHEN_WELL  # a busy machine causes findings
 
 
 @pytest.mark.extended

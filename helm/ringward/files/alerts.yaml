@@ -73,53 +73,114 @@ groups:
           description: "{{ $labels.job }} {{ $labels.namespace }} refuses {{ $value | humanizePercentage }} of the calls of the kind {{ $labels.kind }}, because of overload or a limit."
           runbook_url: docs/reference/alerts.md#ringwardcallsrefused
 
-  # Availability objective: 99.9 % of the calls of 30 days don't fail through the nodes' fault. Alerts fire by the burn rate of
-  # the other 0.1 %, over a long window and a short one, which ends them soon after the trouble. Health, reflection and
-  # streams that last until their node stops don't count. Source: The Site Reliability Workbook, chapter 5.
+  # Records for each step of 15 s whether a node was ready, and how many calls ended. The next group adds the steps up.
+  # `rate` would miss what a node counted before its first scrape, and could not leave out the calls of an outage.
+  - name: ringward-availability-steps
+    interval: 15s
+    rules:
+      # Begins when a node is first ready, so an installation is no outage. If all series vanish, it stays 0 for a day.
+      # After downtime of Prometheus itself, it resumes with the first scrape.
+      - record: namespace_job:ringward_ready:max
+        expr: |
+          max by (namespace, job) (ringward_ready) == 1
+          or
+          0 * (namespace_job:ringward_ready:max or group by (namespace, job) (up) and last_over_time(namespace_job:ringward_ready:max[1d]))
+          and on (namespace, job) (up or last_over_time(ringward_ready[1d]))
+
+      # Nodes of 0.5.0 and earlier have only statuses, and no series for one until it occurs.
+      - record: namespace_job_instance_outcome:ringward_calls:total
+        expr: |
+          sum by (namespace, job, instance, outcome) (ringward_call_outcomes_total{outcome=~"ok|failed"})
+          or on (namespace, job, instance)
+          sum by (namespace, job, instance, outcome) (
+            label_replace(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code="OK"} or 0 * ringward_ready, "outcome", "ok", "", "")
+            or
+            label_replace(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"} or 0 * ringward_ready, "outcome", "failed", "", "")
+          )
+
+      # Three cases: a node that has restarted, one that was seen before, and a new one. The first and the last count from zero.
+      # An old node that is seen for the first time does not, since its failures may be weeks old.
+      - record: namespace_job_outcome:ringward_calls:delta
+        expr: |
+          sum by (namespace, job, outcome) (
+            namespace_job_instance_outcome:ringward_calls:total
+            and on (namespace, job, instance) idelta(namespace_job_instance_outcome:ringward_calls:total[1h]) < 0
+            or
+            idelta(namespace_job_instance_outcome:ringward_calls:total[1h]) and namespace_job_instance_outcome:ringward_calls:total
+            or
+            namespace_job_instance_outcome:ringward_calls:total
+            and on (namespace, job, instance) time() - process_start_time_seconds < 3600
+          )
+      - record: namespace_job:ringward_calls:delta
+        expr: sum by (namespace, job) (namespace_job_outcome:ringward_calls:delta) or 0 * namespace_job:ringward_ready:max
+      - record: namespace_job:ringward_failures:delta
+        expr: sum by (namespace, job) (namespace_job_outcome:ringward_calls:delta{outcome="failed"}) or 0 * namespace_job:ringward_ready:max
+
+      # The first step after an outage is left out too, since it brings the outage's last failures.
+      - record: namespace_job:ringward_calls_while_ready:delta
+        expr: |
+          namespace_job:ringward_calls:delta * namespace_job:ringward_ready:max unless idelta(namespace_job:ringward_ready:max[1h]) > 0
+          or 0 * namespace_job:ringward_ready:max
+      - record: namespace_job:ringward_failures_while_ready:delta
+        expr: namespace_job:ringward_failures:delta * (namespace_job:ringward_calls_while_ready:delta > bool 0)
+
+  # Availability objective: 99.9 % over 30 days. Alerts fire by the burn rate of the other 0.1 %, over a long window and a short
+  # one, which ends them soon after the trouble. Source: The Site Reliability Workbook, chapter 5.
+  #
+  # Each window takes the larger of two shares (`a > b or b`), so no outage counts twice:
+  #   a: all the time without a ready node, and of the remaining time the share of its calls that failed;
+  #   b: the share of all calls that failed, which is larger if an outage hits the busiest time and calls still arrive.
   # Windows of days are expensive, so they are evaluated once a minute.
   - name: ringward-availability
     interval: 1m
     rules:
       - record: namespace_job:ringward_requests_failed:ratio_rate5m
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[5m]))
-          /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[5m]))
+          1 - avg_over_time(namespace_job:ringward_ready:max[5m])
+          * (1 - sum_over_time(namespace_job:ringward_failures_while_ready:delta[5m]) / clamp_min(sum_over_time(namespace_job:ringward_calls_while_ready:delta[5m]), 1))
+          > sum_over_time(namespace_job:ringward_failures:delta[5m]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[5m]), 1)
+          or sum_over_time(namespace_job:ringward_failures:delta[5m]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[5m]), 1)
       - record: namespace_job:ringward_requests_failed:ratio_rate30m
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[30m]))
-          /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[30m]))
+          1 - avg_over_time(namespace_job:ringward_ready:max[30m])
+          * (1 - sum_over_time(namespace_job:ringward_failures_while_ready:delta[30m]) / clamp_min(sum_over_time(namespace_job:ringward_calls_while_ready:delta[30m]), 1))
+          > sum_over_time(namespace_job:ringward_failures:delta[30m]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[30m]), 1)
+          or sum_over_time(namespace_job:ringward_failures:delta[30m]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[30m]), 1)
       - record: namespace_job:ringward_requests_failed:ratio_rate1h
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1h]))
-          /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[1h]))
+          1 - avg_over_time(namespace_job:ringward_ready:max[1h])
+          * (1 - sum_over_time(namespace_job:ringward_failures_while_ready:delta[1h]) / clamp_min(sum_over_time(namespace_job:ringward_calls_while_ready:delta[1h]), 1))
+          > sum_over_time(namespace_job:ringward_failures:delta[1h]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[1h]), 1)
+          or sum_over_time(namespace_job:ringward_failures:delta[1h]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[1h]), 1)
       - record: namespace_job:ringward_requests_failed:ratio_rate2h
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[2h]))
-          /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[2h]))
+          1 - avg_over_time(namespace_job:ringward_ready:max[2h])
+          * (1 - sum_over_time(namespace_job:ringward_failures_while_ready:delta[2h]) / clamp_min(sum_over_time(namespace_job:ringward_calls_while_ready:delta[2h]), 1))
+          > sum_over_time(namespace_job:ringward_failures:delta[2h]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[2h]), 1)
+          or sum_over_time(namespace_job:ringward_failures:delta[2h]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[2h]), 1)
       - record: namespace_job:ringward_requests_failed:ratio_rate6h
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[6h]))
-          /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[6h]))
+          1 - avg_over_time(namespace_job:ringward_ready:max[6h])
+          * (1 - sum_over_time(namespace_job:ringward_failures_while_ready:delta[6h]) / clamp_min(sum_over_time(namespace_job:ringward_calls_while_ready:delta[6h]), 1))
+          > sum_over_time(namespace_job:ringward_failures:delta[6h]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[6h]), 1)
+          or sum_over_time(namespace_job:ringward_failures:delta[6h]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[6h]), 1)
       - record: namespace_job:ringward_requests_failed:ratio_rate1d
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1d]))
-          /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[1d]))
+          1 - avg_over_time(namespace_job:ringward_ready:max[1d])
+          * (1 - sum_over_time(namespace_job:ringward_failures_while_ready:delta[1d]) / clamp_min(sum_over_time(namespace_job:ringward_calls_while_ready:delta[1d]), 1))
+          > sum_over_time(namespace_job:ringward_failures:delta[1d]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[1d]), 1)
+          or sum_over_time(namespace_job:ringward_failures:delta[1d]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[1d]), 1)
       - record: namespace_job:ringward_requests_failed:ratio_rate3d
         expr: |
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[3d]))
-          /
-          sum by (namespace, job) (rate(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions"}[3d]))
+          1 - avg_over_time(namespace_job:ringward_ready:max[3d])
+          * (1 - sum_over_time(namespace_job:ringward_failures_while_ready:delta[3d]) / clamp_min(sum_over_time(namespace_job:ringward_calls_while_ready:delta[3d]), 1))
+          > sum_over_time(namespace_job:ringward_failures:delta[3d]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[3d]), 1)
+          or sum_over_time(namespace_job:ringward_failures:delta[3d]) / clamp_min(sum_over_time(namespace_job:ringward_calls:delta[3d]), 1)
       - record: namespace_job:ringward_requests_failed:increase1h
-        expr: |
-          sum by (namespace, job) (increase(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}[1h]))
+        expr: sum_over_time(namespace_job:ringward_failures:delta[1h])
 
       # A burn rate of 14.4 spends 2 % of the month's budget in an hour, 6 spends 5 % in six hours. A few failures don't page.
+      # Nor do a few seconds without a ready node, which are a large share while the records are young: 1.44 % of an hour are 52 s.
       - alert: RingwardErrorBudgetFast
         expr: |
           (
@@ -129,13 +190,18 @@ groups:
             namespace_job:ringward_requests_failed:ratio_rate6h > 6 * 0.001
             and namespace_job:ringward_requests_failed:ratio_rate30m > 6 * 0.001
           )
-          and namespace_job:ringward_requests_failed:increase1h > 10
+          and (
+            namespace_job:ringward_requests_failed:increase1h > 10
+            or
+            min_over_time(namespace_job:ringward_ready:max[30m]) == 0
+            and 15 * count_over_time((namespace_job:ringward_ready:max == 0)[6h:15s]) > 50
+          )
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: Calls to Ringward fail at a rate that uses up the month's error budget within days
-          description: "{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} {{ $labels.namespace }} failed recently; the objective is 0.1 %."
+          description: "{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} {{ $labels.namespace }} failed or found no ready node recently; the objective is 0.1 %."
           runbook_url: docs/reference/alerts.md#ringwarderrorbudgetfast
 
       # A burn rate of 3 spends 10 % of the month's budget in a day, 1 all of it in a month.
@@ -151,7 +217,7 @@ groups:
           severity: warning
         annotations:
           summary: More calls to Ringward fail than the objective of the month allows
-          description: "{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} {{ $labels.namespace }} failed in the last days; the objective is 0.1 %."
+          description: "{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} {{ $labels.namespace }} failed or found no ready node in the last days; the objective is 0.1 %."
           runbook_url: docs/reference/alerts.md#ringwarderrorbudgetslow
 
   # Latency objective: nodes answer 99 % of the checks of 30 days within 100 ms.
@@ -231,6 +297,59 @@ groups:
           summary: More checks take longer than 100 ms than the objective of the month allows
           description: "{{ $value | humanizePercentage }} of the checks of {{ $labels.job }} {{ $labels.namespace }} took longer than 100 ms in the last days; the objective is 1 %."
           runbook_url: docs/reference/alerts.md#ringwardlatencybudgetslow
+
+  # Each node exports the findings of the cluster's verdict that it can see by itself.
+  - name: ringward-findings
+    rules:
+      # Names the kinds that other alerts cover, so a new kind needs no change here. tests/observability/test_findings.py has the pairs.
+      # A lock-out on one node, and one lost node, are only warnings: other alerts page for all callers, or for a zone.
+      # `node_unreachable` is degraded while a node starts, which in a long rollout is all the time.
+      - alert: RingwardFinding
+        expr: |
+          label_replace(
+            ringward_finding{
+              severity=~"failing|degraded",
+              kind!~"(checks|writes|other_calls)_(failing|refused|failed_earlier|refused_earlier)|all_calls_rejected",
+              kind!~"node_not_serving|node_unreachable|node_refused|node_warning|owner_silent|membership_backend_lost",
+              kind!~"certificate_expired|certificate_expiring|key_file_invalid|rate_limit_not_shared",
+              kind!~"store_failing|lease_unsupported|not_ready_for_outage|replica_lagging|watch_lagging|garbage_collection_failing",
+              kind!~"decisions_lost|telemetry_lost|log_lines_lost"
+            } == 1
+            or ringward_finding{kind="node_unreachable", severity="failing"} == 1,
+            "severity", "degraded", "kind", "callers_locked_out|node_unreachable"
+          )
+        for: 5m
+        labels:
+          severity: '{{ if eq $labels.severity "failing" }}critical{{ else }}warning{{ end }}'
+        annotations:
+          summary: A Ringward node reports a problem
+          description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} reports {{ $labels.kind }}. `ringward cluster status` says what to do."
+          runbook_url: docs/reference/alerts.md#ringwardfinding
+
+      # A node knows neither whether the others accept calls, nor whether it had callers before it restarted with wrong keys.
+      # A stranger can cause `all_calls_rejected`, so that counts only if it directly followed steady successes, and rejections rose.
+      - alert: RingwardCallersLockedOut
+        expr: |
+          count by (namespace, job) (
+            ringward_finding{kind="callers_locked_out"} == 1
+            or
+            ringward_finding{kind="all_calls_rejected"} == 1
+            and on (namespace, job) max_over_time((
+              sum by (namespace, job) (increase(ringward_call_outcomes_total{kind=~"check|write", outcome="ok"}[5m])) > 30
+              and on (namespace, job) ringward_finding{kind="all_calls_rejected"} == 1
+            )[1h:1m])
+            unless on (namespace, job)
+            sum by (namespace, job) (rate(ringward_call_outcomes_total{outcome="invalid"}[5m]))
+            < 2 * sum by (namespace, job) (rate(ringward_call_outcomes_total{outcome="invalid"}[10m] offset 1h))
+          )
+          unless on (namespace, job) rate(ringward_call_outcomes_total{kind=~"check|write", outcome="ok"}[2m]) > 0
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: Ringward rejects the credentials of all its callers
+          description: "{{ $labels.job }} {{ $labels.namespace }} rejects checks and writes because of their keys or tokens, and none succeeds on any node."
+          runbook_url: docs/reference/alerts.md#ringwardcallerslockedout
 
   - name: ringward-nodes
     rules:
@@ -376,26 +495,38 @@ groups:
         expr: max by (namespace, job) (sum by (namespace, job, instance) (ringward_cluster_members))
       - record: namespace_job:ringward_zones:count
         expr: count by (namespace, job) (count by (namespace, job, zone) (ringward_cluster_members))
+      # Only the nodes that saw a member know that it was lost. One that shut down gracefully, or was replaced, is not lost.
+      - record: namespace_job:ringward_lost_members:max
+        expr: max by (namespace, job) (sum by (namespace, job, instance) (ringward_cluster_lost_members))
 
+      # In this alert and the next, the second condition is for clusters of 0.6.0 and earlier, which report no losses.
       - alert: RingwardZoneLost
-        expr: namespace_job:ringward_zones:count < max_over_time(namespace_job:ringward_zones:count[6h])
+        expr: |
+          namespace_job:ringward_zones:count
+          and on (namespace, job) (ringward_cluster_lost_members > 0 unless on (namespace, job, zone) ringward_cluster_members)
+          or
+          namespace_job:ringward_zones:count < max_over_time(namespace_job:ringward_zones:count[6h])
+          unless namespace_job:ringward_lost_members:max
         for: 3m
         labels:
           severity: critical
         annotations:
           summary: Ringward has lost all nodes of a zone
-          description: "{{ $labels.job }} {{ $labels.namespace }} has nodes in {{ $value }} zones, and had nodes in more zones within the last six hours."
+          description: "{{ $labels.job }} {{ $labels.namespace }} has nodes in {{ $value }} zones, and has lost those of another."
           runbook_url: docs/reference/alerts.md#ringwardzonelost
 
-      # Also fires after scaling down by a third at once; nothing needs doing then.
       - alert: RingwardRingShrunk
-        expr: namespace_job:ringward_members:max < 0.7 * max_over_time(namespace_job:ringward_members:max[2h])
+        expr: |
+          namespace_job:ringward_members:max < 0.7 * (namespace_job:ringward_members:max + namespace_job:ringward_lost_members:max)
+          or
+          namespace_job:ringward_members:max < 0.7 * max_over_time(namespace_job:ringward_members:max[2h])
+          unless namespace_job:ringward_lost_members:max
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: The ring of Ringward has lost a third of its nodes
-          description: "{{ $labels.job }} {{ $labels.namespace }} has {{ $value }} members, and had many more within the last two hours."
+          description: "{{ $labels.job }} {{ $labels.namespace }} has {{ $value }} members left."
           runbook_url: docs/reference/alerts.md#ringwardringshrunk
 
       - alert: RingwardRingDisagreement

@@ -6,6 +6,7 @@ series in which the counters keep the rates, and the gauges the values, that wer
 
 import asyncio
 import json
+import re
 import time
 from contextlib import asynccontextmanager, suppress
 from itertools import pairwise
@@ -16,6 +17,7 @@ import grpc
 from prometheus_client.parser import text_string_to_metric_families
 
 from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterRequest
+from tests.observability.budget import FAILURES, SHARE, verify_budget
 from tests.support.eventually import eventually
 from tests.support.forking import ROOT
 from tests.support.patience import PATIENCE_S
@@ -28,6 +30,7 @@ FORKED[WITH_SHORT_MEMORY] = ""
 
 _RULES = ROOT / "helm/ringward/files/alerts.yaml"
 _OF_A_BUSY_MACHINE = {"checks_slow", "cpu_high", "owner_silent"}
+_OF_THE_LOAD = re.compile(r'ringward_ready|ringward_call_outcomes_total.*kind="(check|write)"')  # it tallies no Watch
 _PAUSE_S = 0.5
 _SCRAPE_TIMEOUT_S = 2.0
 _MINUTES_BEFORE, _MINUTES_OF_FAULT, _MINUTES_AFTER = 10, 15, 40
@@ -70,11 +73,15 @@ class Verdicts:
 
 
 class Scrape(NamedTuple):
-    """pages: the metrics of each node that answered. failures: how many calls of the load had failed by then."""
+    """pages: the metrics of each node that answered. failures: how many calls of the load had failed by then.
+
+    successes: how many had succeeded.
+    """
 
     at_s: float
     pages: dict[str, str]
     failures: int
+    successes: int
 
 
 class Scraper:
@@ -98,6 +105,10 @@ class Scraper:
             if first.failures == second.failures:
                 return [first, second]
 
+    def between(self, first, last):
+        """Return these two scrapes, and all between them."""
+        return [first, *(each for each in self._scrapes if first.at_s < each.at_s < last.at_s), last]
+
     def moment_of(self, failure):
         """Return the scrapes around the failure with this index. The second is the first one after it."""
         after = next(index for index, scrape in enumerate(self._scrapes) if scrape.failures > failure)
@@ -112,9 +123,10 @@ class Scraper:
                     pages[name] = await response.text()
 
         failures, at_s = len(self._load.failures), time.monotonic()
+        successes = self._load.count_successes()
         async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(timeout_s)) as session:
             await asyncio.gather(*(read(session, name) for name in self._ports))
-        return Scrape(at_s, pages, failures)
+        return Scrape(at_s, pages, failures, successes)
 
 
 @asynccontextmanager
@@ -152,6 +164,31 @@ def verify_alerts(folder, *, before, during, after, alert):
     file = folder / "alerts.json"
     file.write_text(json.dumps({"rule_files": [str(_RULES)], "evaluation_interval": "1m", "tests": [test]}))
     promtool("test", "rules", file)
+
+
+def verify_tally(folder, scrapes, failures, *, unreachable):
+    """Replay the scrapes, unstretched: the error budget has the failures that the load itself counted meanwhile.
+
+    unreachable: the nodes that were dead or frozen, and so could not count their calls.
+    """
+    first, last = scrapes[0], scrapes[-1]
+    failed = [
+        each for each in failures[first.failures : last.failures] if each.code is not grpc.StatusCode.RESOURCE_EXHAUSTED
+    ]
+    reached = [each for each in failed if each.node not in unreachable]
+    calls = last.successes - first.successes + len(failed)
+    steps = [
+        {name: value for node, page in scrape.pages.items() for name, (_, value) in _samples(node, page).items()}
+        for scrape in scrapes
+    ]
+    names = set(filter(_OF_THE_LOAD.match, set().union(*steps)))
+    series = {name: " ".join(str(step.get(name, "stale")) for step in steps) for name in names}
+    unready = sum(not any("\nringward_ready 1" in page for page in each.pages.values()) for each in scrapes)
+    # An answer can cross its deadline on the way, and calls are in progress during the first and the last scrape.
+    slack = 5 + 0.1 * len(failed)
+    fewest, most = len(reached) - slack, len(failed) + slack
+    bounds = {FAILURES: (fewest, most), SHARE % "1h": (fewest / calls, most / calls + unready / len(scrapes))}
+    verify_budget(folder, series, bounds, step_s=1, steps=len(steps) - 1)
 
 
 def _series_of(node, phases):

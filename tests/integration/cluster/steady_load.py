@@ -78,6 +78,10 @@ class SteadyLoad:
         self._ticks = 0
         self._chance = seeded(1)
 
+    def count_successes(self):
+        """Return how many calls have succeeded so far."""
+        return sum(outcome is True for _, outcome in self._calls)
+
     async def goes_on(self, seconds):
         """Wait for the calls of so many seconds to start. On a busy machine that takes longer."""
         goal = self._ticks + seconds / TICK_S

@@ -1,6 +1,7 @@
 """Each fault of one table hits a ring under steady load. No answer is wrong, no write is lost, and it recovers.
 
-While calls fail, the verdict is not "healthy" and an alert would fire, and both clear afterwards.
+While calls fail, the verdict is not "healthy" and an alert would fire, and both clear afterwards. The error
+budget counts the failures that the callers count.
 
 A fault is a function that causes it and ends it. To cover another, add a function and a row to ``FAULTS``.
 """
@@ -19,7 +20,15 @@ import pytest
 from grpc import StatusCode
 
 from ringward.proto.base.v1.service_pb2 import BundleReadRequest
-from tests.integration.cluster.monitoring import WITH_SHORT_MEMORY, Scraper, Verdicts, following, verify_alerts
+from ringward.proto.ringward.v1.lease_pb2 import SetLeaseRequest
+from tests.integration.cluster.monitoring import (
+    WITH_SHORT_MEMORY,
+    Scraper,
+    Verdicts,
+    following,
+    verify_alerts,
+    verify_tally,
+)
 from tests.integration.cluster.steady_load import TIMEOUT_S, SteadyLoad, steady_load
 from tests.support.database_proxy import DatabaseProxy, database_proxy
 from tests.support.fleet import ClusterNode, Fleet, addresses, fleet_of
@@ -104,6 +113,12 @@ async def missing_standby(scene):
 async def paused_database(scene):
     with scene.server.frozen():
         await scene.load.goes_on(STALL_S)
+
+
+async def paused_database_under_lease(scene):
+    await scene.load.clients["a"].within(PATIENCE_S).call("Lease.Set", SetLeaseRequest(lease_ms=300))
+    await scene.load.goes_on(2)
+    await paused_database(scene)
 
 
 async def restarted_database(scene):
@@ -250,6 +265,8 @@ FAULTS = [
     row("held lock without groups", partial(held_lock, distance_s=0.05), WRITES, options=_NO_GROUPS),
     row("missing standby", missing_standby, WRITES),
     row("paused database", paused_database, CHECKS),
+    extended_row("paused database and a read lease", paused_database_under_lease, ANY_CALLS),
+    extended_row("paused database and grpcio", paused_database, CHECKS, options=["--grpc-transport=grpcio"]),
     row("restarted database", restarted_database),
     row("ended sessions", ended_sessions),
     row("full pool", full_pool, ANY_CALLS),
@@ -337,3 +354,5 @@ async def test_an_alert_fires_while_calls_fail_and_clears_afterwards(tmp_path, f
         during = scraper.moment_of(median_low(failures))
     alert = (fault.sign or ANY_CALLS).alert if failures else ""
     await asyncio.to_thread(verify_alerts, tmp_path, before=before, during=during, after=after, alert=alert)
+    scrapes = scraper.between(before[-1], after[-1])
+    await asyncio.to_thread(verify_tally, tmp_path, scrapes, scene.load.failures, unreachable=fault.hits or "")

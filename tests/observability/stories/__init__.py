@@ -6,7 +6,8 @@ from tests.observability.stories.admission import ADMISSION
 from tests.observability.stories.budgets import BUDGETS
 from tests.observability.stories.calls import KINDS_OF_CALLS
 from tests.observability.stories.cluster import CLUSTER
+from tests.observability.stories.findings import FINDINGS
 from tests.observability.stories.nodes import NODES
 from tests.observability.stories.store import STORE
 
-STORIES = KINDS_OF_CALLS + BUDGETS + NODES + CLUSTER + STORE + ADMISSION
+STORIES = KINDS_OF_CALLS + BUDGETS + FINDINGS + NODES + CLUSTER + STORE + ADMISSION

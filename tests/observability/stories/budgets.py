@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.observability.stories.story import CALLS, Story
+from tests.observability.stories.story import CALLS, Story, nodes
 
 FAILED = CALLS % "UNAVAILABLE"
 CHECKS = 'ringward_request_duration_seconds_%s{<a>, transport="grpc", rpc="base.v1.Permission/Check"%s}'
@@ -24,7 +24,16 @@ def _of(rpc: str, series: dict[str, str]) -> dict[str, str]:
     return {name.replace("base.v1.Permission/Check", rpc): values for name, values in series.items()}
 
 
+def _readiness(title: str, values: str, at: str, *, fires: bool) -> Story:
+    return Story("RingwardErrorBudgetFast", title, nodes("ringward_ready", values), at, ("",) * fires, "15s")
+
+
 BUDGETS = (
+    _readiness("no node is ready, and no call arrives", "1x20 0x20", "8m", fires=True),
+    _readiness("all series vanish", "1x20 stale", "12m", fires=True),
+    _readiness("the outage is over", "1 0x9 1x130", "34m", fires=False),
+    _readiness("a new cluster takes long to start", "0x20 1x20", "7m", fires=False),
+    _readiness("the only node of a new cluster restarts", "1x20 0 stale 1x20", "8m", fires=False),
     *(
         Story("RingwardErrorBudgetFast", f"{rpc} fails", _of(rpc, _calls("0+30000x24", "0+3000x24")), "2h", ("",), "5m")
         for rpc in ("access/v1/evaluation", "ringward.v1.Changes/Apply")

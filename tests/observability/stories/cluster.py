@@ -18,7 +18,21 @@ def _zones(one: str, two: str) -> dict[str, str]:
     return {f'ringward_cluster_members{{<a>, zone="{zone}"}}': count for zone, count in (("one", one), ("two", two))}
 
 
+def _lost(*seen: str, zone: str = "one") -> dict[str, str]:
+    return nodes("ringward_cluster_lost_members", *seen, labels=f', zone="{zone}"')
+
+
+_HALVED = _members("12x30 6x60", "12x30 6x60")
+_WITHOUT_ZONE = _zones("2x60", "2x20 stale") | _lost("0x60")
+
 CLUSTER = (
+    Story("RingwardRingShrunk", "twelve are scaled to six", _HALVED | _lost("0x90", "0x90"), "50m"),
+    Story("RingwardRingShrunk", "one of those six crashes as it leaves", _HALVED | _lost("0x30 1x60"), "50m"),
+    Story("RingwardRingShrunk", "six are lost, as one node knows", _HALVED | _lost("0x30 6x60", "0x90"), "50m", ("",)),
+    Story("RingwardZoneLost", "a zone is scaled to zero", _WITHOUT_ZONE, "30m"),
+    Story("RingwardZoneLost", "a zone crashes", _WITHOUT_ZONE | _lost("0x20 2x40", zone="two"), "30m", ("",)),
+    Story("RingwardZoneLost", "a zone keeps a node", _zones("2x20 1x40", "2x60") | _lost("0x20 1x40"), "30m"),
+    # Nodes of 0.6.0 report no losses.
     Story("RingwardZoneLost", "one of two goes", _zones("2x60", "2x20"), "30m", ('namespace="prod"',)),
     Story("RingwardZoneLost", "both shrink", _zones("2x20 1x40", "2x20 1x40"), "40m"),
     Story("RingwardRingShrunk", "one of three goes", _members("3x30 2x60", "3x30 2x60"), "50m", ("",)),

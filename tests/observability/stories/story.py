@@ -39,11 +39,11 @@ def as_promtool_has_it(story: Story) -> dict[str, Any]:
     for which in filter(None, story.firing):
         one = f"count({firing % f', {which}'}) # {story.title}"
         asked.append({"expr": one, "eval_time": story.at, "exp_samples": [{"labels": "{}", "value": 1}]})
-    series = [{"series": _with_nodes(name), "values": values} for name, values in story.series.items()]
+    series = [{"series": with_nodes(name), "values": values} for name, values in story.series.items()]
     return {"interval": story.step, "input_series": series, "promql_expr_test": asked}
 
 
-def _with_nodes(name: str) -> str:
+def with_nodes(name: str) -> str:
     return re.sub(r"<(\w)>", r'namespace="prod", job="ringward", instance="\1:9464"', name)
 
 
