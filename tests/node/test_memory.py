@@ -166,6 +166,19 @@ async def test_an_index_that_grows_to_4_gib_causes_few_pauses(monkeypatch, estim
         assert collections.freed_bytes == 600 * MIB
 
 
+async def test_an_index_that_a_merge_has_replaced_causes_no_pause(monkeypatch) -> None:
+    process = GrowingProcess(monkeypatch)
+    async with process.collections as collections:
+        process.index = 400 * MIB
+        await process.is_noticed()
+        process.estimated_share = 0.5  # the old index no longer counts, but is still resident
+        await process.is_noticed()
+        assert collections.full_collections == 0
+        process.garbage = 100 * MIB
+        await process.is_noticed()
+        assert collections.freed_bytes == 100 * MIB
+
+
 async def test_only_the_first_burst_of_large_requests_causes_a_pause(monkeypatch) -> None:
     process = GrowingProcess(monkeypatch)
     async with process.collections as collections:

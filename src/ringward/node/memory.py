@@ -104,6 +104,7 @@ class ShortCollections:
         self.full_collections = 0
         self.freed_bytes = 0
         self._explained_bytes = explained_bytes
+        self._peak_explained_bytes = explained_bytes()
         self._ceiling_bytes = 0
         self._kept = 0  # objects after the last full collection
         self._survivors = 0  # objects frozen since then, estimated
@@ -157,7 +158,9 @@ class ShortCollections:
                 await self._reclaim(lambda: self.is_due)
 
     def _is_above_ceiling(self) -> bool:
-        return resident_bytes() - self._explained_bytes() > self._ceiling_bytes
+        # The estimate falls at once when an index is merged or dropped, but its memory returns later, or is reused.
+        self._peak_explained_bytes = max(self._peak_explained_bytes, self._explained_bytes())
+        return resident_bytes() - self._peak_explained_bytes > self._ceiling_bytes
 
     def _raise_ceiling(self, reusable_bytes: int = 0) -> None:
         """Leave room for growth above the present use.
@@ -171,7 +174,7 @@ class ShortCollections:
         room = round(max(min_room, resident * _GROWTH_SHARE))
         # Keep some room in any case, or the next page would start another collection.
         room = max(room - reusable_bytes, room // 16)
-        self._ceiling_bytes = max(self._ceiling_bytes, resident - self._explained_bytes() + room)
+        self._ceiling_bytes = max(self._ceiling_bytes, resident - self._peak_explained_bytes + room)
 
     async def _reclaim(self, is_needed: Callable[[], bool]) -> None:
         """Run a full collection if it is still needed, and count what it frees."""
