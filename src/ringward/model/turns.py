@@ -42,6 +42,7 @@ QUIET_S = 1.0
 
 _QUIET_SLICES = 8
 _THREAD_PAUSE_S = 4 * SLICE_S
+_RECENT_CHECK_S = 2 * BATCH_S  # a loop that is busy with one batch notes no new checks
 _TURNS_FOR_CHECKS = 6  # turns of the loop from the arrival of a check to its head read, or from there to its reply
 _CHECKS_PER_SLICE = 16  # tasks woken per slice; one that finds the slice used up keeps its place in the queue
 
@@ -92,7 +93,7 @@ def give_way_on_thread() -> None:
     """
     if (now_s := perf_counter()) < _thread.ends_at_s:
         return
-    if now_s - _slices.checked_at_s < _THREAD_PAUSE_S and _check_tenant.get() is None and not _has_loop():
+    if now_s - _slices.checked_at_s < _RECENT_CHECK_S and _check_tenant.get() is None and not _has_loop():
         sleep(_THREAD_PAUSE_S)
     _thread.ends_at_s = perf_counter() + SLICE_S
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from ringward.model.turns import give_way_on_thread
 from ringward.schema.compiled import (
     Arrow,
     ComputedAttribute,
@@ -61,6 +62,7 @@ def schema_reach(entities: Mapping[str, EntityDefinition]) -> Mapping[tuple[str,
     """Return the reach of every relation and permission, by entity type and name."""
     sources: dict[_Member, _Sources] = {}
     for entity in entities.values():
+        give_way_on_thread()
         for name, targets in entity.relations.items():
             wildcards = map(RelationTarget, entity.wildcards.get(name, ()))
             sources[entity.name, name] = _of_relation((entity.name, name), (*targets, *wildcards))
@@ -102,6 +104,7 @@ def _closure(sources: Mapping[_Member, _Sources]) -> dict[_Member, frozenset[Rel
     everything = frozenset({_ANYONE}).union(*(source.own for source in sources.values()))
     work = 0
     for component in components({member: source.others for member, source in sources.items()}):
+        give_way_on_thread()
         parts = [sources[member].own for member in component]
         # Successors within this component are not in ``found`` yet, and their own subjects are in ``parts`` already.
         parts += {found[other] for member in component for other in sources[member].others if other in found}

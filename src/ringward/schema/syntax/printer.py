@@ -14,6 +14,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from ringward.model.errors import InvalidSchema, LimitExceeded
+from ringward.model.turns import give_way_on_thread
 from ringward.schema.compiled import MemberSource
 from ringward.schema.source import TextSpan
 from ringward.schema.syntax.ast import (
@@ -60,6 +61,7 @@ def source_lines(schema: SchemaNode) -> dict[tuple[str, str], MemberSource]:
     source = schema.source
 
     def line_of(node: Member | EntityNode | RuleNode) -> MemberSource:
+        give_way_on_thread()
         definition = ""
         if isinstance(node, RuleNode):
             definition = _on_one_line(node.body.text)
