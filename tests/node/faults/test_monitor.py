@@ -82,6 +82,9 @@ async def test_a_lost_redis_shows_for_membership_and_the_rate_limit(database):
         await client.can(QUESTION)
         return "rate_limit_not_shared" in await exported(node)
 
+    async def is_announced():
+        return bool(await asyncio.to_thread(redis.command, "KEYS", "*member:*"))
+
     async with AsyncExitStack() as stack:
         redis = stack.enter_context(redis_server())
         node, client = await opened(
@@ -98,6 +101,7 @@ async def test_a_lost_redis_shows_for_membership_and_the_rate_limit(database):
         await asyncio.to_thread(redis.start)
         await shows(node, client, "membership_backend_lost", None)
         await shows(node, client, "rate_limit_not_shared", None)
+        await eventually(is_announced)
 
 
 @pytest.mark.usefixtures("endless_step")
