@@ -103,6 +103,6 @@ def _require_reachable(nodes: Sequence[ClusterNode]) -> None:
     if unknown := [f"{node.address} ({node.problem})" for node in nodes if node.state == "unreachable"]:
         raise FailedPrecondition(
             "the read lease was not changed: a node that is unreachable may run a release whose writes the database "
-            f"would refuse. First bring back {', '.join(unknown)}. A node that is gone for good stops counting after "
-            "an hour, unless the membership backend still lists it"
+            f"would refuse. First bring back {', '.join(unknown)}. A node that is gone for good stops counting once "
+            "it is replaced or drained, or after an hour, unless the membership backend still lists it"
         )
