@@ -52,17 +52,26 @@ async def search_from(passes: _Passes, *, first_per_s: float, max_per_s: float) 
         passed_per_s = rate_per_s
         rate_per_s = min(2 * rate_per_s, max_per_s)
     if passed_per_s:
-        return await _bisect(passes, passed_per_s=passed_per_s, failed_per_s=rate_per_s)
+        return await _bisect(passes, passed_per_s=passed_per_s, failed_per_s=rate_per_s, rounded=_rounded)
     for _ in range(_MAX_HALVINGS):
         rate_per_s /= 2
         if await passes(rate_per_s):
-            return await _bisect(passes, passed_per_s=rate_per_s, failed_per_s=2 * rate_per_s)
+            return await _bisect(passes, passed_per_s=rate_per_s, failed_per_s=2 * rate_per_s, rounded=_rounded)
     return 0.0
 
 
-async def _bisect(passes: _Passes, *, passed_per_s: float, failed_per_s: float) -> float:
+def _rounded(rate_per_s: float) -> float:
+    return float(f"{rate_per_s:.3g}")
+
+
+async def _bisect(
+    passes: _Passes, *, passed_per_s: float, failed_per_s: float, rounded: Callable[[float], float] = float
+) -> float:
     for _ in range(_TRIALS):
-        rate_per_s = (passed_per_s + failed_per_s) / 2
+        rate_per_s = rounded((passed_per_s + failed_per_s) / 2)
+        # Rounding has left no rate in between.
+        if not passed_per_s < rate_per_s < failed_per_s:
+            break
         if await passes(rate_per_s):
             passed_per_s = rate_per_s
         else:

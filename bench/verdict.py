@@ -6,7 +6,8 @@ the generator or the input may have caused. In between there is no verdict.
 
 The generator's *lag* is how late it starts calls. A stalled server causes none, since an open loop does not wait for
 answers. It may cause some afterwards, when all answers arrive at once. So lag excuses a call only if it began before
-that call's target had passed.
+that call's target had passed. Calls can also queue inside a generator that starts them on time, so the time in which it
+had no CPU to spare is excused too.
 """
 
 from __future__ import annotations
@@ -95,13 +96,14 @@ class _GeneratorLag:
         self._peaks_s = list(accumulate(at_zero_s, max))
 
     def excuses(self, call: CallResult, limit_s: float) -> bool:
-        """Return whether a slow or failed call might have been answered in time without the lag."""
+        """Return whether a slow or failed call might have been answered in time with a faster generator."""
         # The lag counts twice: a generator that sends late also reads the answer late.
-        if call.latency_s - 2 * self._at(call.start_s + limit_s) > limit_s:
+        own_s = 2 * self._at(call.start_s + limit_s) + call.saturated_s
+        if call.latency_s - own_s > limit_s:
             return False
         if not call.error:
             return True
-        return call.error in _BURST_ERRORS and self._at(call.start_s) > _MIN_BURST_S
+        return call.error in _BURST_ERRORS and self._at(call.start_s) + call.saturated_s > _MIN_BURST_S
 
     def _at(self, time_s: float) -> float:
         return max(0.0, self._peaks_s[bisect_right(self._starts_s, time_s) - 1] - _LAG_DECAY * time_s)

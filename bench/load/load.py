@@ -16,11 +16,12 @@ import time
 from array import array
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from itertools import count, islice
 from typing import Literal, NamedTuple, TypeAlias
 
+from ringward.bench.load.saturation import SaturationMeter
 from ringward.bench.load.timer import PreciseTimer
 from ringward.bench.operations import (
     BenchConnection,
@@ -75,6 +76,7 @@ class CallResult(NamedTuple):
         error: Empty if the call was answered.
         delay_s: The time from its intended to its actual start.
         number: That of its ``Check``.
+        saturated_s: How long its generator was saturated while it was open, rounded up; measured only in a trial.
     """
 
     start_s: float
@@ -83,6 +85,7 @@ class CallResult(NamedTuple):
     tenant: int = 0
     delay_s: float = 0.0
     number: int | None = None
+    saturated_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,8 +220,9 @@ async def generate_load(
     duration_s = schedule.duration_s if schedule.requests is None else _COUNTED_LOAD_TIMEOUT_S
     # To reach ``min_requests``, a load may go on past its duration.
     overtime_s = _COUNTED_LOAD_TIMEOUT_S if schedule.min_requests else 0
+    metering = _recording_saturation(recorder.result) if schedule.is_trial else nullcontext()
     # A timeout is a result, not a failure: it cancels the open requests, which then count as UNANSWERED.
-    with suppress(TimeoutError), _no_garbage_collection():
+    with _no_garbage_collection(), metering, suppress(TimeoutError):
         async with asyncio.timeout(duration_s + answer_timeout_s + overtime_s + (schedule.deadline_s or 0)):
             if schedule.rate_per_s is not None:
                 drops = schedule.is_trial or not schedule.deadline_s
@@ -377,6 +381,18 @@ async def _closed_loop(recorder: _Recorder, calls: Iterator[Call], schedule: Sch
     async with asyncio.TaskGroup() as group:
         for caller in range(schedule.callers):
             group.create_task(call_repeatedly(caller))
+
+
+@contextmanager
+def _recording_saturation(result: LoadResult) -> Iterator[None]:
+    """Give each call of the block its ``saturated_s``."""
+    meter = SaturationMeter()
+    with meter.running():
+        yield
+    for place, call in enumerate(result.calls):
+        start_s = result.began_s + call.start_s
+        if saturated_s := meter.saturated_s(start_s, start_s + call.latency_s):
+            result.calls[place] = call._replace(saturated_s=saturated_s)
 
 
 @contextmanager

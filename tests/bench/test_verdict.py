@@ -54,6 +54,11 @@ def test_a_stalled_server_misses_and_a_lagging_generator_gives_no_verdict(faults
     assert verdict(load(**faults)) == expected
 
 
+def test_saturation_of_a_punctual_generator_excuses_only_its_own_length():
+    loads = [[call._replace(saturated_s=0.5) for call in load(stall=(2, end_s))] for end_s in (2.5, 3)]
+    assert [verdict(calls) for calls in loads] == ["no verdict", "missed"]
+
+
 def test_a_rate_that_was_not_offered_meets_no_target_however_generous():
     assert judge(load(lag=(1, 9)), LatencyTarget(99.0, 60_000), duration_s=10).reason == GENERATOR_BEHIND
 

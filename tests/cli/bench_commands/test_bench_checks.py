@@ -90,7 +90,7 @@ class StallingProxy(Proxy):
         elif self.calls == 2:
             self.passes.clear()
         elif self.calls == CALLS + 1:
-            asyncio.get_running_loop().call_later(2.5 * (time.monotonic() - self.began_s), self.passes.set)
+            asyncio.get_running_loop().call_later(3 * (time.monotonic() - self.began_s), self.passes.set)
 
 
 async def checks_as_process(*words, home, name="questions"):

@@ -114,6 +114,7 @@ def _new_results(plan: TrialPlan, endpoint: PermifyEndpoint) -> BenchRun:
     results = new_run(
         BenchOptions(runs=1, duration=plan.duration_s, warm_up=plan.warm_up_s, generators=plan.generators)
     )
+    results.conditions["samples"] = f"at least {plan.duration_s:g} s each, after {plan.warm_up_s:g} s of warm-up"
     protocol = "REST" if endpoint.transport == "http" else "gRPC"
     results.conditions["cluster"] = f"tenant {endpoint.tenant} at {', '.join(endpoint.addresses)}, over {protocol}"
     results.conditions["targets"] = ", ".join(f"{each.name} {each.limit_ms:g} ms" for each in plan.targets)
