@@ -37,7 +37,9 @@ def print_verdict(called: NodeReport, *, at: datetime, length_s: float | None) -
     period = "" if length_s is None else f" from the last {length_s:.0f} s"
     style = f"bold {_STYLES.get(verdict.state, '')}".strip()
     say_line(f"Verdict: {verdict.state} (by {called.address}{period}, at {at:%F %T %Z})", style=style)
-    for finding in verdict.findings:
+    # node_warning repeats a later finding, which also has advice.
+    by_text = {finding.text: finding for finding in verdict.findings}
+    for finding in by_text.values():
         say_line(f"  {finding.severity}: {finding.text}", style=_STYLES.get(finding.severity, ""))
         if finding.cause:
             say_line(f"    Cause: {finding.cause}")
