@@ -31,7 +31,7 @@ from tests.support.redis import redis_server
 from tests.support.serf import serf_agents
 
 SCHEMA = "entity user {} entity doc { relation viewer @user }"
-_TICK_S = 0.05
+_TICK_S = 0.1
 _PAUSE_S = 0.3
 _MINUTES_BEFORE, _MINUTES_OF_STEP, _MINUTES_AFTER = 10, 2, 30
 
@@ -193,7 +193,7 @@ class Deployment:
                 with suppress(NoAnswer):
                     if node.is_running and node._program == WITH_SHORT_MEMORY:
                         await self._findings(node.name)
-                await asyncio.sleep(_PAUSE_S / 3)
+                await asyncio.sleep(_TICK_S * len(self.balanced))  # each verdict costs calls to all nodes
 
     async def _findings(self, name):
         own, *_ = await self.fleet[name].reports(with_others=True)
@@ -236,4 +236,4 @@ async def deployed(folder, database, *, backend="dns", ring="abc", spare="", pro
         async with following(site):
             await site.scrape()
             yield site
-        assert not site.fleet.troubles()
+        assert not site.fleet.troubles(), site.fleet.troubles()
