@@ -30,6 +30,7 @@ class SaturationMeter:
     def running(self) -> Iterator[None]:
         """Take readings on the running event loop while the context lasts."""
         loop = asyncio.get_running_loop()
+        timer: asyncio.Handle
 
         def read() -> None:
             nonlocal timer
@@ -42,7 +43,7 @@ class SaturationMeter:
                 # The thread may have ended, and some kernels keep no such statistics.
                 with suppress(OSError):
                     descriptors.append(stack.enter_context((thread / "schedstat").open("rb")).fileno())
-            timer: asyncio.Handle = loop.call_soon(read)
+            timer = loop.call_soon(read)
             try:
                 yield
             finally:
