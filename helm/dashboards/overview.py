@@ -92,7 +92,7 @@ _REQUESTS = PanelRow(
             "RESOURCE_EXHAUSTED: a limit, see “Rejected calls”. UNAUTHENTICATED after a change of keys: "
             "callers have the old ones. INVALID_ARGUMENT after a release: a caller's, or a schema that lost something. "
             "CANCELLED: callers gave up, perhaps because calls hang.",
-            (PanelQuery(f"sum by (rpc, code) (rate({CLIENT_ERRORS}[$__rate_interval])) > 0", "{{code}} {{rpc}}"),),
+            (PanelQuery(f"sum by (rpc, code) (rate({CLIENT_ERRORS}[$__rate_interval]))", "{{code}} {{rpc}}"),),
             Unit.CALLS_PER_SECOND,
         ),
         Panel(
