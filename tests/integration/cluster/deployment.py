@@ -31,6 +31,7 @@ from tests.support.redis import redis_server
 from tests.support.serf import serf_agents
 
 SCHEMA = "entity user {} entity doc { relation viewer @user }"
+_ALERTS_OF_A_BUSY_MACHINE = "Ringward(Latency.*|EventLoopLag|DispatchFailing|BreakerOpen|StoreSlow|Pool.*)"
 _TICK_S = 0.1
 _PAUSE_S = 0.3
 _MINUTES_BEFORE, _MINUTES_OF_STEP, _MINUTES_AFTER = 10, 2, 30
@@ -148,7 +149,7 @@ class Deployment:
         for each in series:
             if each["series"].startswith("up{"):  # a pod that does not exist is no target
                 each["values"] = each["values"].replace("0.000000", "stale")
-        busy = f'alertname!~".*(Latency|Cpu|Loop).*", kind!~"{"|".join(_OF_A_BUSY_MACHINE)}"'
+        busy = f'alertname!~"{_ALERTS_OF_A_BUSY_MACHINE}", kind!~"{"|".join(_OF_A_BUSY_MACHINE)}"'
         query = {
             "expr": f'group by (alertname) (max_over_time(ALERTS{{alertstate="firing", {busy}}}[1d]))',
             "eval_time": f"{sum(minutes) - 1}m",

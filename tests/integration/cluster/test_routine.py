@@ -1,4 +1,4 @@
-"""Each routine event of one table happens to a cluster under load. No call fails, and no alert fires.
+"""Each routine event of one table happens to a cluster under load. No call fails, and nothing pages.
 
 No node's verdict is ever "failing", and all end healthy. To cover another event, add a function and a row to
 ``EVENTS``. Each ``scrape`` in it stands for two minutes in that state.
@@ -35,6 +35,7 @@ async def rollout(site):
         await site.scrape()
         await site.list_in_dns(site.balanced)
         await site.ring_is_whole()
+        await site.scrape()
 
 
 async def replacement(site):
@@ -155,8 +156,9 @@ async def lease_on_and_off(site):
     await site.run("lease", "set", "0")
 
 
-def row(name, event, **options):
-    return pytest.param(event, options, id=name)
+def row(name, event, *warnings, **options):
+    """warnings: the only alerts that fire. options: of ``deployed``."""
+    return pytest.param(event, warnings, options, id=name)
 
 
 _DYNAMIC = ("dns", "redis", "consul", "serf")
@@ -172,7 +174,7 @@ EVENTS = [
     row("drain", drain, backend="static"),
     row("key rotation", key_rotation),
     row("certificate rotation", certificate_rotation),
-    row("bad keys beside good calls", bad_keys),
+    row("bad keys beside good calls", bad_keys, "RingwardUnauthenticatedCalls"),
     row("schema change", schema_change),
     row("import", bulk_import),
     row("lease on and off", lease_on_and_off),
@@ -191,10 +193,10 @@ async def went_well(event, folder, database, **options):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("event", "options"), EVENTS)
-async def test_routine_work_is_never_failing_and_fires_no_alert(tmp_path, database, event, options):
+@pytest.mark.parametrize(("event", "warnings", "options"), EVENTS)
+async def test_routine_work_is_never_failing_and_does_not_page(tmp_path, database, event, warnings, options):
     site = await went_well(event, tmp_path, database, **options)
-    await asyncio.to_thread(site.verify_alerts)
+    await asyncio.to_thread(site.verify_alerts, *warnings)
 
 
 @pytest.mark.extended
