@@ -162,10 +162,10 @@ class ClusterAdmin(Protocol):
         Raises as ``SnapshotResolver.resolve``.
         """
 
-    async def drain(self, address: str) -> bool:
+    async def drain(self, address: str, *, force: bool = False) -> bool:
         """Make a node leave the cluster and stop; an empty address means this node.
 
-        Returns whether it stops. One that is known to be unreachable cannot, and is only dismissed on all members.
+        Returns whether it stops. With ``force``, one that is known to be unreachable is dismissed on all members.
         Raises NotFound or Unavailable.
         """
 
@@ -209,9 +209,9 @@ class RemoteClusterAdmin:
             raise error_from_proto(response.error)
         return owners_from_proto(response)
 
-    async def drain(self, address: str) -> bool:
+    async def drain(self, address: str, *, force: bool = False) -> bool:
         """See ``ClusterAdmin``."""
-        request = pb.DrainRequest(address=address)
+        request = pb.DrainRequest(address=address, force=force)
         response = pb.DrainResponse.FromString(
             await self._request(DRAIN, request.SerializeToString(), answering_s=_ANSWERING_S)
         )
@@ -251,8 +251,9 @@ def admin_methods(admin: ClusterAdmin) -> Mapping[str, Callable[[bytes], Awaitab
         return owners_to_proto(found).SerializeToString()
 
     async def drain(raw: bytes) -> bytes:
+        request = pb.DrainRequest.FromString(raw)
         try:
-            stops = await admin.drain(pb.DrainRequest.FromString(raw).address)
+            stops = await admin.drain(request.address, force=request.force)
         except AuthzError as error:
             return pb.DrainResponse(error=error_to_proto(error)).SerializeToString()
         return pb.DrainResponse(was_unreachable=not stops).SerializeToString()

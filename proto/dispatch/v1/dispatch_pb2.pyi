@@ -428,10 +428,12 @@ class OwnerResponse(_message.Message):
     def __init__(self, schema_version: _Optional[str] = ..., owners: _Optional[_Iterable[_Union[MemberPlace, _Mapping[str, object]]]] = ..., error: _Optional[_Union[Error, _Mapping[str, object]]] = ...) -> None: ...
 
 class DrainRequest(_message.Message):
-    __slots__ = ("address",)
+    __slots__ = ("address", "force")
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     address: str
-    def __init__(self, address: _Optional[str] = ...) -> None: ...
+    force: bool
+    def __init__(self, address: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class DrainResponse(_message.Message):
     __slots__ = ("error", "was_unreachable")

@@ -107,7 +107,7 @@ class NodeClusterAdmin:
         owners = [self._placement.owner(tenant, question, ring) for ring in rings]
         return KeyOwners(resolved.state.schema_version, tuple(members[owner] for owner in owners))
 
-    async def drain(self, address: str) -> bool:
+    async def drain(self, address: str, *, force: bool = False) -> bool:
         """Make a member leave the cluster and stop, or dismiss an unreachable node; see ``ClusterAdmin``."""
         me = self._info().member.address
         if address in ("", me):
@@ -120,10 +120,12 @@ class NodeClusterAdmin:
                 return await RemoteClusterAdmin(self._peer_client, address).drain("")
             except NoAnswer as silence:
                 # One failed call does not show that a member is gone.
-                if address not in self._member_tracker.unreachable:
+                if not force or address not in self._member_tracker.unreachable:
                     self._member_tracker.suspect(address)
-                    advice = "if it is gone for good, repeat the command in a few seconds"
+                    advice = "if it is gone for good, repeat the command with --force in a few seconds"
                     raise Unavailable(f"{silence}; {advice}") from silence
+        if not force:
+            raise NotFound(f"{self._no_member(address)}; if it is gone for good, add --force")
         await self._dismiss_everywhere(address)
         return False
 
@@ -164,12 +166,15 @@ class NodeClusterAdmin:
         is_missed_here = await self.dismiss(address)
         is_missed_there = await all_results(tell(member) for member in self._others() if member != address)
         if not is_missed_here and not any(is_missed_there):
-            me = self._info().member.address
-            known = ", ".join([me, *self._others()])
-            raise NotFound(f"{address} is none of the members that {me} sees: {known}")
+            raise NotFound(self._no_member(address))
         if failures:
             reasons = "; ".join(sorted(failures))
             raise Unavailable(f"{address} was drained, but members that were not told may still report it: {reasons}")
+
+    def _no_member(self, address: str) -> str:
+        me = self._info().member.address
+        known = ", ".join([me, *self._others()])
+        return f"{address} is none of the members that {me} sees: {known}"
 
     def _others(self) -> Sequence[str]:
         me = self._info().member.address

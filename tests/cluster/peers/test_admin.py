@@ -70,11 +70,11 @@ class FakeAdmin:
         self.asked.append((tenant, schema_version, question))
         return KeyOwners("v7", MEMBERS[1:])
 
-    async def drain(self, address: str) -> bool:
+    async def drain(self, address: str, *, force: bool = False) -> bool:
         if address == "nobody:1":
             raise NotFound("nobody:1 is none of the members")
         self.drained.append(address)
-        return address != "lost:1"
+        return not (force and address == "lost:1")
 
     async def dismiss(self, address: str) -> bool:
         return address == "lost:1"
@@ -122,7 +122,7 @@ async def test_a_drain_names_the_node() -> None:
 
 async def test_the_caller_learns_whether_a_drained_node_was_unreachable() -> None:
     wired = Wired(FakeAdmin())
-    assert [await wired.drain(address) for address in ("b:1", "lost:1")] == [True, False]
+    assert [await wired.drain(address, force=True) for address in ("b:1", "lost:1")] == [True, False]
     assert [await wired.dismiss(address) for address in ("b:1", "lost:1")] == [False, True]
 
 

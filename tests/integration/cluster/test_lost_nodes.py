@@ -28,8 +28,9 @@ async def test_a_lost_node_is_failing_and_alerts_until_it_is_drained(tmp_path, d
         await site.ring_is_whole()
         await site.finds("node_unreachable", "failing")
         await site.scrape()
+        assert "--force" in await site.cluster("drain", site.fleet["c"].address, exit_code=1)
         assert "Verdict: failing" in await site.cluster("status")
-        assert "was not stopped" in await site.cluster("drain", site.fleet["c"].address)
+        assert "was not stopped" in await site.cluster("drain", "--force", site.fleet["c"].address)
         await site.is_healthy()
     await asyncio.to_thread(site.verify_alerts, "RingwardFinding", "RingwardRingShrunk", "RingwardZoneLost")
 
@@ -42,7 +43,7 @@ async def test_a_node_that_never_saw_the_lost_one_passes_the_drain_on(tmp_path, 
         await site.start("b", IMPATIENT)
         await site.ring_is_whole()
         await site.finds("node_unreachable", "failing", on="a")
-        await site.cluster("drain", site.fleet["c"].address, on="b")
+        await site.cluster("drain", "--force", site.fleet["c"].address, on="b")
         await site.is_healthy()
 
 
@@ -50,7 +51,7 @@ async def test_the_last_node_can_drain_its_only_peer(tmp_path, database):
     async with deployed(tmp_path, database, backend="static", ring="ab", program=IMPATIENT) as site:
         await site.kill("b")
         await site.finds("node_unreachable", "failing")
-        await site.cluster("drain", site.fleet["b"].address)
+        await site.cluster("drain", "--force", site.fleet["b"].address)
         await site.ring_is_whole()
         await site.is_healthy()
 
@@ -62,7 +63,7 @@ async def test_a_drain_fails_if_a_member_cannot_be_told(tmp_path, database):
         await site.ring_is_whole()
         await site.kill("b")
         await site.finds("node_unreachable", "failing", on="a")
-        said = await site.cluster("drain", site.fleet["b"].address, exit_code=1)
+        said = await site.cluster("drain", "--force", site.fleet["b"].address, exit_code=1)
         assert site.fleet["c"].address in said
 
 

@@ -198,14 +198,15 @@ def status(output: str, **given: Any) -> None:
 
 @cluster.command(cls=ClusterCommand, changes=True, short_help="Have a node leave the cluster and stop.")
 @click.argument("member")
-def drain(output: str, member: str, **given: Any) -> None:
+@click.option("--force", is_flag=True, help="If the node is unreachable, declare it gone for good.")
+def drain(output: str, member: str, *, force: bool, **given: Any) -> None:
     """Have the node at MEMBER, as `members` shows it, leave: it turns not ready, hands its keys over, and stops.
 
-    A node that is unreachable cannot be stopped. The members then stop counting it as a fault, until it answers again.
+    An unreachable node cannot be stopped. With --force, it no longer counts as a fault, until it answers again.
 
     Exit code: 0 on success, 1 on error.
     """
-    stops = _call_node(given, lambda node: node.drain(member))
+    stops = _call_node(given, lambda node: node.drain(member, force=force))
     if not stops:
         warn(f"{member} is unreachable, so it was not stopped. If it still runs, stop it yourself")
     if output == "json":

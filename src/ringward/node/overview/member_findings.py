@@ -10,7 +10,7 @@ from ringward.node.overview.wording import about, duration
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding, ClusterNode
 
 _LOOK = "See whether it runs, and whether the other nodes can reach its peer port."
-_DRAIN = "If it is gone for good, run `ringward cluster drain` with its address."
+_DRAIN = "If it is gone for good, run `ringward cluster drain --force` with its address."
 
 
 def member_findings(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
