@@ -65,6 +65,11 @@ class Scene:
         finally:
             admin.terminate()
 
+    async def recovers(self):
+        """Wait until calls succeed, and only then end the database's delay, at which Watch may never catch up."""
+        await self.load.recovers()
+        self.proxy.delay_s = 0
+
     async def ring_is(self, names):
         for name in names:
             await self.fleet[name].serves(members=len(names))
@@ -326,7 +331,7 @@ async def test_answers_stay_exact_and_the_service_recovers(tmp_path, fault):
         earlier = len(scene.load.failures)
         async with following(verdicts):
             await fault.cause(scene)
-            await scene.load.recovers()
+            await scene.recovers()
             failures = failures_to_see(fault, scene.load, since=earlier)
             findings = await verdicts.wait_until_healthy()
     if fault.sign or failures:
@@ -341,7 +346,7 @@ async def test_an_alert_fires_while_calls_fail_and_clears_afterwards(tmp_path, f
         async with following(scraper):
             before = await scraper.quiet_moment()
             await fault.cause(scene)
-            await scene.load.recovers()
+            await scene.recovers()
             failures = failures_to_see(fault, scene.load, since=before[-1].failures)
             await Verdicts(scene.load.clients).wait_until_healthy()
             after = await scraper.quiet_moment()
