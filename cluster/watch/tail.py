@@ -26,6 +26,7 @@ from ringward.storage.base import Commit, Storage
 T = TypeVar("T")
 
 _COMMITS_AT_ONCE = 10
+_MARK_AFTER_S = 1.0  # a tail that is behind for so long reads the head, to measure its lag
 _CHANGES_READ_AHEAD = 200  # about so many, by each cursor that is behind the tail
 _NOT_IN_TAIL = -1  # the number of a cursor that reads from the store
 _WOKEN_PER_TURN = 25
@@ -49,6 +50,11 @@ class TailEntry(NamedTuple, Generic[T]):
     snapshot: Snapshot
     item: T
     size_bytes: int
+
+
+class _HeadMark(NamedTuple):
+    at_s: float
+    head: Snapshot
 
 
 class Tail(Generic[T]):
@@ -88,7 +94,7 @@ class Tail(Generic[T]):
         self._storage = storage
         self._make = make
         self._visible = visible
-        self._last_wait_began_s = 0.0
+        self._mark: _HeadMark | None = None
         self._kept_commits = kept_commits
         self._refresh_s = refresh_s
 
@@ -138,16 +144,18 @@ class Tail(Generic[T]):
             if commits:
                 for commit in commits:
                     if not self._visible.includes(commit):
-                        await self._wait_until_visible(commit)
+                        await self._visible.advance(commit.snapshot.epoch)
                     changes = len(commit.changes) + len(commit.with_times or ())
                     item = await self._make(commit)
                     size_bytes = changes * _CHANGE_BYTES + self._size_of(item)
                     self._keep(TailEntry(commit.xid, commit.snapshot, item, size_bytes))
+                await self._measure_lag(commits[-1])
                 ahead = self.position
                 continue
             self.position = ahead
             self.catch_ups += 1
             self.behind_since_s = None
+            self._mark = None
             if await self._wait_for_commit():
                 self.behind_since_s = asyncio.get_running_loop().time()
             else:
@@ -171,12 +179,19 @@ class Tail(Generic[T]):
             return False
         return True
 
-    async def _wait_until_visible(self, commit: Commit) -> None:
-        # Under steady writes a tail that waits never reaches the head, but it has read all from before its last wait.
-        if self.behind_since_s is not None:
-            self.behind_since_s = max(self.behind_since_s, self._last_wait_began_s)
-        self._last_wait_began_s = asyncio.get_running_loop().time()
-        await self._visible.advance(commit.snapshot.epoch)
+    async def _measure_lag(self, newest: Commit) -> None:
+        """Move ``behind_since_s`` on. Under steady writes no read is empty, even if the tail keeps up.
+
+        So the tail marks the head. When it gets a commit from after the mark, it has read those from before it.
+        """
+        now_s = asyncio.get_running_loop().time()
+        if self.behind_since_s is None:
+            self.behind_since_s = now_s
+        if self._mark is not None and not self._mark.head.sees(newest.xid):
+            self.behind_since_s = self._mark.at_s
+            self._mark = None
+        if self._mark is None and now_s - self.behind_since_s >= _MARK_AFTER_S:
+            self._mark = _HeadMark(now_s, (await self._storage.head(self.tenant)).snapshot)
 
     def _keep(self, entry: TailEntry[T]) -> None:
         self._entries.append(entry)

@@ -416,6 +416,31 @@ async def test_slow_read_shows_as_lag(
         await wait_until(lambda: tails.lag_s == 0)
 
 
+@pytest.mark.parametrize(("backlog", "keeps_up"), [(1, True), (20, False)])
+async def test_steady_writes_are_lag_only_if_the_tail_does_not_keep_up(storage, tails, monkeypatch, backlog, keeps_up):
+    now = asyncio.get_running_loop().time
+    read = storage.feed.commits_since
+    may_read, reads = asyncio.Event(), []
+
+    async def read_one_of_steady_writes(tenant, since, _most):
+        await may_read.wait()
+        reads.append(now())
+        if len(reads) == 10:
+            await asyncio.Future()
+        await write(storage)
+        return await read(tenant, since, 1)
+
+    monkeypatch.setattr(tail_module, "_MARK_AFTER_S", 0)
+    async with tails.following("t1", None) as cursor:
+        await wait_until(lambda: cursor._tail.catch_ups)
+        monkeypatch.setattr(storage.feed, "commits_since", read_one_of_steady_writes)
+        for _ in range(backlog):
+            await write(storage)
+        may_read.set()
+        await wait_until(lambda: len(reads) == 10)
+        assert (cursor._tail.behind_since_s > reads[2]) == keeps_up
+
+
 async def test_tails_share_one_budget_of_bytes(storage: CountingStorage) -> None:
     tails = Tails(
         storage,

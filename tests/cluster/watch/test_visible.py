@@ -77,14 +77,15 @@ async def test_a_tail_waits_once_for_a_backlog_and_all_its_followers(storage, ta
         assert held.waits == 2
 
 
-async def test_the_lag_of_a_tail_does_not_grow_while_it_keeps_up(storage, tails, held):
+async def test_the_lag_of_a_tail_does_not_grow_while_it_keeps_up(storage, tails, held, monkeypatch):
+    monkeypatch.setattr("ringward.cluster.watch.tail._MARK_AFTER_S", 0)
     async with tails.following("t1", None) as cursor:
         ((tail, _),) = tails._tails.values()
         await wait_until(lambda: tail.catch_ups)
         held.is_holding = True
         await write(storage)
         released_at_s = []
-        for _ in range(3):
+        for _ in range(4):
             taking = await held.holding(take(cursor, 1))
             behind_since_s = tail.behind_since_s
             await write(storage)
