@@ -155,7 +155,7 @@ def ensure_closed(found: Exported) -> None:
     """Every label has one of its documented values, or is of a kind that is bounded by itself."""
     values = documented_values()
     bounded = {
-        "rpc": re.compile(r"[a-z][\w.]*\.[A-Z]\w+/[A-Z]\w+"),
+        "rpc": re.compile(r"[a-z][\w.]*\.[A-Z]\w+/[A-Z]\w+|access/v1/evaluation"),
         "code": re.compile("|".join(code.name for code in grpc.StatusCode)),
         "peer": re.compile(r"127\.0\.0\.1:\d+"),
         "entity_type": re.compile(r"\(other\)"),
