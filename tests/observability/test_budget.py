@@ -6,10 +6,10 @@ Each case has 100 samples, in promtool's notation: ``1x9`` stands for ten.
 import pytest
 
 from helm.dashboards.overview import OVERVIEW
-from tests.observability.budget import FAILURES, SHARE, verify_budget
 from tests.observability.files import queries_of
-from tests.observability.rules import RULES
 from tests.observability.stories.story import CALLS, with_nodes
+from tests.support.alert_rules import RULES
+from tests.support.error_budget import FAILURES, SHARE, verify_budget
 
 PANEL = queries_of(OVERVIEW)["Budget of errors, how fast it is spent A"]
 OUTAGE = "1x49 0x9 1x39"

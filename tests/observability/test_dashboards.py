@@ -17,7 +17,7 @@ from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelStyle
 from tests.observability.documented import documented_metrics, unknown_values
 from tests.observability.files import file_of, panels_of, queries_of
 from tests.observability.promql import unknown
-from tests.observability.rules import RECORDED
+from tests.support.alert_rules import RECORDED
 from tests.support.prometheus import check_expressions
 
 each_dashboard = pytest.mark.parametrize("dashboard", DASHBOARDS, ids=lambda dashboard: dashboard.name)

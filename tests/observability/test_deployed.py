@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.observability.rules import FILE
+from tests.support.alert_rules import FILE
 from tests.support.prometheus import JOB, promtool
 
 CONFIG = Path(__file__).parents[2] / "deploy" / "observability" / "prometheus.yml"

@@ -2,7 +2,7 @@
 
 from ringward.node.overview.kinds import FINDING_KINDS
 from tests.observability.promql import reads
-from tests.observability.rules import ALERTS
+from tests.support.alert_rules import ALERTS
 
 _CALLS = ("checks", "writes", "other_calls")
 

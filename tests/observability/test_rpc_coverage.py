@@ -13,7 +13,7 @@ from ringward.telemetry.call_outcomes import OPEN_ENDED_RPCS, kind_of
 from tests.observability.files import queries_of
 from tests.observability.promql import reads
 from tests.observability.queries import VARIABLES
-from tests.observability.rules import ALERTS, RULES
+from tests.support.alert_rules import ALERTS, RULES
 
 METHODS = [
     f"{service.full_name}/{method.name}"

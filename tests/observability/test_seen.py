@@ -11,8 +11,8 @@ from helm.dashboards.generate import DASHBOARDS
 from tests.observability.files import queries_of
 from tests.observability.promql import selectors, unknown
 from tests.observability.queries import without_variables
-from tests.observability.rules import GROUPS, RECORDED, RULES, written
 from tests.observability.scene import Scene, Series, play
+from tests.support.alert_rules import GROUPS, RECORDED, RULES, written
 from tests.support.prometheus import promtool
 
 # What shows nothing but when something is amiss, as its description says.

@@ -17,7 +17,7 @@ import grpc
 from prometheus_client.parser import text_string_to_metric_families
 
 from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterRequest
-from tests.observability.budget import FAILURES, SHARE, verify_budget
+from tests.support.error_budget import FAILURES, SHARE, verify_budget
 from tests.support.eventually import eventually
 from tests.support.forking import ROOT
 from tests.support.patience import PATIENCE_S

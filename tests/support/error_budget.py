@@ -2,7 +2,7 @@
 
 import json
 
-from tests.observability.rules import groups_for, written
+from tests.support.alert_rules import groups_for, written
 from tests.support.prometheus import promtool
 
 SHARE = "namespace_job:ringward_requests_failed:ratio_rate%s"
