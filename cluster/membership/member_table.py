@@ -32,7 +32,7 @@ from dataclasses import dataclass, replace
 
 from ringward.cluster.hashring.ring import MAX_WEIGHT
 from ringward.cluster.member import Member
-from ringward.cluster.membership.absences import Absence, LostMembers
+from ringward.cluster.membership.absences import HELD_OUT, Absence, LostMembers
 from ringward.cluster.membership.node_record import NEVER_S, OTHER_DATABASE_S, STAY_S, NodeRecord
 from ringward.cluster.peers.node_info import NodeInfo, NodeState
 from ringward.model.snapshot import DatabaseId
@@ -205,7 +205,7 @@ class MemberTable:
             node.leave(now_s)
             node.probe_by(now_s + _JOINING_S)
         elif now_s < node.kept_out_until_s:
-            node.refusal = f"has come and gone {node.short_stays} times within {STAY_S:g} s; held out"
+            node.refusal = f"has come and gone {node.short_stays} times within {STAY_S:g} s{HELD_OUT}"
             node.probe_by(node.kept_out_until_s)
         else:
             self._enter(node, info.member, now_s)

@@ -35,6 +35,7 @@ CASES = [
     (node(), "healthy", []),
     (ClusterNode(address="a", state="unreachable", problem="silent"), "failing", ["node_unreachable"]),
     (ClusterNode(address="a", state="refused", problem="another database"), "failing", ["node_refused"]),
+    (ClusterNode(address="a", state="refused", problem="has come and gone; held out"), "degraded", ["node_refused"]),
     (node(health="the store does not answer"), "failing", ["store_failing"]),
     (node(health="warming up"), "degraded", ["node_not_serving"]),
     (node(state="leaving"), "degraded", ["node_not_serving"]),

@@ -50,7 +50,7 @@ FINDING_KINDS: Mapping[str, tuple[str, ...]] = {
     # Nodes
     "node_unreachable": _EITHER,
     "node_left": ("degraded", "note"),
-    "node_refused": _FAILING,
+    "node_refused": _EITHER,
     "node_not_serving": _DEGRADED,
     "cpu_high": _DEGRADED,
     "memory_high": _DEGRADED,
