@@ -70,6 +70,9 @@ class TrialProgress(Protocol):
     def finished(self, trial: Trial, messages: Mapping[str, str]) -> None:
         """Show a result, with one error message for each status."""
 
+    def warn(self, text: str) -> None:
+        """Show a warning."""
+
 
 class TrialRunner:
     """Runs the trials of one workload, and adds each to the results as soon as it is measured."""
@@ -89,6 +92,16 @@ class TrialRunner:
         self._parameters = parameters
         self._test = LoadTest(workload)
         self._asked: set[int | None] = set()  # by ``Check.number``
+
+    @property
+    def asked(self) -> int:
+        """How many different checks were sent, if they have numbers."""
+        return len(self._asked)
+
+    def warn(self, text: str) -> None:
+        """Show a warning, and add it to the report."""
+        self._results.warnings.append(text)
+        self._progress.warn(text)
 
     async def run(self, source: OperationSource, endpoint: PermifyEndpoint) -> None:
         """Test the workload.
@@ -162,26 +175,31 @@ class TrialRunner:
         )
         async with self._progress.running(f"{workload} at {rate_per_s:g} a second", plan.warm_up_s + duration_s):
             # The generator's own warm-up has no result, which is needed to know what has been asked.
-            await self._send(generator, replace(schedule, duration_s=plan.warm_up_s))
+            warm_up, _ = await self._send(generator, replace(schedule, duration_s=plan.warm_up_s))
             result, repeats = await self._send(generator, schedule)
+        if failures := Counter(call.error for call in warm_up.calls if call.error):
+            self.warn(f"{workload} at {rate_per_s:g} a second had failures in the warm-up: {_listed(failures)}")
         if not result.calls:
             raise NotMeasurable("too few samples: no check was due; raise --duration")
         trial = _trial_of(result, schedule, targets=plan.targets, repeats=repeats)
+        wrong = warm_up.errors[WRONG] + result.errors[WRONG]
+        if wrong:
+            trial = replace(trial, verdict="missed")
         self._test.trials.append(trial)
         row = ResultRow(workload, "running-cluster", self._parameters, "open", rate_per_s, 0, 1, "ringward bench")
         row.samples.append(sample_of(result))
         self._results.rows.append(row)
         self._progress.finished(trial, result.messages)
+        if wrong:
+            self._test.verdict = "missed"
+            self._test.summary = f"{wrong} answers at {rate_per_s:g} a second were wrong"
+            raise RequestFailed(WRONG, self._test.summary)
         return trial
 
     async def _send(self, generator: LoadGenerator, schedule: Schedule) -> tuple[LoadResult, int | None]:
         """Return the result of a load, and how many of its calls were repeats, if its checks have numbers."""
         await generator.warm_up(schedule, 0.0)
         result = await generator.measure()
-        if wrong := result.errors[WRONG]:
-            self._test.verdict = "missed"
-            self._test.summary = f"{wrong} answers at {schedule.rate_per_s:g} a second were wrong"
-            raise RequestFailed(WRONG, self._test.summary)
         numbers = [call.number for call in result.calls if call.error != NOT_SENT]
         new = set(numbers) - self._asked
         self._asked |= new
@@ -190,16 +208,18 @@ class TrialRunner:
 
 def search_verdict(trials: Sequence[Trial]) -> tuple[LoadVerdict, str]:
     """Return the verdict on a finished search, and a summary of it."""
-    met_per_s = max((each.rate_per_s for each in trials if each.verdict == "met"), default=0.0)
-    if not met_per_s:
+    best = max((each for each in trials if each.verdict == "met"), key=lambda each: each.rate_per_s, default=None)
+    if best is None:
         lowest = trials[-1]
         return lowest.verdict, f"no rate that was tried meets the targets; {_trial_summary(lowest)}"
+    met_per_s = best.rate_per_s
+    met = f"{met_per_s:g} a second{_tolerated_failures(best)}"
     above = [each for each in trials if each.rate_per_s > met_per_s]
     if not above:
-        return "met", f"the targets are met at {met_per_s:g} a second, the most that the search may try"
+        return "met", f"the targets are met at {met}, the most that the search may try"
     missed_per_s = min((each.rate_per_s for each in above if each.verdict == "missed"), default=math.inf)
     if missed_per_s <= met_per_s * _MAX_GAP:
-        return "met", f"the highest rate that meets the targets is {met_per_s:g} a second; {missed_per_s:g} misses them"
+        return "met", f"the highest rate that meets the targets is {met}; {missed_per_s:g} misses them"
     return (
         "no verdict",
         f"the cluster's limit is unknown, but at least {met_per_s:g} a second. Above that, {GENERATOR_BEHIND}",
@@ -239,4 +259,14 @@ def _trial_summary(trial: Trial) -> str:
         measured = "a failed call" if value_ms is None else f"{value_ms:.2f} ms"
         reason = f" ({each.reason})" if each.reason else ""
         texts.append(f"{each.target.name} is {measured}, target {each.target.limit_ms:g} ms{reason}")
-    return f"at {trial.rate_per_s:g} a second, {'; '.join(texts)}"
+    return f"at {trial.rate_per_s:g} a second, {'; '.join(texts)}{_tolerated_failures(trial)}"
+
+
+def _tolerated_failures(trial: Trial) -> str:
+    if trial.verdict != "met" or not trial.failures:
+        return ""
+    return f" (with failures among the {trial.calls} calls: {_listed(trial.failures)})"
+
+
+def _listed(failures: Mapping[str, int]) -> str:
+    return ", ".join(f"{count} {status}" for status, count in failures.items())

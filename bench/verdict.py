@@ -63,6 +63,9 @@ def judge(calls: Sequence[CallResult], target: LatencyTarget, *, duration_s: flo
     if len(misses) <= tolerated:
         if max(call.delay_s for call in calls) > max(_MAX_LAG_S, duration_s * _MAX_LAG_SHARE):
             return TargetVerdict(target, "no verdict", GENERATOR_BEHIND)
+        # Writes are so few that a percentile would tolerate the failure of all of them.
+        if failed_writes := sum(call.is_write for call in calls if call.error):
+            return TargetVerdict(target, "missed", f"failed writes: {failed_writes}")
         return TargetVerdict(target, "met")
     lag = _GeneratorLag(calls)
     unexcused = [call for call in misses if not lag.excuses(call, limit_s)]

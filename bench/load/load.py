@@ -86,6 +86,7 @@ class CallResult(NamedTuple):
     delay_s: float = 0.0
     number: int | None = None
     saturated_s: float = 0.0
+    is_write: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -334,7 +335,9 @@ class _Recorder:
         if error or _is_measured(operation):
             number = operation.number if isinstance(operation, Check) else None
             start_s = intended_s - self.result.began_s
-            self.result.calls.append(CallResult(start_s, latency_s, error, operation.tenant, delay_s, number))
+            is_write = isinstance(operation, Write)
+            result = CallResult(start_s, latency_s, error, operation.tenant, delay_s, number, is_write=is_write)
+            self.result.calls.append(result)
         if error:
             raise RequestFailed(error, "no answer within the deadline")
         return reply

@@ -102,4 +102,5 @@ class RunningCluster:
         try:
             self.node.call("/base.v1.Tenancy/Delete", pb.TenantDeleteRequest(id=self.tenant), pb.TenantDeleteResponse)
         except CallFailed as error:
-            self.problems.append(f"the tenant was not deleted: {error}; run ringward tenant delete {self.tenant}")
+            command = f"ringward tenant delete {self.tenant} --address {self.node.address}"
+            self.problems.append(f"the tenant was not deleted: {error}; run {command}")

@@ -33,7 +33,12 @@ class RecordedChecks:
         return len(self._order)
 
     def __str__(self) -> str:
-        return f"{len(self)}, of which {len(self._different)} are different"
+        return f"{len(self)}, of which {self.different} are different"
+
+    @property
+    def different(self) -> int:
+        """The number of different checks."""
+        return len(self._different)
 
     def warm_up(self) -> Iterator[Check]:
         """Yield nothing, since no answer is meant to be cached."""

@@ -89,11 +89,15 @@ def test_a_percentile_needs_ten_calls_above_it(percentile, needed):
     assert [verdict(load(count=count), target) for count in (needed - 1, needed)] == ["no verdict", "met"]
 
 
+def test_a_failed_write_misses_any_target():
+    assert verdict([*load(), CallResult(10, 2, TIMED_OUT, is_write=True)]) == "missed"
+
+
 @pytest.fixture
 def search(monkeypatch):
     """Searches on a made-up cluster and generator that keep up until the given rates, with 200 different checks."""
 
-    async def search(cluster, generator, *, error="", **plan):
+    async def search(cluster, generator, *, error="", first_error="", progress=None, **plan):
         numbers = (number % 200 for number in range(10**9))
 
         def measure():
@@ -101,12 +105,13 @@ def search(monkeypatch):
             delay_s = 0.5 * (schedule.rate_per_s > generator)
             latency_s = 0.001 + delay_s + 0.1 * (schedule.rate_per_s > cluster)
             calls = [CallResult(at_s, latency_s, error, 0, delay_s, next(numbers)) for at_s in schedule.starts_s()]
-            return LoadResult(0, 1, calls=calls)
+            return LoadResult(0, 1, calls=failing(calls, 1, first_error or error))
 
         made_up = AsyncMock(measure=AsyncMock(side_effect=measure))
         monkeypatch.setattr("ringward.bench.trials.LoadGenerator.start", lambda *_: nullcontext(made_up))
         run = bench_run()
-        progress = Mock(running=lambda *_: nullcontext())
+        progress = progress or Mock()
+        progress.running = lambda *_: nullcontext()
         runner = TrialRunner(replace(PLAN, **plan), run, progress=progress, workload="checks", parameters={})
         await runner.run(StubSource(), StubEndpoint(()))
         assert from_json(to_json(run)).load_tests == run.load_tests
@@ -136,6 +141,14 @@ async def test_a_search_stays_below_its_maximum_and_counts_repeats_of_earlier_tr
     test = await search(9_999, 9_999, max_rate_per_s=900)
     assert [trial.rate_per_s for trial in test.trials] == [100, 200, 400, 800, 900]
     assert (test.trials[0].repeats, test.trials[-1].repeats) == (0, test.trials[-1].sent)
+
+
+@pytest.mark.parametrize("max_rate", [None, 100])
+async def test_failures_that_the_targets_tolerate_are_reported(search, max_rate):
+    progress = Mock()
+    test = await search(9_999, 9_999, first_error=REFUSED, progress=progress, duration_s=1, max_rate_per_s=max_rate)
+    assert (test.verdict, f"1 {REFUSED}" in test.summary) == ("met", True)
+    assert "warm-up" in progress.warn.call_args.args[0]
 
 
 async def test_invalid_questions_end_a_search(search):

@@ -113,6 +113,12 @@ def test_met_targets_exit_with_0_and_all_repeats_and_answers_are_counted(node, i
 
 
 @pytest.mark.extended
+def test_questions_that_the_run_does_not_reach_give_a_warning(node):
+    result = checks(f"--address={node.grpc}", stdin="".join(f"document:{n}#view@user:annabel\n" for n in range(500)))
+    assert f"only {CALLS} of the 500 different questions" in result.output
+
+
+@pytest.mark.extended
 def test_repeats_include_the_warm_up_and_other_generators(node):
     result = checks(f"--address={node.grpc}", "--warm-up=0.2", "--generators=2")
     assert (result.exit_code, f"{CALLS} sent, {CALLS} repeats" in result.output) == (0, True), result.output

@@ -104,7 +104,8 @@ def test_targets_decide_the_exit_code(access, monkeypatch, words, code, text):
 
 
 @pytest.mark.extended
-def test_wrong_answers_miss_any_target(access, monkeypatch):
+def test_wrong_answers_miss_any_target(access, monkeypatch, tmp_path):
     monkeypatch.setattr(DriveData, "tuples", lambda _: iter(()))
-    result = run("bench", "load", *access, *SMALL, "--p50=30s")
+    result = run("bench", "load", *access, *SMALL, "--p50=30s", f"--output={tmp_path}")
     assert (result.exit_code, "were wrong" in result.output) == (1, True), result.output
+    assert "were wrong" in (tmp_path / "report.md").read_text()

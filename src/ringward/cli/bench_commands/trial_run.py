@@ -87,7 +87,14 @@ def run_checks(
     results.warnings += warnings
     say(f"questions: {checks}")
     runner = TrialRunner(plan, results, progress=_TrialPrinter(), workload="checks", parameters={})
-    return _run(lambda: runner.run(checks, endpoint), results, problems=[], output=output)
+
+    async def test() -> None:
+        await runner.run(checks, endpoint)
+        if runner.asked < checks.different:
+            sent = f"only {runner.asked} of the {checks.different} different questions were sent"
+            runner.warn(f"{sent}; raise --duration to send more")
+
+    return _run(test, results, problems=[], output=output)
 
 
 def run_workloads(
@@ -189,6 +196,9 @@ class _TrialPrinter:
         finally:
             updating.cancel()
             await asyncio.wait([updating])
+
+    def warn(self, text: str) -> None:
+        warn(text)
 
     def finished(self, trial: Trial, messages: Mapping[str, str]) -> None:
         repeats = "" if trial.repeats is None else f", {trial.repeats} repeats"
