@@ -589,9 +589,9 @@ groups:
           description: "{{ $value | humanizePercentage }} of the requests of {{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} to other nodes fail; it evaluates those checks itself."
           runbook_url: docs/reference/alerts.md#ringwarddispatchfailing
 
-      # The circuit breaker closes for a moment at each new attempt.
+      # The circuit breaker closes for a moment at each new attempt. The second condition ends the alert when the peer is gone.
       - alert: RingwardBreakerOpen
-        expr: avg_over_time(ringward_peer_breaker_open[5m]) > 0.5
+        expr: avg_over_time(ringward_peer_breaker_open[5m]) > 0.5 and ringward_peer_breaker_open
         for: 2m
         labels:
           severity: warning

@@ -116,7 +116,8 @@ REVOKED = [{"kind": "revoked_key_used", "severity": "note"}]
 LOCKOUTS = {
     "revoked keys": ([node(now=REJECTING, own=REVOKED), node("b", now=IDLE)], "failing", ["callers_locked_out"]),
     "revoked on one node": ([node(now=REJECTING, own=REVOKED), node("b")], "degraded", ["callers_locked_out"]),
-    "revoked beside good calls": ([node(now=FLOODED, own=REVOKED)], "healthy", []),
+    "most callers revoked": ([node(now=FLOODED, own=REVOKED)], "degraded", ["callers_locked_out"]),
+    "few callers revoked": ([node(now=step(refusals={"UNAUTHENTICATED": 9}), own=REVOKED)], "healthy", []),
     "unknown keys": ([node(intervals=[REJECTING] * 12)], "degraded", ["all_calls_rejected"]),
     "only writes": ([node(intervals=[step(check={"ok": 0}, rejected_writes=3)])], "degraded", ["all_calls_rejected"]),
     "a mistyped key": ([node(intervals=[step(check={"ok": 0}, rejected_writes=1)])], "healthy", []),

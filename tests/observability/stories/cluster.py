@@ -95,4 +95,10 @@ CLUSTER = (
         {'ringward_peer_breaker_open{<a>, peer="b:5000"}': "0x5 1x1 0x20"},
         "10m",
     ),
+    Story(
+        "RingwardBreakerOpen",
+        "a peer is gone after its first sample",
+        {'ringward_peer_breaker_open{<a>, peer="b:5000"}': "1 stale"},
+        "4m",
+    ),
 )

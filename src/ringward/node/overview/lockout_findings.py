@@ -1,6 +1,6 @@
 """Finds out whether a cluster rejects all checks and writes for their callers' keys or tokens.
 
-Anyone can send a bad key, so rejected calls mean nothing while others are accepted. If none is accepted, the
+Anyone can send a bad key, so unknown keys mean nothing while others are accepted. If none is accepted, the
 applications may be locked out, or a stranger may be calling an idle cluster. A node can tell these apart only if it
 recognizes a key that it has recently revoked, so only that is failing.
 
@@ -25,12 +25,13 @@ def lockout_findings(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
         return
     without_callers = [node for node in nodes if _accepts_none(node, steps=activity.RECENT_STEPS)]
     rejecting = [node for node in without_callers if _rejected_calls(node)]
-    if locked := [node for node in rejecting if _has_seen_revoked_key(node)]:
+    with_revoked_keys = filter(_has_seen_revoked_key, nodes)
+    if locked := [node for node in with_revoked_keys if node in rejecting or _rejects_most(node)]:
         yield from about(
             locked,
             severity="failing" if len(without_callers) == len(nodes) else "degraded",
             kind="callers_locked_out",
-            text="all checks and writes are rejected, and callers use keys that were recently removed or restricted",
+            text="most or all checks and writes are rejected, and callers use recently removed or restricted keys",
             advice="Restore the keys in authn.keys_file, or give the applications their new keys.",
         )
     elif all(_accepts_none(node, steps=activity.STEPS) for node in nodes):
@@ -46,11 +47,18 @@ def lockout_findings(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
         )
 
 
-def _rejected_calls(node: ClusterNode) -> int:
+def _rejected_calls(node: ClusterNode, *, steps: int = activity.STEPS) -> int:
     return sum(
         each.rejected_writes + sum(each.refusals.get(status, 0) for status in activity.REJECTIONS)
-        for each in node.load.intervals
+        for each in node.load.intervals[-steps:]
     )
+
+
+def _rejects_most(node: ClusterNode) -> bool:
+    """Return whether a node has lately rejected more checks and writes than it has answered."""
+    intervals = node.load.intervals[-activity.RECENT_STEPS :]
+    answered = sum(counts.ok for each in intervals for kind, counts in each.outcomes.items() if kind != "other")
+    return _rejected_calls(node, steps=activity.RECENT_STEPS) > answered
 
 
 def _accepts_none(node: ClusterNode, *, steps: int) -> bool:
