@@ -187,7 +187,7 @@ class BenchRun:
         measures: Figures that belong to no row, such as ``ringward: start to ready, s``.
         conditions: Descriptions of the machine and of the method, by name.
         load_tests: The comparison of a running cluster with the user's targets.
-        warnings: How the checks that were sent differ from the user's files.
+        warnings: How the checks that were sent differ from the user's files, and failures in warm-ups.
     """
 
     machine: str

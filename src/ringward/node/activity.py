@@ -19,7 +19,7 @@ from ringward.cluster.invoker.state.lease import LeaseTracker
 from ringward.node.memory import resident_bytes
 from ringward.proto.ringward.v1.inspect_pb2 import CallOutcomes, LoadInterval
 from ringward.telemetry.call_metrics import CallMetrics
-from ringward.telemetry.call_outcomes import CallKind, CallOutcome, kind_of
+from ringward.telemetry.call_outcomes import REJECTIONS, CallKind, CallOutcome, kind_of
 from ringward.telemetry.histogram import SECONDS
 from ringward.telemetry.tenant_tally import TenantStep, TenantTally
 
@@ -34,9 +34,6 @@ RECENT_STEPS = 2
 
 MEMORY_STEPS = 120
 """The latest failure is reported for this many."""
-
-REJECTIONS = frozenset({"UNAUTHENTICATED", "PERMISSION_DENIED"})
-"""The statuses of calls that are rejected for their key or token."""
 
 _REFUSALS = REJECTIONS | {"RESOURCE_EXHAUSTED"}
 

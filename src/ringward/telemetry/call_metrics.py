@@ -13,6 +13,7 @@ from ringward.telemetry.call_outcomes import (
     KINDS,
     OPEN_ENDED_RPCS,
     OUTCOMES,
+    REJECTIONS,
     CallKind,
     CallOutcome,
     OutcomeLog,
@@ -23,7 +24,7 @@ from ringward.telemetry.spans import Span
 from ringward.telemetry.tenant_tally import TenantTally
 
 _OK = "OK"
-_NOT_OF_A_TENANT = frozenset({"UNAUTHENTICATED", "PERMISSION_DENIED"})  # such a caller can name any tenant
+_NOT_OF_A_TENANT = REJECTIONS  # such a caller can name any tenant
 _SINGLE_CHECKS = frozenset({"base.v1.Permission/Check", "access/v1/evaluation"})  # those of the latency objective
 
 GetCurrentSpan = Callable[[], Span | None]

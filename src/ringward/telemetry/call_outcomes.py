@@ -41,6 +41,9 @@ SLOW_S = 1.0
 OPEN_ENDED_RPCS = frozenset({"base.v1.Watch/Watch", "ringward.v1.Feed/Watch", "ringward.v1.Insight/Decisions"})
 """The streams that stay open until the client or the node ends them."""
 
+REJECTIONS = frozenset({"UNAUTHENTICATED", "PERMISSION_DENIED"})
+"""The statuses of calls that are rejected for their key or token."""
+
 _LONG_RPCS = frozenset(
     {
         "ringward.v1.Playground/Validate",

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from ringward.node import activity
 from ringward.node.overview.wording import about
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding, ClusterNode
+from ringward.telemetry.call_outcomes import REJECTIONS
 
 MIN_REJECTED_CALLS = 3
 """In the last minute. Fewer may be a mistyped key."""
@@ -49,7 +50,7 @@ def lockout_findings(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
 
 def _rejected_calls(node: ClusterNode, *, steps: int = activity.STEPS) -> int:
     return sum(
-        each.rejected_writes + sum(each.refusals.get(status, 0) for status in activity.REJECTIONS)
+        each.rejected_writes + sum(each.refusals.get(status, 0) for status in REJECTIONS)
         for each in node.load.intervals[-steps:]
     )
 
