@@ -77,7 +77,7 @@ def test_a_node_of_0_6_prevents_a_lease_and_is_named_if_it_joins_later(run, data
     with fleet_of([new, old]) as fleet:
         asyncio.run(fleet.begins_anew("ab"))
         assert f"upgrade {old.address}" in run("lease", "set", "50ms", "--address", new.client_address).stderr
-        assert "needs a release after 0.6.0" in run("lease", "show", "--address", old.client_address).stderr
+        assert "needs 0.7.0 or later" in run("lease", "show", "--address", old.client_address).stderr
         asyncio.run(interrupt_lowering(database))
         assert f"{old.address}: the node's writes fail" in status()
         assert "STILL WAITED" in status()

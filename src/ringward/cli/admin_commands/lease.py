@@ -137,7 +137,7 @@ def _refusing_earlier_release(node: NodeClient) -> Iterator[None]:
         if error.code is not grpc.StatusCode.UNIMPLEMENTED:
             raise
         give_up(
-            f"{node.address} does not support a read lease, which needs a release after 0.6.0. Upgrade it, or call "
+            f"{node.address} does not support a read lease, which needs 0.7.0 or later. Upgrade it, or call "
             "another node. `lease show` and `lease set 0` also work with --database-uri",
             code=FAILED,
         )
