@@ -24,16 +24,16 @@ from ringward.bench.load.latency import encode_latencies
 from ringward.bench.load.load import WRONG, CallResult, LoadResult, Schedule, percentile_ms
 from ringward.bench.machine import CpuMeter, idle_s
 from ringward.bench.node_metrics import MetricsUnavailable, read_ring_counts
-from ringward.bench.operations import Answer, BenchEndpoint, Operation, RequestFailed, expected_answer
+from ringward.bench.operations import BenchEndpoint, RequestFailed
 from ringward.bench.options import BenchOptions
 from ringward.bench.rate_search import highest_rate
 from ringward.bench.report.figures import row_text
 from ringward.bench.report.overload import CAPACITY_S, overload_sample, overload_schedule
 from ringward.bench.report.scale_out import add_carried
 from ringward.bench.results import BenchRun, ResultRow, Sample, SystemRecord
-from ringward.bench.systems.permify import PermifyEndpoint
+from ringward.bench.systems.answers import compare_answers, styled_endpoint
 from ringward.bench.systems.shared_server import shared_server
-from ringward.bench.systems.system import BenchSystem, NotStarted, RunningSystem
+from ringward.bench.systems.system import BenchSystem, NotStarted, RunningSystem, system_label
 from ringward.bench.tenant_index import (
     IndexNotLoaded,
     limited_index,
@@ -101,8 +101,8 @@ class Runner:
             async with shared_server(self._options, self._folder) as postgres, self._stack as stack:
                 self._overhead = postgres.overhead
                 for system in systems:
-                    self._show_status(f"starting {_system_label(system)}")
-                    started = system.start(self._new_folder(_system_label(system)), postgres.start)
+                    self._show_status(f"starting {system_label(system)}")
+                    started = system.start(self._new_folder(system_label(system)), postgres.start)
                     self._add_system(system, await stack.enter_async_context(started))
                 self._results.conditions.update(postgres.conditions())
                 rows = sum(len(self._systems_for(each)) for each in workloads if not each.measures_loading)
@@ -157,15 +157,15 @@ class Runner:
             if not workload.measures_loading:
                 await warm_up_tenants(running, endpoint, workload)
         except (*_FAILURES, ValueError) as error:
-            self._problems.append(f"{_system_label(system)} could not be loaded for {workload.name}: {error}")
+            self._problems.append(f"{system_label(system)} could not be loaded for {workload.name}: {error}")
             return None
         return endpoint
 
     async def _measure_loading(self, workload: Workload, endpoints: _Endpoints) -> None:
         for system, endpoint in endpoints.items():
-            self._show_status(f"{workload} on {_system_label(system)}")
+            self._show_status(f"{workload} on {system_label(system)}")
             for figure, value in (await measure_loading(self._running[system], endpoint, workload)).items():
-                name = f"{_system_label(system)}: {workload}: {figure}"
+                name = f"{system_label(system)}: {workload}: {figure}"
                 self._results.measures[name] = value
                 self._progress.print(f"{name} {value:.1f}")
 
@@ -175,7 +175,7 @@ class Runner:
         rows = {system: self._row(workload, system) for system in systems}
         for turn in range(self._options.runs):
             for system in _rotated(rows, turn):
-                where = f"{workload} on {_system_label(system)}"
+                where = f"{workload} on {system_label(system)}"
                 self._show_status(f"{where}, {turn + 1} of {self._options.runs}")
                 try:
                     self._add_sample(rows[system], await self._import_sample(system, workload, files))
@@ -239,7 +239,7 @@ class Runner:
                     continue
                 system = lane[0]
                 workload = lanes[lane]
-                where = f"{workload} on {_system_label(system)}"
+                where = f"{workload} on {system_label(system)}"
                 self._show_status(f"{where}, {turn + 1} of {self._options.runs}")
                 try:
                     async with _load_beside(workload, endpoints[system]):
@@ -257,7 +257,7 @@ class Runner:
     async def _generator(self, lane: _Lane, workload: Workload, endpoint: BenchEndpoint) -> _Generator:
         system, _ = lane
         endpoint = styled_endpoint(endpoint, workload)
-        folder_name = f"{workload} {_system_label(system)}"
+        folder_name = f"{workload} {system_label(system)}"
         if workload.uses_h2load:
             return H2load(endpoint, next(workload.source.warm_up()), self._new_folder(folder_name))
         running = self._running[system]
@@ -431,51 +431,3 @@ def _rotated(items: Iterable[T], places: int) -> Sequence[T]:
 
 def _nodes(system: BenchSystem) -> int:
     return int(system.parameters.get("nodes", 1))
-
-
-async def compare_answers(endpoints: _Endpoints, workload: Workload) -> Sequence[str]:
-    """Send the operations of ``OperationSource.sample`` to all systems, and describe each failed or wrong answer.
-
-    An answer is wrong if it differs from another system's, or from the expected one.
-    """
-    operations = list(workload.source.sample())
-    answers = {_system_label(system): await _answers(endpoint, operations) for system, endpoint in endpoints.items()}
-    differences = []
-    for number, operation in enumerate(operations):
-        given = {name: each[number] for name, each in answers.items()}
-        expected = expected_answer(operation)
-        known = () if expected is None else (expected,)
-        is_failure = any(isinstance(answer, Exception) for answer in given.values())
-        if is_failure or len({*given.values(), *known}) > 1:
-            texts = (f"{name} answers {_short(answer)}" for name, answer in given.items())
-            differences.append(f"{operation}: {', '.join(texts)}")
-    return differences
-
-
-async def _answers(endpoint: BenchEndpoint, operations: Sequence[Operation]) -> Sequence[Answer | Exception]:
-    """Return the answer to each operation, or its exception."""
-    answers: list[Answer | Exception] = []
-    async with endpoint.connect(1) as connection:
-        for operation in operations:
-            try:
-                answers.append(endpoint.answer(operation, await connection.call(endpoint.request(operation))))
-            except (RequestFailed, ValueError) as error:
-                answers.append(error)
-    return answers
-
-
-def styled_endpoint(endpoint: BenchEndpoint, workload: Workload) -> BenchEndpoint:
-    """Return an endpoint that sends requests in the style of the workload."""
-    if workload.style is None:
-        return endpoint
-    assert isinstance(endpoint, PermifyEndpoint)  # a workload with a style needs that API
-    return endpoint.with_style(workload.style)
-
-
-def _short(answer: Answer | Exception) -> str:
-    return f"{len(answer)} ids" if isinstance(answer, frozenset) else str(answer)
-
-
-def _system_label(system: BenchSystem) -> str:
-    """Return a system's name with its size, such as ``ringward-cluster nodes=3``."""
-    return " ".join((system.name, *(f"{name}={value}" for name, value in system.parameters.items())))

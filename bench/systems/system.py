@@ -444,3 +444,8 @@ def _go_version(program: Path, module: str) -> str:
     with program.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
         found = re.search(pattern, content)
         return found[1].decode() if found else "unknown"
+
+
+def system_label(system: BenchSystem) -> str:
+    """Return a system's name with its size, such as ``ringward-cluster nodes=3``."""
+    return " ".join((system.name, *(f"{name}={value}" for name, value in system.parameters.items())))

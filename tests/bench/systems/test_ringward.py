@@ -17,7 +17,7 @@ import pytest
 from ringward.bench.node_metrics import read_check_counts, read_metric
 from ringward.bench.operations import BenchEndpoint, Check, Dataset, RequestStyle, Write
 from ringward.bench.options import BenchOptions
-from ringward.bench.runner import compare_answers, styled_endpoint
+from ringward.bench.systems.answers import compare_answers, styled_endpoint
 from ringward.bench.systems.openfga import openfga
 from ringward.bench.systems.permify import permify
 from ringward.bench.systems.ringward import RingwardSystem
