@@ -99,7 +99,7 @@ def test_each_rule_picks_labels_by_values_that_are_documented(rule: dict[str, An
 @each_alert
 def test_the_runbook_lists_severity_and_pending_duration_of_each_alert(alert: dict[str, Any]) -> None:
     said = re.search(
-        rf"^## {alert['alert']}\n\n\*([\w ]+)(?:, after (\d+) (\w+))?",
+        rf"^### {alert['alert']}\n\n\*([\w ]+)(?:, after (\d+) (\w+))?",
         RUNBOOK.read_text(encoding="utf-8"),
         re.MULTILINE,
     )

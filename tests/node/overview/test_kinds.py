@@ -1,4 +1,4 @@
-"""The kinds of findings are the same in the source, in ``FINDING_KINDS`` and in the guide."""
+"""The kinds of findings are the same in the source, in ``FINDING_KINDS`` and in the runbook."""
 
 import ast
 import re
@@ -45,10 +45,11 @@ def test_the_list_has_exactly_the_findings_of_the_source():
     assert {severity for _, severity in LISTED} == set(SEVERITIES)
 
 
-def test_the_guide_has_exactly_the_findings_of_the_list():
-    guide = (ROOT / "docs/guides/membership.md").read_text()
-    table = guide.partition("| kind | severity | when |\n")[2].partition("\n\n")[0]
-    documented = set()
-    for row in table.splitlines():
-        documented |= set(product(*(re.findall(r"`(\w+)`", cell) for cell in row.split("|")[1:3])))
-    assert documented == LISTED
+def test_the_runbook_explains_each_finding_once():
+    """It introduces findings as in "`checks_refused`, `writes_refused` (failing or degraded)"."""
+    runbook = " ".join((ROOT / "docs/reference/alerts.md").read_text("utf-8").split())
+    severity = "|".join(SEVERITIES)
+    documented = []
+    for kinds, severities in re.findall(rf"((?:`\w+`(?:,| and)? )+)\(((?:{severity}| or )+)\)", runbook):
+        documented += product(re.findall(r"`(\w+)`", kinds), severities.split(" or "))
+    assert sorted(documented) == sorted(LISTED)

@@ -1,7 +1,7 @@
 """Lists the kinds of findings, which are also the labels of the metric ``ringward_finding``.
 
-tests/node/overview/test_kinds.py compares this list with the findings in the source, and with the table in
-docs/guides/membership.md.
+tests/node/overview/test_kinds.py compares this list with the findings in the source, and with those in
+docs/reference/alerts.md.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
-"""Checks that the product still has the messages that docs/troubleshooting.md quotes.
+"""Checks that the product still has the messages that the runbook quotes, and that released alerts lead to it.
 
 Each line of a ``text`` block is a message. Its parts between ``…`` must occur, in order, in one string of the source.
 """
 
 import ast
+import os
 import re
+import subprocess
 from collections.abc import Iterator
 
 import pytest
@@ -13,6 +15,7 @@ from tests.support.programs import ROOT
 
 PACKAGES = ["src/ringward", "cluster", "engine", "storage", "sdk/python/ringward_client"]
 OTHER_SOURCES = [".ci/ensure-venv", "helm/ringward/templates/_checks.tpl"]
+RELEASES = re.findall(r"^\|.* `([0-9a-f]{7,40})` \|", (ROOT / "CHANGELOG.md").read_text("utf-8"), re.MULTILINE)
 
 
 def strings_in(node: ast.AST) -> Iterator[str]:
@@ -37,7 +40,7 @@ def occurs(message: str, source: str) -> bool:
 
 @pytest.mark.slow
 def test_every_quoted_message_occurs_in_the_source():
-    page = (ROOT / "docs/troubleshooting.md").read_text("utf-8")
+    page = (ROOT / "docs/reference/alerts.md").read_text("utf-8")
     messages = "".join(re.findall(r"^```text\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)).splitlines()
     modules = [path for package in PACKAGES for path in (ROOT / package).rglob("*.py")]
     texts = [text for path in modules for text in strings_in(ast.parse(path.read_bytes()))]
@@ -52,3 +55,22 @@ def test_a_message_may_be_split_across_lines_but_not_across_strings():
     assert occurs("tenant … has no schema", source)
     assert not occurs("tenant … at all", source)
     assert not occurs("no such key", source)
+
+
+def runbook_urls(commit: str) -> set[str]:
+    command = ["git", "show", f"{commit}:helm/ringward/files/alerts.yaml"]
+    shown = subprocess.run(command, cwd=ROOT, capture_output=True, encoding="utf-8", check=False)
+    if shown.returncode and not os.environ.get("CI"):
+        pytest.skip(f"this checkout lacks commit {commit}; run git fetch --unshallow")
+    urls = set(re.findall(r"runbook_url: (\S+)", shown.stdout))
+    assert urls, f"no alerts in {commit}: {shown.stderr}"
+    return urls
+
+
+@pytest.mark.slow
+def test_the_alerts_of_every_release_link_to_existing_headings():
+    assert RELEASES
+    for url in sorted(set().union(*map(runbook_urls, RELEASES))):
+        path, anchor = url.split("#")
+        headings = re.findall(r"^#+ (\w+)$", (ROOT / path).read_text("utf-8").lower(), re.MULTILINE)
+        assert anchor in headings, url
