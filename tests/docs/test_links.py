@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -13,17 +14,22 @@ from tests.support.programs import ROOT
 _CODE = re.compile(r"^ *```.*?^ *```$", re.DOTALL | re.MULTILINE)
 _LINK = re.compile(r"\]\((?!\w+:)([^)#\s]*)(?:#([^)\s]*))?\)")
 _NAMED_PAGE = re.compile(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?")
-_NOT_SOURCE = {"build", "dist", "src", "target", "node_modules", "bench-results"}
+_NOT_SOURCE = {"build", "dist", "target", "node_modules", "bench-results"}
+_CODE_SUFFIXES = (".py", ".rs", ".proto", ".go", ".ts", ".tsx", ".js", ".mjs", ".html", ".sh")
+_CONFIG_SUFFIXES = (".yaml", ".yml", ".toml", ".json", ".tpl", ".txt")
 
 
 def files(*suffixes: str, folder: Path = ROOT) -> Iterator[Path]:
     for path in sorted(folder.iterdir()):
+        if path.is_symlink():  # src/ringward links to folders at the root, which are visited there
+            continue
         if path.is_dir() and not path.name.startswith(".") and path.name not in _NOT_SOURCE:
             yield from files(*suffixes, folder=path)
         elif path.suffix in suffixes:
             yield path
 
 
+@cache
 def prose(page: Path) -> str:
     return _CODE.sub("", page.read_text("utf-8"))
 
@@ -48,11 +54,9 @@ def test_relative_links_and_anchors_exist() -> None:
 
 
 def test_pages_named_in_source_and_messages_exist() -> None:
-    sources = [
-        file for file in files(".py", ".rs", ".proto", ".yaml", ".toml") if not file.is_relative_to(ROOT / "tests")
-    ]
+    sources = [file for file in files(*_CODE_SUFFIXES, *_CONFIG_SUFFIXES) if not file.is_relative_to(ROOT / "tests")]
     named = [(file, path, anchor) for file in sources for path, anchor in _NAMED_PAGE.findall(file.read_text("utf-8"))]
-    assert named
+    assert {"src", "helm"} <= {file.relative_to(ROOT).parts[0] for file, _, _ in named}
     assert [
         f"{file.relative_to(ROOT)}: {path}#{anchor}" for file, path, anchor in named if not exists(ROOT / path, anchor)
     ] == []
