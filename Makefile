@@ -113,9 +113,10 @@ bench: setup ## measure how fast it is, in about 40 minutes; ARGS="--openfga PAT
 	@.ci/install-servers postgresql nghttp2-client
 	@$(BIN)/ringward bench --output build/bench $(ARGS)
 
-check: setup ## format, lint, types, layers, generated code: all without changing anything
+check: setup ## format, lint, style, types, layers, generated code: all without changing anything
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
+	$(BIN)/python -m pytest -q --noconftest -p no:schemathesis tests/check_style.py
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 	$(BIN)/python -m ringward.proto.generate --check

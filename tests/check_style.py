@@ -1,4 +1,7 @@
-"""The rules for readable code in CONTRIBUTING.md, as far as a program can check them and ruff doesn't."""
+"""The rules for readable code in CONTRIBUTING.md, as far as a program can check them and ruff doesn't.
+
+``make check`` runs this file. Its name keeps it out of the other runs of pytest.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +18,6 @@ ROOT = Path(__file__).parents[1]
 CLIENT = ROOT / "sdk/python/ringward_client"
 FOLDERS = [*(ROOT / name for name in ("bench", "cluster", "engine", "helm", "proto", "src", "storage")), CLIENT]
 MAX_MODULES = 22  # about twenty
-
-pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")
