@@ -80,7 +80,7 @@ func (n *node) start() error {
 	err = command.Start()
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w; install the Ringward server and put the command ringward on PATH, "+
-			"or set Config.Program or Config.Address", err)
+			"or set Config.Program or Config.Address, or set %s to a running node's gRPC address", err, addressVariable)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot run %s: %w", n.program, err)

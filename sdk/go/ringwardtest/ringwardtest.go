@@ -5,14 +5,17 @@
 //
 // The tests of a package share one node, which keeps its data in memory. The first test that needs the node starts it,
 // and it exits when the test process does, for whatever reason. No TestMain is needed.
+//
+// To use a running node instead, set the environment variable TEST_RINGWARD_ADDRESS to its gRPC address, as host:port.
+// Config.Program and Config.Address override the variable.
 package ringwardtest
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -25,6 +28,7 @@ import (
 )
 
 const (
+	addressVariable = "TEST_RINGWARD_ADDRESS"
 	callTimeout     = time.Minute // the client's default is too short for a busy CI machine
 	maxRowsPerWrite = 1000        // a node's default
 )
@@ -49,7 +53,7 @@ type Tenant struct {
 // closed and the tenant is deleted. New is safe to call from parallel tests.
 func New(t testing.TB, config Config) Tenant {
 	t.Helper()
-	address, err := config.nodeAddress()
+	address, err := config.nodeAddress(t)
 	if err != nil {
 		t.Fatalf("ringwardtest: %v", err)
 	}
@@ -73,14 +77,32 @@ func New(t testing.TB, config Config) Tenant {
 }
 
 // nodeAddress starts the node if that is needed.
-func (c Config) nodeAddress() (string, error) {
+func (c Config) nodeAddress(t testing.TB) (string, error) {
+	t.Helper()
 	switch {
-	case c.Address == "":
-		return sharedNode(cmp.Or(c.Program, "ringward")).address()
-	case c.Program != "":
+	case c.Address != "" && c.Program != "":
 		return "", fmt.Errorf("set only one of Config.Program (%q) and Config.Address (%q)", c.Program, c.Address)
+	case c.Address != "":
+		return c.Address, nil
+	case c.Program != "":
+		return sharedNode(c.Program).address()
 	}
-	return c.Address, nil
+	if address := addressFromEnvironment(t); address != "" {
+		return address, nil
+	}
+	return sharedNode("ringward").address()
+}
+
+// addressFromEnvironment returns the gRPC address in the variable, or "" if it has none.
+func addressFromEnvironment(t testing.TB) string {
+	t.Helper()
+	address := strings.TrimSpace(os.Getenv(addressVariable))
+	// A URL is not an error: a project may set it for its TypeScript tests, and let its Go tests start their own node.
+	if lower := strings.ToLower(address); strings.HasPrefix(lower, "http://") || strings.HasPrefix(lower, "https://") {
+		t.Logf("ringwardtest: ignoring %s, which is a REST URL; to use that node, set it to the gRPC address, as host:port", addressVariable)
+		return ""
+	}
+	return address
 }
 
 // fill writes the schema and the rows to the client's tenant.

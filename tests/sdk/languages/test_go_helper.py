@@ -37,6 +37,7 @@ class Machine:
         self.install(RINGWARD)
         self.variables = dict.fromkeys(("TMPDIR", "XDG_STATE_HOME", "XDG_DATA_HOME"), str(self.temporary))
         self.variables["PATH"] = f"{self.programs}{os.pathsep}{os.environ['PATH']}"
+        self.variables["TEST_RINGWARD_ADDRESS"] = ""
 
     def install(self, code):
         """Make ``ringward`` run this Python code."""
@@ -155,6 +156,23 @@ def test_a_given_address_needs_no_program(machine, tests, secured_node):
     output = machine.run(tests, "-test.v", PASSING, TEST_NODE=secured_node.grpc, TEST_TOKEN="the-key-of-the-admin")
     assert f"node: {secured_node.grpc}" in output
     assert machine.nodes() == []
+
+
+def test_the_variable_names_a_running_node(machine, tests, secured_node):
+    variables = {"TEST_RINGWARD_ADDRESS": secured_node.grpc, "TEST_TOKEN": "the-key-of-the-admin"}
+    assert f"node: {secured_node.grpc}" in machine.run(tests, "-test.v", "-test.run=Parallel", PATH="", **variables)
+
+
+def test_the_config_overrides_the_variable(machine, tests, secured_node):
+    variables = {"TEST_RINGWARD_ADDRESS": "ipv4:malformed", "TEST_TOKEN": "the-key-of-the-admin"}
+    machine.run(tests, "-test.run=TestStart", TEST_NODE=secured_node.grpc, **variables)
+    assert "./missing" in machine.run(tests, "-test.run=TestStart", check=False, TEST_PROGRAM="./missing", **variables)
+
+
+def test_a_url_in_the_variable_is_left_to_typescript(machine, tests):
+    output = machine.run(tests, "-test.v", "-test.run=TestStart", TEST_RINGWARD_ADDRESS="HTTP://127.0.0.1:1")
+    assert "ignoring TEST_RINGWARD_ADDRESS" in output
+    assert len(machine.nodes()) == 1
 
 
 def test_mistakes_are_reported_at_the_line_of_the_test(machine, tests):
