@@ -37,6 +37,15 @@ def test_shared_messages_are_linked_and_others_shown_in_place() -> None:
     assert "PermissionBulkCheckRequestItem" not in TEXT
 
 
+def test_a_linked_type_is_described_once() -> None:
+    assert TEXT.count("One entity: its type and its id.") == 1
+
+
+def test_fields_that_exclude_each_other_are_listed_once_below_their_table() -> None:
+    assert TEXT.count("\n\nOnly one of `leaf.subjects`, `leaf.values` and `leaf.value` can be set.") == 1
+    assert "set together with" not in TEXT
+
+
 def test_check_refuses_a_stale_page_and_leaves_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api_page, "PAGE", tmp_path / "api.md")
     monkeypatch.setattr("sys.argv", ["api_page", "--check"])

@@ -22,6 +22,7 @@ DOCUMENT = PAGE.parents[2] / "proto" / "openapi.json"
 _JSON = "application/json"
 _EXAMPLE_WIDTH = 110
 _LIMITS = {"minimum": "at least {}", "maxItems": "up to {}"}
+_ONEOF_PHRASE = "Cannot be set together with"  # in the OpenAPI document, followed by the other fields of a oneof
 
 _INTRODUCTION = """\
 # API reference
@@ -84,7 +85,7 @@ The examples build on those of [schemas/write](#post-schemaswrite), [data/write]
 
 A denied check is not an error, and has the status 200. A failed call has one of the statuses below. Its body has the
 gRPC `code` and a `message`, and `details[0].metadata.explanation` says what went wrong. A write that timed out may
-still have been committed. [Troubleshooting](../troubleshooting.md) has the remedies for common errors.
+still have been committed. [The runbook](alerts.md) has the remedies for common errors.
 
 A 404 also has `details[0].metadata.code`. That is `OUTSIDE_SCHEMA` if the schema lacks the type or permission of a
 check, lookup or filter, and `OTHER` in all other cases, such as a tenant without a schema."""
@@ -98,6 +99,13 @@ class _DocumentedCall(NamedTuple):
     @property
     def title(self) -> str:
         return f"{self.method} {self.path.removeprefix('/v1/tenants/{tenant_id}/')}"
+
+
+class _FieldRow(NamedTuple):
+    name: str
+    type: str
+    meaning: str
+    oneof: tuple[str, ...]  # this field and those that exclude it
 
 
 def api_page(document: Schema) -> str:
@@ -209,10 +217,10 @@ class _Types:
             # The choices are told apart by ``@type``, as in a protobuf Any: one row for each.
             rows = [_row(*map(self._type, choice["properties"].values())) for choice in choices]
             return "\n".join(["| `@type` | `data` |\n|--|--|", *rows])
-        rows = list(self._fields(schema, "", is_sent=is_sent))
-        return "\n".join([f"| {label} | type | meaning |\n|--|--|--|", *rows]) if rows else ""
+        fields = list(self._fields(schema, "", is_sent=is_sent))
+        return _field_table(label, fields) if fields else ""
 
-    def _fields(self, schema: Schema, prefix: str, *, is_sent: bool) -> Iterator[str]:
+    def _fields(self, schema: Schema, prefix: str, *, is_sent: bool) -> Iterator[_FieldRow]:
         """Yield the rows for an object's fields, and for those of the objects directly inside it."""
         for name, field in schema.get("properties", {}).items():
             is_list = "items" in field
@@ -225,13 +233,12 @@ class _Types:
             facts = [("list" if is_list else "object") if inner else self._type(field)]
             facts += ["required"] if is_sent and name in schema.get("required", ()) else []
             facts += [text.format(field[key]) for key, text in _LIMITS.items() if field.get(key)]
-            yield _row(f"`{prefix}{name}`", ", ".join(facts), self._meaning(field))
+            # A linked type is described in its own section, and only there.
+            description = field.get("description", inner.get("description", ""))
+            meaning, _, excluded = description.partition(_ONEOF_PHRASE)
+            oneof = [prefix + other for other in schema["properties"] if other == name or f"`{other}`" in excluded]
+            yield _FieldRow(prefix + name, ", ".join(facts), meaning, tuple(oneof))
             yield from self._fields(inner, f"{name}[]." if is_list else f"{name}.", is_sent=is_sent)
-
-    def _meaning(self, field: Schema) -> str:
-        """Return a field's description, or that of its type if it has none."""
-        described = [field, *(self._schemas[name] for name in _references(field))]
-        return next((schema["description"] for schema in described if "description" in schema), "")
 
     def _type(self, schema: Schema) -> str:
         if "$ref" in schema:
@@ -253,6 +260,20 @@ class _Types:
         if name not in self._linked:
             self._linked.append(name)
         return _link(_title(name))
+
+
+def _field_table(label: str, fields: list[_FieldRow]) -> str:
+    """Return a table of the fields, followed by a sentence for each group of them that exclude each other."""
+    if any(field.meaning for field in fields):
+        lines = [f"| {label} | type | meaning |\n|--|--|--|"]
+        lines += [_row(f"`{field.name}`", field.type, field.meaning) for field in fields]
+    else:
+        lines = [f"| {label} | type |\n|--|--|"]
+        lines += [_row(f"`{field.name}`", field.type) for field in fields]
+    for *others, last in dict.fromkeys(field.oneof for field in fields):
+        if others:
+            lines.append(f"\nOnly one of `{'`, `'.join(others)}` and `{last}` can be set.")
+    return "\n".join(lines)
 
 
 def _example(value: Any, indent: str = "", key: str = "") -> str:
