@@ -1,4 +1,9 @@
-"""Converts values parsed from JSON or TOML to dataclasses, and checks the type of each."""
+"""Converts values parsed from JSON or TOML to dataclasses, and checks the type of each.
+
+A library would save little. With dataclasses, msgspec ignores unknown keys, so a misspelt limit in a file of targets
+would pass, and its errors omit the value. cattrs coerces by default: it reads ``true`` as 1.0. pydantic does the job,
+but strict parsing and one-line messages take two thirds as many lines as this module, and it adds 9 MB.
+"""
 
 from __future__ import annotations
 

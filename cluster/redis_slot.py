@@ -1,4 +1,11 @@
-"""Provides a Redis client for keys of one hash slot, which finds their node in a Redis Cluster."""
+"""Provides a Redis client for keys of one hash slot, which finds their node in a Redis Cluster.
+
+redis-py's ``RedisCluster`` cannot replace it:
+
+- It refuses a standalone server, and our URLs don't say which kind of server they name.
+- It needs ``CLUSTER SLOTS``, which the ACL in the manual does not grant.
+- It loads a script on every primary, so one that hangs blocks the call even if it has none of our keys.
+"""
 
 from __future__ import annotations
 
