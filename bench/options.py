@@ -9,6 +9,9 @@ from pathlib import Path
 
 from ringward.bench.load.load import Arrivals
 
+CURVE_RATES = (25, 50, 100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600)
+"""The requests a second that ``--curve`` sends."""
+
 
 @dataclass(frozen=True, slots=True)
 class BenchOptions:
@@ -42,6 +45,7 @@ class BenchOptions:
     peaks: bool = True
     scale_out: bool = False
     overload: bool = False
+    curve: bool = False
     company: bool = False
     writes: bool = False
     large: bool = False
@@ -52,11 +56,17 @@ class BenchOptions:
     cpu_limit: float = 0.0
 
     @property
+    def delays_all_systems(self) -> bool:
+        """Whether ``database_delay`` applies to every system, and not only to those named ``-away``."""
+        return self.writes or self.curve
+
+    @property
     def benchmark(self) -> str | None:
         """The name of the special benchmark that was chosen, such as ``overload``; None for the default one."""
         chosen = {
             "scale-out": self.scale_out,
             "overload": self.overload,
+            "curve": self.curve,
             "company": self.company,
             "writes" if self.database_delay else "local-writes": self.writes,
             "large": self.large,

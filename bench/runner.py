@@ -25,9 +25,9 @@ from ringward.bench.load.load import WRONG, CallResult, LoadResult, Schedule, pe
 from ringward.bench.machine import CpuMeter, idle_s
 from ringward.bench.node_metrics import MetricsUnavailable, read_ring_counts
 from ringward.bench.operations import BenchEndpoint, RequestFailed
-from ringward.bench.options import BenchOptions
+from ringward.bench.options import CURVE_RATES, BenchOptions
 from ringward.bench.rate_search import highest_rate
-from ringward.bench.report.figures import row_text
+from ringward.bench.report.figures import is_overloaded, row_text
 from ringward.bench.report.overload import CAPACITY_S, overload_sample, overload_schedule
 from ringward.bench.report.scale_out import add_carried
 from ringward.bench.results import BenchRun, ResultRow, Sample, SystemRecord
@@ -51,6 +51,7 @@ _CALLERS_BESIDE = 4  # for the unmeasured operations of ``Workload.beside``
 _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
 # A lane is one workload on one system, and gives one row. The number is the position of the workload in its series.
 _Lane: TypeAlias = tuple[BenchSystem, int]
+_Lanes: TypeAlias = Mapping[_Lane, Workload]
 _Generator: TypeAlias = LoadGenerator | H2load | NeighbourLoad
 _FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded, CpuLimitUnavailable)
 
@@ -106,7 +107,8 @@ class Runner:
                     self._add_system(system, await stack.enter_async_context(started))
                 self._results.conditions.update(postgres.conditions())
                 rows = sum(len(self._systems_for(each)) for each in workloads if not each.measures_loading)
-                self._progress.set_total(self._options.runs * rows)
+                rates = len(CURVE_RATES) if self._options.curve else 1
+                self._progress.set_total(self._options.runs * rows * rates)
                 for _, group in groupby(workloads, key=lambda workload: workload.dataset):
                     await self._measure_group(list(group))
                 self._results.complete = True
@@ -222,7 +224,7 @@ class Runner:
         return not differences
 
     async def _measure(self, series: Sequence[Workload], endpoints: _Endpoints) -> None:
-        """Take all samples of a series, rotating the order of systems and of workloads with each turn."""
+        """Take all samples of a series."""
         lanes = {
             (system, place): workload
             for system in endpoints
@@ -230,11 +232,31 @@ class Runner:
             if system in self._systems_for(workload)
         }
         generators = {lane: await self._generator(lane, each, endpoints[lane[0]]) for lane, each in lanes.items()}
+        if self._options.curve:
+            await self._measure_curve(lanes, generators, endpoints)
+        else:
+            await self._take_turns(lanes, generators, endpoints)
+
+    async def _measure_curve(self, lanes: _Lanes, generators: dict[_Lane, _Generator], endpoints: _Endpoints) -> None:
+        """Measure at rising rates, each system up to the first rate that overloads it.
+
+        All rates share the generators, since a new one would ask the same new checks again.
+        """
+        for rate_per_s in CURVE_RATES:
+            at_rate = {lane: replace(workload, rate_per_s=rate_per_s) for lane, workload in lanes.items()}
+            rows = await self._take_turns(at_rate, generators, endpoints)
+            generators = {lane: each for lane, each in generators.items() if not is_overloaded(rows[lane])}
+
+    async def _take_turns(
+        self, lanes: _Lanes, generators: dict[_Lane, _Generator], endpoints: _Endpoints
+    ) -> Mapping[_Lane, ResultRow]:
+        """Sample each lane, rotating the order with each turn; remove a lane that fails from ``generators``."""
         rows = {lane: self._row(workload, lane[0]) for lane, workload in lanes.items()}
+        places = sorted({place for _, place in lanes})
         for turn in range(self._options.runs):
-            order = product(_rotated(endpoints, turn), _rotated(range(len(series)), turn))
+            order = product(_rotated(endpoints, turn), _rotated(places, turn))
             for lane in order:
-                # The system cannot run this workload, or has failed in an earlier turn.
+                # The system cannot run this workload, has failed in an earlier turn, or is overloaded.
                 if lane not in generators:
                     continue
                 system = lane[0]
@@ -253,6 +275,7 @@ class Runner:
                 else:
                     self._add_sample(rows[lane], sample)
             add_carried(list(rows.values()), turn)
+        return rows
 
     async def _generator(self, lane: _Lane, workload: Workload, endpoint: BenchEndpoint) -> _Generator:
         system, _ = lane
@@ -331,7 +354,7 @@ class Runner:
             processes=processes,
             checks=after.since(before) if before and after else None,
             cpu_limit=cpu_limit,
-            figures=cores if cpu_limit or self._options.writes else {},
+            figures=cores if cpu_limit or self._options.delays_all_systems else {},
             ring={name: count - ring_before[name] for name, count in ring.items()},
         )
         return sample, result.calls

@@ -14,6 +14,9 @@ from ringward.bench.results import Parameter, ProcessUse, ResultRow, Sample
 MAX_FAILURES = 0.001
 """If a larger share of the requests of a row failed or was dropped, its figures say nothing about speed."""
 
+MAX_MEDIAN_MS = 200
+"""At a fixed rate, a higher median latency means that requests queue faster than they are answered."""
+
 NO_BREAK = "\N{NO-BREAK SPACE}"
 
 
@@ -99,6 +102,11 @@ def failure_ratio(row: ResultRow) -> float:
     sent = sum(sample.sent for sample in row.samples)
     failed = sum(count for sample in row.samples for status, count in sample.errors.items() if status not in expected)
     return (failed + sum(sample.dropped for sample in row.samples)) / sent if sent else 1.0
+
+
+def is_overloaded(row: ResultRow) -> bool:
+    """Return whether the system could not keep up with the row's rate."""
+    return failure_ratio(row) > MAX_FAILURES or medians_of(row)["p50_ms"] > MAX_MEDIAN_MS
 
 
 def lateness_ms(row: ResultRow) -> float:

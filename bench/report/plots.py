@@ -16,7 +16,7 @@ from matplotlib.patches import Patch
 from matplotlib.ticker import LogLocator
 
 from ringward.bench.load.latency import percentiles_ms
-from ringward.bench.report.figures import FIGURES, figures_of, load_text, size_text, system_text
+from ringward.bench.report.figures import FIGURES, figures_of, is_overloaded, load_text, size_text, system_text
 from ringward.bench.results import BenchRun, LoadTest, ResultRow
 
 _PERCENTILES = (25, 50, 75, 90, 95, 97.5, 99, 99.5, 99.75, 99.9, 99.95, 99.975, 99.99)
@@ -38,7 +38,7 @@ def draw_overview(run: BenchRun) -> str:
     """Return an SVG element with a bar for each workload, system and main figure; empty if nothing was measured.
 
     The overview of an overload benchmark shows answers and latency against the offered load instead, and that of
-    ``--jobs`` the latency beside each job. That of a load test shows latency against load.
+    ``--jobs`` the latency beside each job. That of ``--curve`` or of a load test shows latency against load.
     """
     if tests := [test for test in run.load_tests if test.trials]:
         drawing = Drawing(figsize=(10, 4 * len(tests)), layout="constrained")
@@ -46,6 +46,8 @@ def draw_overview(run: BenchRun) -> str:
             _plot_trials(axes, test)
         return _svg(drawing)
     rows = [row for row in run.rows if figures_of(row)]
+    if curve := [row for row in rows if row.workload == "curve"]:
+        return _svg(_curves(curve, run.machine))
     if overloads := [row for row in rows if row.workload == "overload"]:
         return _svg(_overload(overloads, run.machine))
     if any(name.endswith(f": {figure}") for name in run.measures for figure in _BESIDE_JOBS):
@@ -131,6 +133,41 @@ def _overload(rows: Sequence[ResultRow], machine: str) -> Drawing:
     )
     drawing.supxlabel(machine, fontsize=7, color="#555555", parse_math=False)
     return drawing
+
+
+def _curves(rows: Sequence[ResultRow], machine: str) -> Drawing:
+    """Draw each system's latency against the rate, with a band from its best sample to its worst."""
+    drawing = Drawing(figsize=(10, 4.6), layout="constrained")
+    systems = dict.fromkeys(map(system_text, rows))
+    rates = sorted({row.rate_per_s or 0 for row in rows})
+    titles = {"p50_ms": "median latency of a check, ms", "p99_ms": "p99 latency, ms"}
+    for axes, (name, title) in zip(drawing.subplots(1, 2, sharey=True), titles.items(), strict=True):
+        for system, colour, marker in zip(systems, cycle(_COLOURS), cycle(_MARKERS)):
+            own = [row for row in rows if system_text(row) == system and name in figures_of(row)]
+            _plot_curve(axes, own, name, colour=colour, marker=marker)
+        axes.set(xscale="log", yscale="log", xlabel="requests a second")
+        axes.set_xticks(rates, map(size_text, rates))
+        axes.yaxis.set_major_locator(LogLocator(subs=(1, 3)))
+        axes.yaxis.set_major_formatter(lambda value, _: size_text(value))
+        axes.minorticks_off()
+        axes.tick_params(labelsize=8, labelleft=True)
+        axes.set_title(title, fontsize=10, loc="left")
+        axes.grid(linewidth=0.3)
+    drawing.legend(*drawing.axes[0].get_legend_handles_labels(), loc="outside upper center", ncols=4, frameon=False)
+    caption = f"Logarithmic scales. A band spans the samples, and a hollow point is overloaded.\n{machine}"
+    drawing.supxlabel(caption, fontsize=8, color="#555555", parse_math=False)
+    return drawing
+
+
+def _plot_curve(axes: Axes, rows: Sequence[ResultRow], name: str, *, colour: str, marker: str) -> None:
+    if not rows:
+        return
+    rates = [row.rate_per_s or 0 for row in rows]
+    samples = [figures_of(row)[name] for row in rows]
+    axes.plot(rates, list(map(median, samples)), color=colour, marker=marker, label=system_text(rows[0]))
+    axes.fill_between(rates, list(map(min, samples)), list(map(max, samples)), color=colour, alpha=0.12, linewidth=0)
+    if is_overloaded(rows[-1]):
+        axes.plot(rates[-1], median(samples[-1]), color=colour, marker=marker, markerfacecolor="white")
 
 
 def _plot_trials(axes: Axes, test: LoadTest) -> None:

@@ -3,6 +3,7 @@
 ``ringward`` is one node over the embedded store, and ``ringward-postgres`` one over PostgreSQL. The suffix ``-away``
 adds network latency before the database, and ``-baseline`` runs another build of the program. In a ``-costly`` cluster,
 nodes forward only costly checks. ``ringward-no-ring`` is several nodes over one database that form no cluster.
+``-lease`` turns the read lease on, and ``-grpcio`` serves gRPC without the native transport.
 ``spicedb-stale`` is a second SpiceDB with its default consistency, measured only if it is named.
 """
 
@@ -22,6 +23,8 @@ RINGWARD = (
     "ringward",
     "ringward-postgres",
     "ringward-postgres-away",
+    "ringward-postgres-lease",
+    "ringward-postgres-grpcio",
     "ringward-cluster",
     "ringward-cluster-away",
     "ringward-cluster-costly",
@@ -30,7 +33,7 @@ RINGWARD = (
 PEERS = ("permify", "spicedb", "openfga")
 
 _STALE_SPICEDB = "spicedb-stale"
-_SINGLE_NODES = RINGWARD[:3]
+_SINGLE_NODES = RINGWARD[:5]
 _ADDRESS = re.compile(r"[^/\s]+:[0-9]+")
 _RINGS: dict[str, Literal["all", "costly", "none"]] = {"ringward-no-ring": "none", "ringward-cluster-costly": "costly"}
 
@@ -62,14 +65,19 @@ def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
         raise ValueError(f"there is no system {name!r}; there are {', '.join((*RINGWARD, *PEERS, _STALE_SPICEDB))}")
     if is_baseline and options.baseline is None:
         raise ValueError(f"{name} needs the program of another build: --baseline")
-    # With --writes the runner puts the delay proxy before the shared server, so an -away system would be delayed twice.
-    if options.writes and kind.endswith("-away"):
-        raise ValueError(f"with --writes, --database-delay applies to every system; use {name.replace('-away', '')}")
+    # The runner then puts the delay proxy before the shared server, so an -away system would be delayed twice.
+    if options.delays_all_systems and kind.endswith("-away"):
+        flag = "--curve" if options.curve else "--writes"
+        raise ValueError(f"with {flag}, --database-delay applies to every system; use {name.replace('-away', '')}")
+    if options.transport and kind.endswith("-grpcio"):
+        raise ValueError(f"{name} excludes --transport")
     transport = (f"--grpc-transport={options.transport}",) if options.transport else ()
     return [
         RingwardSystem(
             has_postgres=kind != "ringward",
             cluster_size=nodes,
+            has_lease=kind.endswith("-lease"),
+            uses_grpcio=kind.endswith("-grpcio"),
             ring=_RINGS.get(kind, "all"),
             database_delay_ms=options.database_delay if kind.endswith("-away") else 0.0,
             baseline=options.baseline.absolute() if options.baseline and is_baseline else None,

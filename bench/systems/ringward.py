@@ -36,6 +36,7 @@ from ringward.version import installed_version
 
 _CLUSTER_KEY = "the key of a benchmark"
 _CLUSTER_START_S = 60.0
+_LEASE = "50ms"
 _MAX_AGE = "--server-max-connection-age"
 _INDEX_SIZE = "--service-permission-index-max-size"
 _CACHED_ANSWERS = "--service-permission-cache-number-of-counters"
@@ -61,6 +62,8 @@ class RingwardSystem:
     baseline: Path | None = None
     options: tuple[str, ...] = ()
     ring: Literal["all", "costly", "none"] = "all"
+    has_lease: bool = False
+    uses_grpcio: bool = False
 
     @property
     def name(self) -> str:
@@ -69,7 +72,9 @@ class RingwardSystem:
         kind = _RINGS[self.ring] if self.cluster_size else store
         away = "-away" if self.database_delay_ms else ""
         baseline = "-baseline" if self.baseline else ""
-        return f"ringward{kind}{away}{baseline}"
+        lease = "-lease" if self.has_lease else ""
+        grpcio = "-grpcio" if self.uses_grpcio else ""
+        return f"ringward{kind}{lease}{grpcio}{away}{baseline}"
 
     @property
     def parameters(self) -> Mapping[str, Parameter]:
@@ -124,6 +129,7 @@ class RingwardSystem:
                     *self._peer_options(peers, number),
                     *((_AMPLE_INDEX,) if "index" in features else ()),
                     *no_max_age,
+                    *(("--grpc-transport=grpcio",) if self.uses_grpcio else ()),
                     *self.options,
                     *(() if index_bytes is None else (f"{_INDEX_SIZE}={math.ceil(index_bytes / 1024)}KiB",)),
                     *(() if cached_answers is None else (f"{_CACHED_ANSWERS}={cached_answers}",)),
@@ -146,6 +152,9 @@ class RingwardSystem:
             if not self.cluster_size:
                 measures["start to ready, s"] = time.monotonic() - began_s
                 measures["memory when idle, MB"] = resident_bytes(process_tree(processes["server"])) / 1e6
+            if self.has_lease:
+                command = (self._program, "lease", "set", _LEASE, f"--address={grpc[0]}")
+                await run_program(command, log=folder / "lease.log")
             yield RunningSystem(
                 version,
                 self._note(),
@@ -208,8 +217,9 @@ class RingwardSystem:
         nodes = f"{self.cluster_size} nodes over one " if self.cluster_size else ""
         store = f"{nodes}PostgreSQL, 20 connections a node" if self.has_postgres else "embedded store, durable"
         delay = f"database {self.database_delay_ms:g} ms away" if self.database_delay_ms else ""
+        lease = f"a read lease of {_LEASE}" if self.has_lease else ""
         program = f"the program {self.baseline}" if self.baseline else ""
-        return "; ".join(filter(None, ("every answer fully consistent", store, delay, program, *self.options)))
+        return "; ".join(filter(None, ("every answer fully consistent", store, delay, lease, program, *self.options)))
 
 
 async def _wait_for_cluster(metrics: list[str]) -> None:

@@ -57,7 +57,7 @@ async def shared_server(options: BenchOptions, folder: Path) -> AsyncIterator[Sh
     """
     async with AsyncExitStack() as stack:
         shared = SharedServer(options, stack)
-        if options.writes and options.database_delay:
+        if options.delays_all_systems and options.database_delay:
             distant = distant_database(folder, options.database_delay, options.postgres_settings)
             shared.server, shared.overhead = await stack.enter_async_context(distant)
         yield shared

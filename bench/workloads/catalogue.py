@@ -80,17 +80,21 @@ def all_workloads(options: BenchOptions) -> Iterator[Workload]:
     """Yield all workloads of the chosen benchmark, in the sizes of the options."""
     if options.scale_out:
         yield from _scale_out_workloads(min(options.tuples), _SATURATING_CALLERS if options.cpu_limit else 16)
-        return
-    if options.overload:
+    elif options.overload:
         yield from _overload_workloads(min(options.tuples))
-        return
-    if options.writes:
+    elif options.curve:
+        data = DriveData(min(options.tuples))
+        yield Workload("curve", {"tuples": data.size}, data, DriveChecks(data, cached=0.8, writes=0.01))
+    elif options.writes:
         yield from _write_workloads(min(options.tuples))
-        return
-    if options.company:
+    elif options.company:
         yield from _company_workloads()
         yield from _paging_workloads()
-        return
+    else:
+        yield from _default_workloads(options)
+
+
+def _default_workloads(options: BenchOptions) -> Iterator[Workload]:
     # The order matters: the runner loads a dataset once for consecutive workloads. So those that write to a dataset
     # come after the others on it.
     for size in options.tuples:

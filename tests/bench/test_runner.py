@@ -97,6 +97,26 @@ async def test_a_search_adds_the_highest_rate_to_the_samples_of_a_closed_loop(tm
     assert figures["within_p99_per_s"] == pytest.approx(figures["per_s"] * 15 / 16)
 
 
+async def test_a_curve_ends_at_the_first_overload_and_repeats_no_check(tmp_path, monkeypatch):
+    monkeypatch.setattr("ringward.bench.runner.CURVE_RATES", (50, 100, 200))
+    monkeypatch.setattr("ringward.bench.report.figures.MAX_MEDIAN_MS", NEVER_S * 1e3)
+    strong, weak = StubSystem("strong"), StubSystem("weak")
+    add_sample = Runner._add_sample
+
+    def fail_after_the_first_rate(runner, row, sample):
+        add_sample(runner, row, sample)
+        weak.server.is_broken |= row.system == "weak"
+
+    monkeypatch.setattr(Runner, "_add_sample", fail_after_the_first_rate)
+    options = BenchOptions(curve=True, database_delay=0, runs=1, duration=0.1, warm_up=0.0, generators=1)
+    session = Session(tmp_path, strong, weak, options=options)
+    await session.run(stub_workload())
+    assert session.problems == []
+    measured = [(row.system, row.rate_per_s) for row in session.results.rows]
+    assert measured == [("strong", 50), ("weak", 50), ("strong", 100), ("weak", 100), ("strong", 200)]
+    assert len(set(strong.server.seen)) == len(strong.server.seen)
+
+
 async def test_results_have_rows_samples_systems_and_measures(tmp_path: Path) -> None:
     session = Session(tmp_path, StubSystem("a", parameters={"nodes": 2}))
     assert not session.results.complete

@@ -27,6 +27,12 @@ def test_systems_under_the_same_load_share_a_plot() -> None:
     assert "ringward" not in other
 
 
+def test_a_curve_shows_each_system_and_rate():
+    points = (("ringward", 25.0), ("openfga", 25.0), ("ringward", 1_600.0))
+    rows = [row("curve", system, loop="open", rate_per_s=rate) for system, rate in points]
+    assert {"ringward", "openfga", "25", "1 600", "p99 latency, ms"} <= set(texts(draw_overview(bench_run(*rows))))
+
+
 def test_closed_loops_have_no_latency_plot() -> None:
     assert list(draw_plots([row()])) == []
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import sys
@@ -18,6 +19,7 @@ from ringward.bench.node_metrics import read_check_counts, read_metric
 from ringward.bench.operations import BenchEndpoint, Check, Dataset, RequestStyle, Write
 from ringward.bench.options import BenchOptions
 from ringward.bench.systems.answers import compare_answers, styled_endpoint
+from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.openfga import openfga
 from ringward.bench.systems.permify import permify
 from ringward.bench.systems.ringward import RingwardSystem
@@ -31,6 +33,7 @@ from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from tests.bench.systems.answering import ANN, agrees, answers_all, takes_writes
 from tests.bench.systems.small_dataset import SmallDataset
+from tests.support.patience import PATIENCE_S
 
 OPENFGA = os.environ.get("OPENFGA") or shutil.which("openfga")
 TINY = BenchOptions(tuples=(400,), depths=(3, 30), members=(10,), widths=(10,))
@@ -198,3 +201,19 @@ async def test_a_deletion_follows_the_stored_token_and_a_budget_of_zero_leaves_n
         await agrees(endpoint, [check], [False])
         await agrees(endpoint.with_style(RequestStyle(snapshot="entity")), [check], [True])
         assert await read_metric(running.metrics[0], "ringward_index_tenants") == 0
+
+
+async def test_the_system_with_a_lease_answers_checks_under_it(tmp_path, start_postgres):
+    (system,) = choose_systems(BenchOptions(systems=["ringward-postgres-lease"]))
+    async with system.start(tmp_path, start_postgres) as running, asyncio.timeout(PATIENCE_S):
+        while not await read_metric(running.metrics[0], "ringward_read_lease_calls_total"):
+            await answers_all(running.load)
+    assert system.name == "ringward-postgres-lease"
+
+
+async def test_the_system_on_grpcio_starts_its_node_with_that_transport(tmp_path, start_postgres):
+    (system,) = choose_systems(BenchOptions(systems=["ringward-postgres-grpcio"]))
+    async with system.start(tmp_path, start_postgres) as running:
+        await answers_all(running.load)
+        command = await asyncio.to_thread(Path(f"/proc/{running.processes['server']}/cmdline").read_bytes)
+    assert b"--grpc-transport=grpcio" in command

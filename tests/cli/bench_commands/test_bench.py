@@ -173,6 +173,19 @@ def test_overload_rejects_options_that_cannot_apply(option: str) -> None:
     assert invoke("--list", "--overload", option).exit_code == 2
 
 
+def test_a_curve_compares_a_node_with_and_without_the_lease():
+    _, line = invoke("--list", "--curve").output.splitlines()
+    assert "25 to 25600 a second" in line
+    assert line.endswith("ringward-postgres, ringward-postgres-lease")
+
+
+@pytest.mark.parametrize("options", ["--lease", "--rate=5", "--check", "--tuples=100 --tuples=200"])
+def test_a_curve_refuses_options_that_it_would_ignore(options):
+    result = invoke("--list", "--curve", *options.split())
+    assert result.exit_code == 2
+    assert options.partition("=")[0] in result.stderr
+
+
 def test_without_cgroups_a_run_warns_and_has_no_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         "ringward.cli.bench_commands.bench_run.try_cpu_limit", Mock(side_effect=CpuLimitUnavailable("read-only"))

@@ -27,6 +27,7 @@ Examples:
   ringward bench -s ringward-postgres-away -w sessions --baseline ../before/.venv/bin/ringward
   ringward bench -s ringward-postgres -w '* schema=*'     all request shapes, on three schemas
   ringward bench -w never-seen --p99 30                   the most new checks a second with a p99 under 30 ms
+  ringward bench --curve --permify ~/go/bin/permify       latency against load, with a distant database
   ringward bench --scale-out                              three and six nodes, with and without a ring
   ringward bench --overload --check                       up to three times the capacity, with deadlines
   ringward bench --company --check                        folders shared with 20 000 people, and lists in pages
@@ -67,6 +68,11 @@ _NOT_WITH_SMALL_TENANTS = (
 _NOT_WITH_TENANTS = (*_NOT_WITH_SMALL_TENANTS, "workloads", "tuples", "nodes")
 _NOT_WITH_LEASE = (*_NOT_WITH_SMALL_TENANTS, "baseline", "database_delay")
 _WRITES_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "generators": 1}
+_CURVE_DEFAULTS = {"systems": ("ringward-postgres", "ringward-postgres-lease"), "duration": 8.0, "generators": 1}
+_NOT_WITH_CURVE = (
+    *("large", "jobs", "writes", "company", "overload", "scale_out", "lease", "tenants"),
+    *("rate", "p99", "callers", "min_requests", "depths", "members", "widths", "check", "targets"),
+)
 _OWN_SETTINGS = ("port", "listen_addresses", "synchronous_standby_names")
 
 
@@ -127,6 +133,11 @@ def bench() -> None:
 @click.option(
     "--nodes", type=click.IntRange(1, 16), multiple=True, metavar="N", help="Sizes of ringward-cluster; default 1 2 3."
 )
+@click.option(
+    "--curve",
+    is_flag=True,
+    help="Plot latency against load, doubling the rate until each system is overloaded; by default 3 runs of 8 s.",
+)
 @click.option("--scale-out", is_flag=True, help="Compare one node with 3 and 6, with and without a ring.")
 @click.option(
     "--overload", is_flag=True, help="Offer multiples of the capacity to one node and 3; by default one run of 12 s."
@@ -183,8 +194,8 @@ def bench() -> None:
     default=1.0,
     show_default=True,
     metavar="MS",
-    help="Delay of each round trip to the database of systems named …-away, or of all with --writes. "
-    "With --writes, 0 means a local database without a standby.",
+    help="Delay of each round trip to the database of systems named …-away, or of all with --writes or --curve. "
+    "With these, 0 means a local database without a standby.",
 )
 @click.option(
     "--postgres-setting",
@@ -266,7 +277,11 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     """
     _refuse_conflicts(given)
     _refuse_bad_p99(given)
-    if given["lease"]:
+    if given["curve"]:
+        _refuse_unused("--curve", _NOT_WITH_CURVE)
+        if len(given["tuples"]) > 1:
+            raise click.UsageError("--curve takes only one --tuples")
+    elif given["lease"]:
         _refuse_unused("--lease", _NOT_WITH_LEASE)
     elif given["tenants"]:
         _refuse_unused("--tenants", _NOT_WITH_TENANTS)
@@ -279,6 +294,7 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     benchmarks: dict[str, Mapping[str, Any]] = {
         "scale_out": scale_out.DEFAULTS,
         "overload": overload.DEFAULTS,
+        "curve": _CURVE_DEFAULTS,
         "company": _COMPANY_DEFAULTS,
         "writes": _WRITES_DEFAULTS,
         "large": _LARGE_DEFAULTS,
@@ -367,8 +383,10 @@ def _refuse_conflicts(given: Mapping[str, Any]) -> None:
         raise click.UsageError("--keep needs --large")
     if given["postgres_settings"] and (given["large"] or given["jobs"]):
         raise click.UsageError("--postgres-setting excludes --large and --jobs, which set up their own servers")
-    if given["database_delay"] == 0 and not given["writes"]:
-        raise click.UsageError("--database-delay 0 needs --writes; for a local database, name a system without -away")
+    if given["database_delay"] == 0 and not (given["writes"] or given["curve"]):
+        raise click.UsageError(
+            "--database-delay 0 needs --writes or --curve; for a local database, name a system without -away"
+        )
     # "not >=" rather than "<", so that nan is refused too.
     if given["cpu_limit"] and not given["cpu_limit"] >= _MIN_CPU_LIMIT:
         raise click.UsageError(f"--cpu-limit must be 0 or at least {_MIN_CPU_LIMIT}, got {given['cpu_limit']}")

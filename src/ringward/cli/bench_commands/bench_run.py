@@ -20,7 +20,7 @@ from ringward.bench.cache_memory import MEASURE, bytes_per_answer
 from ringward.bench.cpu_limit import CpuLimitUnavailable, try_cpu_limit
 from ringward.bench.key_cost import KEY_COST, scoped_key_cost_us
 from ringward.bench.machine import machine, machine_state
-from ringward.bench.options import BenchOptions
+from ringward.bench.options import CURVE_RATES, BenchOptions
 from ringward.bench.report.figures import FIGURES, medians_of
 from ringward.bench.report.imports import growth_table
 from ringward.bench.report.overload import overload_table
@@ -263,6 +263,8 @@ def _print_list(workloads: Sequence[Workload], systems: Sequence[BenchSystem], o
     names = ", ".join(" ".join((each.name, *(f"{k}={v}" for k, v in each.parameters.items()))) for each in systems)
 
     def load(workload: Workload) -> str:
+        if options.curve:
+            return f"{CURVE_RATES[0]} to {CURVE_RATES[-1]} a second, {options.arrivals}"
         if workload.offered:
             return f"{workload.offered:g} times the capacity, {options.arrivals}"
         return f"{schedule_of(workload, options)}{' of h2load' if workload.uses_h2load else ''}"
