@@ -236,7 +236,9 @@ class Migrations:
         current = self._current(connection)
         times: dict[int, datetime] = {}
         if current:
-            times = {row.number: row.applied_at for row in connection.execute(text("TABLE ringward.migrations"))}
+            rows = connection.execute(text("TABLE ringward.migrations"))
+            # An earlier release that reverts steps leaves the rows of the later ones, which it doesn't know.
+            times = {row.number: row.applied_at for row in rows if row.number <= current}
         return [MigrationStep(number, file, times.get(number)) for number, file in self._files.items()]
 
     def _current(self, connection: Connection) -> int:

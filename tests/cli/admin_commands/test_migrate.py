@@ -21,6 +21,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.processes import free_port
 from tests.support.programs import RINGWARD, ROOT, finished, started
+from tests.support.releases import RELEASE_0_6, program_of
 
 NAMES = itertools.count(1)
 STEPS = (
@@ -85,11 +86,35 @@ def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
 
     down = run("migrate", "down", at)
     assert (down.exit_code, down.stdout) == (0, said("taken back", LAST))
-    assert "removed with the data of all tenants" in down.stderr
+    assert "No data is lost" in down.stderr
     assert run("migrate", "up", at, "--target", str(len(STEPS))).stdout == said("applied", LAST)
     reset = run("migrate", "reset", at, "--yes")
     assert (reset.exit_code, reset.stdout) == (0, said("taken back", *reversed(STEPS)))
     assert pending(at) == list(STEPS)
+
+
+@pytest.mark.slow
+def test_down_warns_only_of_what_its_steps_lose(uri: str) -> None:
+    at = f"--database-uri={uri}"
+    assert run("migrate", "up", at).exit_code == 0
+    assert "No data is lost." in run("migrate", "down", at, "--target=7").stderr
+    assert "snap tokens" in run("migrate", "down", at, "--target=4").stderr
+    assert run("migrate", "down", at, "--target=2").stderr.endswith(
+        "fail. The decision log's table is deleted. The history of all tenants is deleted.\n"
+    )
+    assert "deleted" not in run("migrate", "down", at).stderr
+    assert "All data of all tenants is deleted." in run("migrate", "down", at).stderr
+    assert pending(at) == list(STEPS)
+
+
+@pytest.mark.extended
+def test_steps_above_one_that_an_earlier_release_has_reverted_are_pending(uri: str, tmp_path: Path) -> None:
+    at = f"--database-uri={uri}"
+    assert run("migrate", "up", at).exit_code == 0
+    with started("migrate", "down", at, "--target=4", home=tmp_path, code=program_of(RELEASE_0_6)) as old:
+        assert old.wait(timeout=PATIENCE_S) == 0
+    assert pending(at) == list(STEPS[4:])
+    assert "The history of all tenants is deleted." in run("migrate", "down", at).stderr
 
 
 @pytest.mark.slow

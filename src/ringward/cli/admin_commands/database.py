@@ -95,6 +95,16 @@ def _names_no_engine(configuration: Configuration) -> bool:
 
 _T = TypeVar("_T")
 
+# What reverting each migration loses. All are listed, so that a new one is never called harmless by default.
+_LOSSES = {
+    1: "All data of all tenants is deleted.",
+    2: "Snap tokens lose their meaning if a repair has lowered the stored transaction ids.",
+    3: "The decision log's table is deleted.",
+    4: "The history of all tenants is deleted.",
+    7: "After another upgrade, earlier snap tokens can count as lost.",
+    **dict.fromkeys((5, 6, 8, 9, 10, 11, 12, 13), ""),
+}
+
 _MIGRATE_EPILOG = """\b
 Examples:
   ringward migrate up --database-uri postgres://ringward@db.example.com/ringward
@@ -127,13 +137,17 @@ def up(database: DatabaseSettings, target: int) -> None:
 @click.option("--target", type=click.IntRange(0), default=0, help="The last one to keep; 0 takes one step back.")
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
 def down(database: DatabaseSettings, target: int, yes: bool) -> None:
-    """Take back migrations, and with them the data in what they made.
+    """Revert migrations, after a warning that says which data is lost with them.
 
     Exit code: 0 on success, 1 on error.
     """
-    warning = f"Tables of {name_of(database)} are removed with the data of all tenants, and nodes that use them fail."
+    migrations = migrations_of(database)
+    applied = [step.number for step in _run(migrations.status) if step.applied_at]
+    reverted = [number for number in applied if number > target] if target else applied[-1:]
+    losses = " ".join(_LOSSES[number] for number in reverted if _LOSSES[number]) or "No data is lost."
+    warning = f"Migrations of {name_of(database)} are reverted, and nodes that need them fail. {losses}"
     confirm(warning, is_confirmed=yes)
-    _print_steps(_run(lambda: migrations_of(database).down(target)), "taken back")
+    _print_steps(_run(lambda: migrations.down(target)), "taken back")
 
 
 @migrate.command(short_help="Revert all migrations, with all data.")
