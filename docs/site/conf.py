@@ -25,8 +25,8 @@ project = "Ringward"
 release = tomllib.loads((_ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
 extensions = ["myst_parser", "sphinx_copybutton"]
 root_doc = "README"
-include_patterns = ["*.md", "docs/**.md", "deploy/README.md", "helm/ringward/README.md"]
-exclude_patterns = [".*", "build", "native", "src", "tests", "**/node_modules"]  # so that Sphinx does not scan them
+include_patterns = ["*.md", "docs/**.md", "deploy/README.md", "helm/ringward/README.md", "tests/README.md"]
+exclude_patterns = [".*", "build", "native", "src", "tests/*/*", "**/node_modules"]  # so that Sphinx does not scan them
 smartquotes = False  # they would turn --flag into a dash
 
 # The pages are plain CommonMark with tables and GitHub's anchors.

@@ -1,4 +1,4 @@
-"""Reads the commands and files of a page of the manual. CONTRIBUTING.md describes the markup."""
+"""Reads the commands and files of a page of the manual. tests/README.md describes the markup."""
 
 from __future__ import annotations
 
