@@ -25,7 +25,14 @@ project = "Ringward"
 release = tomllib.loads((_ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
 extensions = ["myst_parser", "sphinx_copybutton"]
 root_doc = "README"
-include_patterns = ["*.md", "docs/**.md", "deploy/README.md", "helm/ringward/README.md", "tests/README.md"]
+include_patterns = [
+    "*.md",
+    "docs/**.md",
+    "deploy/README.md",
+    "helm/ringward/README.md",
+    "sdk/python/**/legacy/README.md",
+    "tests/README.md",
+]
 exclude_patterns = [".*", "build", "native", "src", "tests/*/*", "**/node_modules"]  # so that Sphinx does not scan them
 smartquotes = False  # they would turn --flag into a dash
 

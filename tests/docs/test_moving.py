@@ -32,8 +32,7 @@ def database_of_permify(databases):
 
 def commands_of_page(places):
     """The arguments of each command of the move, with the hosts of the page replaced."""
-    move = re.sub(r"### Seed files.*?(?=\n## )", "", PAGE, flags=re.DOTALL)  # test_permify_bodies.py imports those
-    for line in re.findall(r"^ *ringward (.+)$", move, re.MULTILINE):
+    for line in re.findall(r"^ *ringward (.+)$", PAGE, re.MULTILINE):
         yield [places[word] if ":" in word else word for word in shlex.split(line)]
 
 
