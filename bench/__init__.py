@@ -2,7 +2,7 @@
 
 Systems get the same data, and must agree on some answers before they are measured. They then take turns, so that
 noise on the machine affects all of them alike. Start at runner.py. The manual explains the method in
-``docs/reference/benchmark.md``, and has the figures in ``docs/performance.md``.
+``bench/README.md``, and has the figures in ``docs/performance.md``.
 
 A *system* is a server or cluster under test: Ringward, its *baseline* (another build of Ringward), or a *peer* (another
 product). A *workload* is a dataset with operations on it. A *sample* is one measurement of one workload on one system,

@@ -1,7 +1,7 @@
 """Measures how memory and CPU time grow with the size of one tenant, for ``--large``.
 
 The benchmark has parts, such as ``load`` and ``merge``, which ``-w`` selects. Each part starts nodes with
-a certain memory budget for their index. ``docs/reference/benchmark.md`` lists the parts and their budgets.
+a certain memory budget for their index. ``bench/README.md`` lists the parts and their budgets.
 """
 
 from __future__ import annotations
