@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ringward.bench.load.load import Arrivals
 
-CURVE_RATES = (25, 50, 100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600)
+CURVE_RATES = tuple(10 * 2**step for step in range(12))
 """The requests a second that ``--curve`` sends."""
 
 

@@ -19,6 +19,8 @@ MAX_MEDIAN_MS = 200
 
 NO_BREAK = "\N{NO-BREAK SPACE}"
 
+_OVERLOAD_FAILURES = 0.05  # far above MAX_FAILURES: at a low rate, one stray error must not end a system's curve
+
 
 @dataclass(frozen=True, slots=True)
 class Figure:
@@ -106,7 +108,7 @@ def failure_ratio(row: ResultRow) -> float:
 
 def is_overloaded(row: ResultRow) -> bool:
     """Return whether the system could not keep up with the row's rate."""
-    return failure_ratio(row) > MAX_FAILURES or medians_of(row)["p50_ms"] > MAX_MEDIAN_MS
+    return failure_ratio(row) > _OVERLOAD_FAILURES or medians_of(row)["p50_ms"] > MAX_MEDIAN_MS
 
 
 def lateness_ms(row: ResultRow) -> float:

@@ -11,6 +11,7 @@ from ringward.bench.report.figures import (
     FIGURES,
     failure_ratio,
     figures_of,
+    is_overloaded,
     lateness_ms,
     load_text,
     medians_of,
@@ -138,3 +139,12 @@ def test_sizes_are_formatted_readably(value: str | float, text: str) -> None:
 def test_figures_are_written_with_their_digits() -> None:
     assert FIGURES["p99_ms"].text(12_345.678).replace("\xa0", " ") == "12 345.68"
     assert FIGURES["cpu_us"].text(103.5) == "104"
+
+
+@pytest.mark.parametrize(
+    ("latency_ms", "completed", "failed", "expected"),
+    [(5, 100, 0, False), (5, 99, 1, False), (5, 90, 10, True), (5, 0, 100, True), (500, 100, 0, True)],
+)
+def test_overload_means_queueing_or_many_failures(latency_ms, completed, failed, expected):
+    measured = sample(latency_ms=latency_ms, completed=completed, errors={"INTERNAL": failed})
+    assert is_overloaded(row(samples=[measured])) is expected

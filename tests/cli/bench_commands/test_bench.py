@@ -175,7 +175,7 @@ def test_overload_rejects_options_that_cannot_apply(option: str) -> None:
 
 def test_a_curve_compares_a_node_with_and_without_the_lease():
     _, line = invoke("--list", "--curve").output.splitlines()
-    assert "25 to 25600 a second" in line
+    assert "10 to 20480 a second" in line
     assert line.endswith("ringward-postgres, ringward-postgres-lease")
 
 
