@@ -1,4 +1,7 @@
-"""Three nodes go from a release to the current code and back, one at a time and under load, and lose nothing."""
+"""Three nodes go from a release to the current code and back, one at a time and under load, and lose nothing.
+
+The steps are those of docs/reference/upgrades.md. In between, the read lease is turned on and off.
+"""
 
 import asyncio
 import json
@@ -26,6 +29,7 @@ BEFORE = "opq"
 UPGRADED = "abc"
 ROLLED_BACK = "xyz"
 CALLERS = ("first", "second", "third")  # each has one writer and three askers
+LEASE = "200ms"  # long enough for nodes on a busy machine to renew it in time
 LARGE_IMPORT = 10_000  # enough rows for the import to group them, and to write its batches side by side
 
 
@@ -48,7 +52,8 @@ class Rollout:
         assert await asyncio.to_thread(self._fleet[leaving].end) == 0
         self.running.remove(leaving)
         await load.goes_on(*CALLERS)
-        self._fleet[joining].start()
+        # The first start of a release waits for its fork server, which would stall the load in this loop.
+        await asyncio.to_thread(self._fleet[joining].start)
         await self._fleet[joining].serves(members=3)
         self.running.add(joining)
         await load.goes_on(*CALLERS, more=100)
@@ -58,13 +63,24 @@ class Rollout:
 
         await eventually(is_forwarding)
 
-    async def run(self, name, *words):
+    async def run(self, name, *words, exit_code=0):
         """Return the standard output and error of a command that calls a node."""
         code = RINGWARD if name in UPGRADED else program_of(self._release)
         with started(*words, "--address", self._fleet[name].client_address, home=self._home, code=code) as process:
             output, errors = await asyncio.to_thread(process.communicate, timeout=PATIENCE_S)
-        assert process.returncode == 0, errors
+        assert process.returncode == exit_code, errors
         return output, errors
+
+    async def turn_lease_on(self, name, load):
+        """Return once every node has answered checks under the lease without waiting for the database."""
+        await self.run(name, "lease", "set", LEASE)
+
+        async def all_use_it():
+            reports = [await self._fleet[each].report() for each in self.running]
+            return all(any(span.lease_calls > span.lease_waits for span in each.load.intervals) for each in reports)
+
+        await eventually(all_use_it)
+        await load.goes_on(*CALLERS, more=200)
 
     async def import_rows(self, name, rows):
         """Return the import's standard error, which has the command that undoes it."""
@@ -89,6 +105,15 @@ class Rollout:
             async with client_of(self._fleet[name].client_address) as client:
                 for row in rows[:: len(rows) // 20]:
                     assert await client.can(row.replace("#viewer@", "#view@")) == (sign == "+"), (name, row)
+
+
+def list_three_hosts(fleet):
+    """Give each node the peer address of the one that it replaces. A lease needs every listed node to answer."""
+    listed = [f"127.0.0.1:{fleet[name].peer_port}" for name in BEFORE]
+    for generation in (BEFORE, UPGRADED, ROLLED_BACK):
+        for name, first, address in zip(generation, BEFORE, listed, strict=True):
+            fleet[name].peer_port = fleet[first].peer_port
+            fleet[name].point_to(f"static://{','.join(listed)}", address)
 
 
 def viewers(prefix, count):
@@ -139,6 +164,17 @@ async def migration_of(uri):
         await connection.close()
 
 
+async def ensure_stored(rollout, expected):
+    """After the rollback, the history has exactly the expected changes, and each node reads their result."""
+    recorded = defaultdict(str)
+    for entry in await rollout.history("y"):
+        recorded[entry["item"]] += "+" if entry["operation"] == "HISTORY_OPERATION_WRITE" else "-"
+    assert recorded == expected
+    for name in ROLLED_BACK:
+        stored, _ = await rollout.run(name, "data", "read")
+        assert sorted(stored.split()) == sorted(row for row, signs in expected.items() if signs.endswith("+"))
+
+
 @pytest.mark.extended  # starts nine nodes
 @pytest.mark.parametrize(("release", "migration"), [(RELEASE_0_5, 8), (RELEASE_0_6, 9)], ids=["0.5.0", "0.6.0"])
 async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_path, release, migration):
@@ -148,7 +184,8 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
     options = (f"--database-uri={uri}", "--server-drain-delay=2s", "--service-watch-enabled")
     nodes = [ClusterNode(name, tmp_path, *options, program=program_of(release)) for name in BEFORE + ROLLED_BACK]
     nodes += [ClusterNode(name, tmp_path, *options) for name in UPGRADED]
-    with fleet_of(nodes) as fleet:
+    with fleet_of(nodes, is_wired=False) as fleet:
+        list_three_hosts(fleet)
         await fleet.begins_anew(BEFORE)
         assert await migration_of(uri) == migration
         rollout = Rollout(fleet, tmp_path, release)
@@ -175,13 +212,18 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
                 await rollout.expect("+", old_rows)
                 await rollout.import_rows("a", viewers("large", LARGE_IMPORT))
                 await rollout.replace("p", "b", load)
+                _, refusal = await rollout.run("a", "lease", "set", LEASE, exit_code=2)
+                assert "0.6.0 or earlier" in refusal
                 await rollout.replace("q", "c", load)
 
+                await rollout.turn_lease_on("a", load)
                 wrong_rows = viewers("wrong", 500)
                 hint = await rollout.import_rows("b", wrong_rows)
                 await rollout.undo("c", re.search(r"undo --request-id (\S+)", hint)[1])
                 await rollout.expect("-", wrong_rows)
 
+                # Going back needs no migration, but the database refuses the old nodes' writes under a lease.
+                await rollout.run("b", "lease", "set", "0")
                 for leaving, joining in zip(UPGRADED, ROLLED_BACK, strict=True):
                     await rollout.replace(leaving, joining, load)
                 await rollout.import_rows("x", wrong_rows[:100])
@@ -190,13 +232,6 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
             expected = rollout.changes | changes_of(load)
             await wait_until(lambda: sum(map(len, watched.values())) >= sum(map(len, expected.values())))
         assert watched == expected
-
-        recorded = defaultdict(str)
-        for entry in await rollout.history("y"):
-            recorded[entry["item"]] += "+" if entry["operation"] == "HISTORY_OPERATION_WRITE" else "-"
-        assert recorded == expected
-        for name in ROLLED_BACK:
-            stored, _ = await rollout.run(name, "data", "read")
-            assert sorted(stored.split()) == sorted(row for row, signs in expected.items() if signs.endswith("+"))
+        await ensure_stored(rollout, expected)
         assert not fleet.troubles()
     databases.remove(database)
