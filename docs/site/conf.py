@@ -28,7 +28,8 @@ root_doc = "README"
 include_patterns = [
     "*.md",
     "docs/**.md",
-    "bench/README.md", "deploy/README.md",
+    "bench/README.md",
+    "deploy/README.md",
     "helm/ringward/README.md",
     "sdk/python/**/legacy/README.md",
     "tests/README.md",
