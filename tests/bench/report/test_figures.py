@@ -146,5 +146,5 @@ def test_figures_are_written_with_their_digits() -> None:
     [(5, 100, 0, False), (5, 99, 1, False), (5, 90, 10, True), (5, 0, 100, True), (500, 100, 0, True)],
 )
 def test_overload_means_queueing_or_many_failures(latency_ms, completed, failed, expected):
-    measured = sample(latency_ms=latency_ms, completed=completed, errors={"INTERNAL": failed})
+    measured = sample(p50_ms=latency_ms, completed=completed, errors={"INTERNAL": failed})
     assert is_overloaded(row(samples=[measured])) is expected
