@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 _LIBRARIES = Path("/usr/lib")
+# libfaketime 0.9.10 shifts a deadline on the monotonic clock too, so that ``time.sleep`` fails with EINVAL.
+_WORKING_SLEEP = "import select, time\ntime.sleep = lambda seconds: select.select((), (), (), seconds)\n"
 
 
 class FaketimeMissing(Exception):
@@ -26,6 +28,7 @@ def set_clock() -> Iterator[SetClock]:
     folder = Path(tempfile.mkdtemp(prefix="ringward-clock-", dir="/tmp"))
     try:
         folder.chmod(0o755)
+        (folder / "sitecustomize.py").write_text(_WORKING_SLEEP, encoding="ascii")
         clock = SetClock(folder / "clock")
         clock.set(0)
         yield clock
@@ -49,6 +52,7 @@ class SetClock:
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             # With this workaround of libfaketime, Python threads that share the GIL are over 60 times slower.
             "FAKETIME_FORCE_MONOTONIC_FIX": "0",
+            "PYTHONPATH": str(self.file.parent),
         }
 
     def set(self, ahead_s: int) -> None:
