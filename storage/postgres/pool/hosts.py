@@ -85,8 +85,12 @@ class HostSearch:
     async def _open_at_any_address(self, host: DatabaseHost) -> PooledConnection:
         if not host.name or host.name.startswith("/"):
             return await self._open_at(host)
-        async with asyncio.timeout(self._timeout_s):
-            found = await asyncio.get_running_loop().getaddrinfo(host.name, host.port, type=socket.SOCK_STREAM)
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                found = await asyncio.get_running_loop().getaddrinfo(host.name, host.port, type=socket.SOCK_STREAM)
+        except socket.gaierror:
+            # The driver fails on the name too, but first reports an invalid option, which waiting would never fix.
+            return await self._open_at(host)
         addresses = dict.fromkeys(str(each[4][0]) for each in found)
         if len(addresses) == 1:
             return await self._open_at(host)
