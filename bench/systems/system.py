@@ -357,7 +357,7 @@ async def _stop(process: asyncio.subprocess.Process) -> None:
     finally:
         with suppress(ProcessLookupError):
             process.kill()
-    await process.wait()
+        await process.wait()
 
 
 def _last_output(log: Path) -> str:
