@@ -52,7 +52,6 @@ class SetClock:
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             # With this workaround of libfaketime, Python threads that share the GIL are over 60 times slower.
             "FAKETIME_FORCE_MONOTONIC_FIX": "0",
-            "PYTHONPATH": str(self.file.parent),
         }
 
     def set(self, ahead_s: int) -> None:

@@ -50,6 +50,9 @@ def python(
     """
     assert options.keys() <= {"cwd", "text", "stdin", "stdout", "stderr"}, options
     variables = {**(os.environ if env is None else env), "PYTHONPATH": str(ROOT)}
+    if clock_file := variables.get("FAKETIME_TIMESTAMP_FILE"):
+        # The folder of a set clock has a sitecustomize.py: see faketime.py.
+        variables["PYTHONPATH"] += f"{os.pathsep}{Path(clock_file).parent}"
     needs_real_start = any(
         name.startswith(_READ_AT_START) and name != "PYTHONPATH" and value != os.environ.get(name)
         for name, value in variables.items()
