@@ -31,7 +31,6 @@ from ringward.bench.report.figures import is_overloaded, row_text
 from ringward.bench.report.overload import CAPACITY_S, overload_sample, overload_schedule
 from ringward.bench.report.scale_out import add_carried
 from ringward.bench.results import BenchRun, ResultRow, Sample, SystemRecord
-from ringward.bench.systems.answers import compare_answers, styled_endpoint
 from ringward.bench.systems.shared_server import shared_server
 from ringward.bench.systems.system import BenchSystem, NotStarted, RunningSystem, system_label
 from ringward.bench.tenant_index import (
@@ -41,6 +40,7 @@ from ringward.bench.tenant_index import (
     wait_until_loaded,
     warm_up_tenants,
 )
+from ringward.bench.workloads.answers import compare_answers, styled_endpoint
 from ringward.bench.workloads.workload import Workload
 from ringward.bench.write_loads import ImportLoad, NeighbourLoad
 from ringward.cluster.task_group import all_results

@@ -10,7 +10,6 @@ interfaces and runs programs. choice.py turns the options into a list of systems
     permify.py           Permify, and the encoding of its API, which Ringward's systems use too
     spicedb.py           SpiceDB, the translation of schemas for it, and its bulk import
     openfga.py           OpenFGA, and the translation of schemas for it; openfga_grpc.py has its gRPC messages
-    answers.py           the comparison of their answers
     connections.py       gRPC and HTTP clients for encoded requests
     shared_server.py     the PostgreSQL server of a run, local or distant
     distant_database.py  PostgreSQL with network latency and a standby; delay_proxy.py adds the latency

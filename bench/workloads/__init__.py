@@ -12,4 +12,6 @@ Start at workload.py, which defines a workload, then catalogue.py, which lists a
     extreme shapes  shapes.py: deep nesting, wide groups and fan-out; company.py: nested groups of 20 000 people;
                     long_lists.py: lookups with thousands of results
     a user's own    recorded.py holds the checks of ``ringward bench checks``
+
+answers.py compares the systems' answers to a workload before it is measured.
 """

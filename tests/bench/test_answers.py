@@ -18,7 +18,7 @@ from ringward.bench.operations import (
     Request,
     RequestFailed,
 )
-from ringward.bench.systems.answers import compare_answers
+from ringward.bench.workloads.answers import compare_answers
 from ringward.bench.workloads.workload import Workload
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, SubjectRef

@@ -18,12 +18,12 @@ import pytest
 from ringward.bench.node_metrics import read_check_counts, read_metric
 from ringward.bench.operations import BenchEndpoint, Check, Dataset, RequestStyle, Write
 from ringward.bench.options import BenchOptions
-from ringward.bench.systems.answers import compare_answers, styled_endpoint
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.openfga import openfga
 from ringward.bench.systems.permify import permify
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import BenchSystem, NotStarted
+from ringward.bench.workloads.answers import compare_answers, styled_endpoint
 from ringward.bench.workloads.catalogue import all_workloads, choose_workloads
 from ringward.bench.workloads.company import ChangedCompanyData
 from ringward.bench.workloads.long_lists import LongListData, LongLookups, root_changes
