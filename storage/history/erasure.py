@@ -25,12 +25,9 @@ from ringward.model.history import Author, ItemKind
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.storage.history.entries import HIDE, IS_HIDDEN, KIND
-from ringward.storage.history.retention import IS_REMOVABLE
+from ringward.storage.history.retention import IS_MARK, IS_REMOVABLE
 from ringward.storage.history.scans import Sql, SqlRunner, windows
 from ringward.storage.tables import TUPLES
-
-IS_MARK = "(subject_type = '(erasure)' AND subject_id = '')"  # no type has parentheses
-"""SQL for the entries that are marks of unfinished erasures."""
 
 MARKS = f"SELECT DISTINCT entity_type, entity_id FROM ringward.history WHERE tenant = $1 AND {IS_MARK}"
 """SQL for the subjects of a tenant's unfinished erasures."""

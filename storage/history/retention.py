@@ -20,6 +20,9 @@ from ringward.storage.tables import TUPLES
 
 WATERMARK_TENANT = "(watermark)"  # no tenant's id has parentheses
 
+IS_MARK = "(subject_type = '(erasure)' AND subject_id = '')"  # no type has parentheses
+"""SQL for the entries that are marks of unfinished erasures."""
+
 # OFFSET keeps PostgreSQL from hashing the whole table for each window.
 _IS_STORED = f"""EXISTS (
     SELECT 1 FROM ringward.{{}} AS stored
@@ -32,6 +35,7 @@ _SAME_VALUE = """stored.entity_type = history.entity_type AND stored.entity_id =
 IS_REMOVABLE = f"""CASE
     WHEN kind = {ItemKind.RELATIONSHIP:d}
         THEN NOT {_IS_STORED.format("tuples", _SAME_TUPLE)} AND NOT {_IS_STORED.format("schedule", _SAME_TUPLE)}
+    WHEN {IS_MARK} THEN false
     WHEN is_deletion THEN kind <> {ItemKind.TENANT:d}
     WHEN kind = {ItemKind.ATTRIBUTE:d} THEN NOT {_IS_STORED.format("attributes", _SAME_VALUE)}
     ELSE kind <> {ItemKind.SCHEMA:d}
@@ -41,7 +45,8 @@ END"""
 Entries of a relationship or value that is still stored are kept, since they say who granted it. That includes the
 relationship's earlier deletions, which tell its earlier grants from the present one. The deletion of a tenant is kept
 because it must outlast the tenant's records in the decision log. The entry of a schema version is hidden instead
-of removed, since only it says when a restore has stored the version.
+of removed, since only it says when a restore has stored the version. The mark of an unfinished erasure is kept,
+since it is older than the deletions that it protects from an undo.
 """
 
 OLD_SCHEMA_ENTRIES = f"""tenant = $1 AND entity_type = '' AND entity_id = '' AND changed_at < $2

@@ -17,7 +17,7 @@ from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.storage.base import Bundle, SchemaRecord, StoredVersion, Tenant
 from ringward.storage.bundles import decode_bundle, encode_bundle
 from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions, time_of
-from ringward.storage.history.erasure import IS_MARK
+from ringward.storage.history.retention import IS_MARK
 from ringward.storage.history.scans import Sql
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.commits import LATEST_SCHEMA, SqliteCommitter

@@ -18,7 +18,7 @@ from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.storage.base import Bundle, SchemaRecord, StoredVersion, Tenant
 from ringward.storage.bundles import decode_bundle, encode_bundle
 from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions
-from ringward.storage.history.erasure import IS_MARK
+from ringward.storage.history.retention import IS_MARK
 from ringward.storage.postgres.pool.pools import Pools
 from ringward.storage.postgres.read.heads import HeadReader
 from ringward.storage.postgres.sequences import sequence_behind
