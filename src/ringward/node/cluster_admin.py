@@ -194,8 +194,8 @@ class NodeClusterAdmin:
         others = {**self._member_tracker.absent, **others} if with_others else {}
         places = await asyncio.to_thread(places_of, members, is_zonal=self._is_zonal)
         room = asyncio.Semaphore(_ASKED_AT_ONCE)
-        async with asyncio.TaskGroup() as group:
-            asked = [group.create_task(self._report_of(others[key], tenants, search, room)) for key in sorted(others)]
+        # A TaskGroup refers to this task, which leaves a reference cycle if the call is cancelled.
+        reports = await all_results(self._report_of(others[key], tenants, search, room) for key in sorted(others))
         mine = NodeReport(
             info=self._info(),
             is_zonal=self._is_zonal,
@@ -205,7 +205,7 @@ class NodeClusterAdmin:
             peers=self._peers.states,
             load=await self._load(tenants, search),
         )
-        return mine, [task.result() for task in asked]
+        return mine, reports
 
     async def _report_of(
         self, node: Absence, tenants: Sequence[str], search: str, room: asyncio.Semaphore
