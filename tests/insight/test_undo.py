@@ -195,6 +195,28 @@ async def test_an_interrupted_erasure_blocks_its_subject_until_the_tenant_is_del
 
 
 @pytest.mark.slow
+async def test_an_interrupted_erasure_blocks_its_subject_beyond_the_retention(stored_in, monkeypatch):
+    async def interrupt(_):
+        raise Unavailable("interrupted")
+
+    monkeypatch.setattr(erasure, "_settle", interrupt)
+    async with running(replace(stored_in, history_retention_s=0.001)) as short:
+        await short.client.write_schema(SCHEMA)
+        await refusal(short.client.call("Erasure.Erase", erasure_pb2.EraseSubjectRequest(**ERASE_ANN)))
+        await short.client.write("doc:1#viewer@user:ben")
+        await short.client.call("Changes.Delete", ALL_DOCS)
+
+        async def is_empty():
+            return not await history(short.client)
+
+        await eventually(is_empty)
+    async with running(replace(stored_in, history_retention_s=0)) as endless:
+        await endless.client.write("doc:1#viewer@user:ann")
+        await as_call(endless.client).call("Changes.Delete", ALL_DOCS)
+        assert outcomes(await undo(endless.client)) == {"doc:1#viewer@user:ann": "ERASED"}
+
+
+@pytest.mark.slow
 async def test_a_role_that_may_not_insert_entries_erases_and_keeps_a_retention(databases, database):
     name = database.rpartition("/")[2].partition("?")[0]
     databases.server.execute(
