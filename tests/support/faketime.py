@@ -47,6 +47,7 @@ class SetClock:
         """What a process is started with to live by the clock. Raises FaketimeMissing."""
         return {
             "LD_PRELOAD": str(_library()),
+            "PYTHONPATH": str(self.file.parent),  # for its sitecustomize.py
             "FAKETIME_TIMESTAMP_FILE": str(self.file),
             "FAKETIME_NO_CACHE": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",

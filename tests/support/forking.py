@@ -49,10 +49,8 @@ def python(
     source: the folder from which the code imports another release of Ringward, if it does.
     """
     assert options.keys() <= {"cwd", "text", "stdin", "stdout", "stderr"}, options
-    variables = {**(os.environ if env is None else env), "PYTHONPATH": str(ROOT)}
-    if clock_file := variables.get("FAKETIME_TIMESTAMP_FILE"):
-        # The folder of a set clock has a sitecustomize.py: see faketime.py.
-        variables["PYTHONPATH"] += f"{os.pathsep}{Path(clock_file).parent}"
+    variables = dict(os.environ if env is None else env)
+    variables["PYTHONPATH"] = os.pathsep.join(filter(None, (str(ROOT), variables.get("PYTHONPATH"))))
     needs_real_start = any(
         name.startswith(_READ_AT_START) and name != "PYTHONPATH" and value != os.environ.get(name)
         for name, value in variables.items()
