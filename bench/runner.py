@@ -65,7 +65,7 @@ class RunProgress(Protocol):
         """Set the number of rows that will be measured."""
 
     def advance(self) -> None:
-        """Count a measured row."""
+        """Count a row that was measured or skipped."""
 
     def describe(self, text: str) -> None:
         """Show what is running now."""
@@ -256,8 +256,10 @@ class Runner:
         for turn in range(self._options.runs):
             order = product(_rotated(endpoints, turn), _rotated(places, turn))
             for lane in order:
-                # The system cannot run this workload, has failed in an earlier turn, or is overloaded.
-                if lane not in generators:
+                if lane not in lanes:  # the system cannot run this workload
+                    continue
+                if lane not in generators:  # it has failed in an earlier turn, or is overloaded
+                    self._progress.advance()
                     continue
                 system = lane[0]
                 workload = lanes[lane]

@@ -115,6 +115,7 @@ async def test_a_curve_ends_at_the_first_overload_and_repeats_no_check(tmp_path,
     measured = [(row.system, row.rate_per_s) for row in session.results.rows]
     assert measured == [("strong", 50), ("weak", 50), ("strong", 100), ("weak", 100), ("strong", 200)]
     assert len(set(strong.server.seen)) == len(strong.server.seen)
+    assert session.progress.finished
 
 
 async def test_results_have_rows_samples_systems_and_measures(tmp_path: Path) -> None:

@@ -36,7 +36,7 @@ from ringward.bench.suites.many_tenants import ManyTenantsRunner
 from ringward.bench.suites.read_lease import LeaseRunner
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.running_cluster import RunningCluster
-from ringward.bench.systems.system import BenchSystem, NotStarted
+from ringward.bench.systems.system import BenchSystem, NotStarted, system_label
 from ringward.bench.workloads.catalogue import choose_workloads, cluster_workloads
 from ringward.bench.workloads.workload import Workload
 from ringward.cli.exit_codes import INTERRUPTED
@@ -260,7 +260,7 @@ def _print_list(workloads: Sequence[Workload], systems: Sequence[BenchSystem], o
     if large := _large_runner(options):
         say("\n".join(large.listed))
         return
-    names = ", ".join(" ".join((each.name, *(f"{k}={v}" for k, v in each.parameters.items()))) for each in systems)
+    names = ", ".join(map(system_label, systems))
 
     def load(workload: Workload) -> str:
         if options.curve:
