@@ -19,6 +19,9 @@ Schema = dict[str, Any]
 ATTRIBUTE_VALUE = "AttributeValue"
 """The name of the schema of every Any: the contract has them for attribute values alone."""
 
+ONEOF_PHRASE = "Cannot be set together with"
+"""In the description of a field, this precedes the other fields of its oneof."""
+
 _RULES: Any = validate_pb2.rules  # the stubs do not know what it extends
 _BASE_PACKAGE = "base.v1."
 _WELL_KNOWN: Mapping[str, Schema] = {
@@ -143,7 +146,7 @@ class _Message:
         comment = self._comments.get(field.full_name, "")
         group = field.containing_oneof.fields if field.containing_oneof else ()
         if others := [f"`{other.name}`" for other in group if other.name != field.name]:
-            comment += f" Cannot be set together with {', '.join(others)}."
+            comment += f" {ONEOF_PHRASE} {', '.join(others)}."
         return _described(schema, comment.strip())
 
     def _is_required(self, field: FieldDescriptor) -> bool:

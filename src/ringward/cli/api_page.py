@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ringward.api.auth.roles import REQUIREMENTS
-from ringward.proto.openapi.schemas import Schema
+from ringward.proto.openapi.schemas import ONEOF_PHRASE, Schema
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "api.md"
 DOCUMENT = PAGE.parents[2] / "proto" / "openapi.json"
@@ -22,7 +22,6 @@ DOCUMENT = PAGE.parents[2] / "proto" / "openapi.json"
 _JSON = "application/json"
 _EXAMPLE_WIDTH = 110
 _LIMITS = {"minimum": "at least {}", "maxItems": "up to {}"}
-_ONEOF_PHRASE = "Cannot be set together with"  # in the OpenAPI document, followed by the other fields of a oneof
 
 _INTRODUCTION = """\
 # API reference
@@ -235,7 +234,7 @@ class _Types:
             facts += [text.format(field[key]) for key, text in _LIMITS.items() if field.get(key)]
             # A linked type is described in its own section, and only there.
             description = field.get("description", inner.get("description", ""))
-            meaning, _, excluded = description.partition(_ONEOF_PHRASE)
+            meaning, _, excluded = description.partition(ONEOF_PHRASE)
             oneof = [prefix + other for other in schema["properties"] if other == name or f"`{other}`" in excluded]
             yield _FieldRow(prefix + name, ", ".join(facts), meaning, tuple(oneof))
             yield from self._fields(inner, f"{name}[]." if is_list else f"{name}.", is_sent=is_sent)
