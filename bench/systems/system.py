@@ -256,9 +256,15 @@ async def send_writes(connection: BenchConnection, requests: Iterator[Request], 
     The database is analysed after the first few writes, and again at the end. Peers prepare their statements while the
     tables are empty. Without the early statistics, PostgreSQL would keep the plans for empty tables, and each batch
     would take longer than the one before.
+
+    One write of each phase is held back and sent alone at its end. Permify answers as of its newest write, and may
+    miss those that ran beside that one.
     """
     for some in (islice(requests, _BATCHES_BEFORE_ANALYSIS), requests):
+        held_back = next(some, None)
         await send_all(connection, some)
+        if held_back is not None:
+            await connection.call(held_back)
         if database is not None:
             await database.analyse()
 

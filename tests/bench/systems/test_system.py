@@ -175,6 +175,20 @@ async def test_a_database_is_analysed_after_the_first_batches_and_at_the_end(mon
     assert len(set(stub.stored)) == len(stub.stored)
 
 
+@pytest.mark.parametrize("count", [1, 3, 4, 5, 10])
+async def test_the_last_write_begins_after_all_others_have_ended(count):
+    stub, stored_before = StubStore(), []
+    call = stub.call
+
+    async def note_and_call(request):
+        stored_before.append(len(stub.stored))
+        return await call(request)
+
+    stub.call = note_and_call
+    await store(stub, stub, users(count * BATCH), None)
+    assert (stored_before[-1], len(stub.stored)) == ((count - 1) * BATCH, count * BATCH)
+
+
 async def test_the_first_failure_ends_the_loading() -> None:
     stub = StubStore(refused=f"u{BATCH}")
     with pytest.raises(RequestFailed, match="UNAVAILABLE: full"):
