@@ -215,6 +215,8 @@ class Migrations:
         # Refuse now what a later transaction would refuse, so that nothing is changed.
         if target < _SCHEDULE_STEP <= goal:
             _ensure_no_times(connection)
+        if target < _LEASE_STEP <= goal:
+            _ensure_no_lease(connection)
         return removed
 
     def _downgrade_all(self, connection: Connection) -> Sequence[MigrationStep]:
