@@ -52,10 +52,14 @@ def repair_of(settings: DatabaseSettings, *, batch_size: int, retries: int) -> R
 
 
 @asynccontextmanager
-async def opened_lease(settings: DatabaseSettings) -> AsyncIterator[LeaseStore]:
-    """Yield the read lease of a PostgreSQL database, without migrating it."""
+async def opened_lease(settings: DatabaseSettings) -> AsyncIterator[LeaseStore | None]:
+    """Yield the read lease of a PostgreSQL database, without migrating it; None if its tables are too old for one."""
+    from ringward.storage.postgres.admin.readiness import predates_lease
     from ringward.storage.postgres.store import PostgresStorage
 
+    if await predates_lease(postgres_of(settings)):
+        yield None
+        return
     storage = await PostgresStorage.open(postgres_of(settings))
     try:
         assert storage.lease is not None, "only SQLite has no lease"

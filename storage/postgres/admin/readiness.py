@@ -7,7 +7,8 @@ sequences.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl
@@ -219,9 +220,27 @@ async def is_migrated(settings: PostgresSettings) -> bool:
 
     Raises as ``open_connection``.
     """
+    async with _fetching(settings) as fetch:
+        return await has_current_tables(fetch)
+
+
+async def predates_lease(settings: PostgresSettings) -> bool:
+    """Return whether the tables exist, but have no columns for a read lease.
+
+    The number of the migration doesn't tell: an earlier release that reverts its own steps leaves the lease behind.
+    Raises as ``open_connection``.
+    """
+    async with _fetching(settings) as fetch:
+        columns = await fetch("SELECT attname FROM pg_attribute WHERE attrelid = to_regclass('ringward.horizon')")
+    return bool(columns) and "wait_ms" not in {name for (name,) in columns}
+
+
+@asynccontextmanager
+async def _fetching(settings: PostgresSettings) -> AsyncIterator[Fetch]:
+    """Yield ``fetch`` of a new connection to the writer, and translate its errors."""
     connection = await open_connection(settings)
     try:
-        return await has_current_tables(connection.fetch)
+        yield connection.fetch
     except DRIVER_ERRORS as error:
         raise translated(error, place=place_of(settings.writer_uri), code=ErrorCode.DATASTORE) from error
     finally:

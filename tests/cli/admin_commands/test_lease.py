@@ -5,7 +5,8 @@ import json
 
 import pytest
 
-from ringward.node.maintenance import opened_lease
+from ringward.model.errors import StorageFailed
+from ringward.node.maintenance import migrations_of, opened_lease
 from ringward.node.settings import DatabaseEngine, DatabaseSettings
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.commands import _no_contexts, address, run
@@ -19,8 +20,12 @@ __all__ = ["_no_contexts", "address", "run"]
 UNUSED = "--database-uri=postgres://127.0.0.1:1/unused"
 
 
+def settings_of(database):
+    return DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(database))
+
+
 async def interrupt_lowering(database):
-    async with opened_lease(DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(database))) as store:
+    async with opened_lease(settings_of(database)) as store:
         await store.begin_change(20)
         await store.begin_change(10)
 
@@ -63,6 +68,38 @@ def test_an_unfinished_change_is_shown_and_removed_without_a_node(run, database,
         output, _ = process.communicate(timeout=PATIENCE_S)
     assert json.loads(output) == {"lease_ms": 0, "wait_ms": 0, "unfinished": False}
     assert run("lease", "show", "--database-uri", database).stdout == "The read lease is off.\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("target", [11, 9, 4])
+def test_a_refused_migration_reverts_nothing_so_that_its_remedy_works(run, database, target):
+    asyncio.run(interrupt_lowering(database))
+    migrations = migrations_of(settings_of(database))
+    with pytest.raises(StorageFailed, match="ringward lease set 0"):
+        asyncio.run(migrations.down(target))
+    assert run("lease", "set", "0", "--database-uri", database).stdout == "The read lease is off.\n"
+    assert asyncio.run(migrations.down(target))[-1].number == target + 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("words", [["show"], ["set", "0"]])
+def test_the_lease_is_off_in_tables_of_an_earlier_release_but_unknown_without_tables(run, database, words):
+    migrations = migrations_of(settings_of(database))
+    asyncio.run(migrations.down(9))
+    result = run("lease", *words, "--database-uri", database)
+    assert (result.exit_code, result.stdout) == (0, "The read lease is off.\n")
+    asyncio.run(migrations.reset())
+    assert run("lease", *words, "--database-uri", database).exit_code == 2
+
+
+@pytest.mark.slow
+def test_a_lease_that_outlived_the_record_of_its_migration_is_not_called_off(run, database, databases):
+    asyncio.run(interrupt_lowering(database))
+    name = database.rpartition("/")[2].partition("?")[0]
+    databases.server.execute("DELETE FROM ringward.migrations WHERE number > 9", name)
+    result = run("lease", "set", "0", "--database-uri", database)
+    assert result.exit_code == 2
+    assert "ringward migrate up" in result.stderr
 
 
 @pytest.mark.extended

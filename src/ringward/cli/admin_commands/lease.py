@@ -23,7 +23,7 @@ from ringward.node.maintenance import opened_lease
 from ringward.node.settings import DatabaseSettings
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.proto.ringward.v1 import lease_pb2 as pb
-from ringward.storage.lease import CLOCK_MARGIN, MAX_LEASE_MS, LeaseStore, ReadLease, change_lease
+from ringward.storage.lease import CLOCK_MARGIN, MAX_LEASE_MS, NO_LEASE, LeaseStore, ReadLease, change_lease
 from ringward.text.value_forms import parse_duration
 
 _EPILOG = """\b
@@ -146,7 +146,7 @@ def _refusing_earlier_release(node: NodeClient) -> Iterator[None]:
 def _in_database(database: DatabaseSettings, work: Callable[[LeaseStore], Awaitable[ReadLease]]) -> ReadLease:
     async def run() -> ReadLease:
         async with opened_lease(database) as store:
-            return await work(store)
+            return NO_LEASE if store is None else await work(store)
 
     try:
         # Outside a node, the store logs to standard output, which is for the result.
