@@ -213,10 +213,7 @@ class Migrations:
         goal = max((step - 1 for step in _SEPARATE_STEPS if target < step <= before), default=target)
         removed = self._downgrade_to(connection, before, goal)
         # Refuse now what a later transaction would refuse, so that nothing is changed.
-        if target < _SCHEDULE_STEP <= goal:
-            _ensure_no_times(connection)
-        if target < _LEASE_STEP <= goal:
-            _ensure_no_lease(connection)
+        _ensure_revertible(connection, before=goal, goal=target)
         return removed
 
     def _downgrade_all(self, connection: Connection) -> Sequence[MigrationStep]:
@@ -224,11 +221,7 @@ class Migrations:
 
     def _downgrade_to(self, connection: Connection, before: int, goal: int) -> Sequence[MigrationStep]:
         removed = [step for step in reversed(self._steps(connection)) if goal < step.number <= before]
-        # Reverting all steps deletes the relationships too, so none can lose its times.
-        if 0 < goal < _SCHEDULE_STEP <= before:
-            _ensure_no_times(connection)
-        if 0 < goal < _LEASE_STEP <= before:
-            _ensure_no_lease(connection)
+        _ensure_revertible(connection, before=before, goal=goal)
         if removed:
             with _exact_version(connection, before, goal):
                 command.downgrade(self._config(connection), readiness.revision_of(goal) if goal else "base")
@@ -281,6 +274,15 @@ def _exact_version(connection: Connection, before: int, after: int) -> Iterator[
     while after in readiness.COMPATIBLE_STEPS and after != required:
         after -= 1
         connection.execute(update, {"version": readiness.revision_of(after)})
+
+
+def _ensure_revertible(connection: Connection, *, before: int, goal: int) -> None:
+    """Raise StorageFailed if one of the steps above ``goal``, up to ``before``, is still in use."""
+    # Reverting all steps deletes the relationships too, so none can lose its times.
+    if 0 < goal < _SCHEDULE_STEP <= before:
+        _ensure_no_times(connection)
+    if 0 < goal < _LEASE_STEP <= before:
+        _ensure_no_lease(connection)
 
 
 def _ensure_no_times(connection: Connection) -> None:
