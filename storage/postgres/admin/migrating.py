@@ -97,10 +97,11 @@ class Migrations:
         """
         upgrade = partial(self._upgrade, target=target)
         applied: list[MigrationStep] = []
-        while steps := await self._run(upgrade):
-            applied += steps
-            if steps[-1].number + 1 not in _SEPARATE_STEPS:
-                break
+        with _report_committed(applied, "applied"):
+            while steps := await self._run(upgrade):
+                applied += steps
+                if steps[-1].number + 1 not in _SEPARATE_STEPS:
+                    break
         return applied
 
     async def down(self, target: int = 0) -> Sequence[MigrationStep]:
@@ -110,10 +111,11 @@ class Migrations:
         """
         downgrade = partial(self._downgrade, target=target)
         removed: list[MigrationStep] = []
-        while steps := await self._run(downgrade):
-            removed += steps
-            if not target or steps[-1].number not in _SEPARATE_STEPS:
-                break
+        with _report_committed(removed, "reverted"):
+            while steps := await self._run(downgrade):
+                removed += steps
+                if not target or steps[-1].number not in _SEPARATE_STEPS:
+                    break
         return removed
 
     async def reset(self) -> Sequence[MigrationStep]:
@@ -259,6 +261,18 @@ class Migrations:
         config.set_main_option("version_locations", _escaped(self._folder))
         config.set_main_option("path_separator", "newline")
         return config
+
+
+@contextmanager
+def _report_committed(committed: Sequence[MigrationStep], verb: str) -> Iterator[None]:
+    """If the block fails, add to its error the steps that are in ``committed`` by then: they are not rolled back."""
+    try:
+        yield
+    except AuthzError as error:
+        if committed:
+            numbers = ", ".join(str(step.number) for step in committed)
+            error.args = (f"{error}; migrations {verb} before this error: {numbers}",)
+        raise
 
 
 @contextmanager

@@ -124,7 +124,9 @@ def migrate() -> None:
 @database_options
 @click.option("--target", type=click.IntRange(0), default=0, help="The last one to apply; 0 means all.")
 def up(database: DatabaseSettings, target: int) -> None:
-    """Apply migrations that are not applied yet, all of them or none.
+    """Apply migrations that are not applied yet.
+
+    If one fails, the error lists any that stay applied; run the command again to go on.
 
     Exit code: 0 on success, 1 on error.
     """

@@ -1,4 +1,4 @@
-"""Migrations: forward and back, one at a time whoever starts at once, all of a call's steps or none."""
+"""Migrations: forward and back, one at a time whoever starts at once, and after a failure."""
 
 from __future__ import annotations
 
@@ -219,6 +219,26 @@ async def test_a_migration_lock_timeout_raises_and_changes_nothing(uri: str) -> 
             await migrations(uri, patience_s=0.05).up()
         assert [step.applied_at for step in await migrations(uri).status()] == [None] * len(ALL)
     assert numbers(await migrations(uri).up()) == list(ALL)
+
+
+@pytest.mark.slow
+async def test_an_upgrade_that_fails_midway_names_the_applied_steps(uri: str) -> None:
+    await migrations(uri).up(11)
+    async with connected(uri) as other, other.transaction():
+        await other.execute("LOCK TABLE ringward.transactions IN ACCESS SHARE MODE")  # blocks step 13
+        with pytest.raises(Unavailable, match=r"for too long; migrations applied before this error: 12$"):
+            await migrations(uri, patience_s=0.05).up(13)
+    assert numbers(await migrations(uri).up(13)) == [13]
+
+
+@pytest.mark.slow
+async def test_a_rollback_that_fails_midway_names_the_reverted_steps(uri: str) -> None:
+    await migrations(uri).up(13)
+    async with connected(uri) as other, other.transaction():
+        await other.execute("LOCK TABLE ringward.horizon IN ACCESS SHARE MODE")  # blocks step 12
+        with pytest.raises(Unavailable, match=r"for too long; migrations reverted before this error: 13$"):
+            await migrations(uri, patience_s=0.05).down(11)
+    assert numbers(await migrations(uri).down(11)) == [12]
 
 
 @pytest.mark.slow
