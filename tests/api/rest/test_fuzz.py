@@ -68,21 +68,28 @@ def node_beside() -> Iterator[str]:
         loop.close()
 
 
+def new_session() -> requests.Session:
+    """Keeps its connection, and does not look for proxies in the environment with each request."""
+    session = requests.Session()
+    session.trust_env = False
+    return session
+
+
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
     with node_beside() as url:
+        with new_session() as session:
+            for tenant in ("t1", "0"):
+                for rpc, path in (("Schema.Write", "schemas/write"), ("Data.Write", "data/write")):
+                    body = EXAMPLES[f"base.v1.{rpc}"]
+                    session.post(f"{url}/v1/tenants/{tenant}/{path}", json=body, timeout=PATIENCE_S).raise_for_status()
         yield url
 
 
-@pytest.fixture(scope="module")
-def session(url: str) -> Iterator[requests.Session]:
-    """Keeps its connection, and does not look for proxies in the environment with each request."""
-    with requests.Session() as session:
-        session.trust_env = False
-        for tenant in ("t1", "0"):
-            for rpc, path in (("Schema.Write", "schemas/write"), ("Data.Write", "data/write")):
-                body = EXAMPLES[f"base.v1.{rpc}"]
-                session.post(f"{url}/v1/tenants/{tenant}/{path}", json=body, timeout=PATIENCE_S).raise_for_status()
+@pytest.fixture
+def session() -> Iterator[requests.Session]:
+    """Not shared: the node ends old connections, and a new one would count as a leak of the test that opens it."""
+    with new_session() as session:
         yield session
 
 
