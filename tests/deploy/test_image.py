@@ -32,7 +32,7 @@ class Engine:
     def run(self, program, *arguments, stdin="", check=True):
         storage = ("--root", f"{self.folder}/root", "--runroot", f"{self.folder}/run")
         runtime = ("--runtime", "runc") if program == "podman" else ()  # crun refuses a host with hybrid cgroups
-        command = command_of_root("nice", program, *storage, *runtime, *map(str, arguments))
+        command = command_of_root(program, *storage, *runtime, *map(str, arguments))
         done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
         assert done.returncode == 0 or not check, (done.stdout + done.stderr)[-9000:]
         return done
