@@ -55,6 +55,7 @@ class Hosts(ExitStack):
         return [path.read_text() for path in sorted(self._folder.glob("*.log"))]
 
 
+@pytest.mark.alone  # a node rightly warns of a call or a read that takes a second
 @pytest.mark.parametrize("groups", [[[0, 1, 2]], [[2], [0], [1]]], ids=["together", "in turn"])
 async def test_a_healthy_start_logs_no_warning(groups, tmp_path, database, databases):
     databases.server.execute(f"ALTER DATABASE {database.rpartition('/')[2]} SET synchronous_commit = on")
