@@ -2,11 +2,10 @@
 
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
-from tests.support.installing import committed_copy, pip, run
+from tests.support.installing import committed_copy, install, pip, run
 from tests.support.programs import ROOT
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]  # downloads and builds
@@ -35,11 +34,7 @@ def environment(tmp_path_factory):
     """A new environment with what Ringward depends on, and without Ringward."""
     folder = tmp_path_factory.mktemp("environment")
     run(sys.executable, "-m", "venv", str(folder))
-    python = str(folder / "bin" / "python")
-    needed = ("--quiet", "--no-deps", "--require-hashes", "-r", str(ROOT / "requirements.txt"))
-    uv = [Path(sys.executable).with_name("uv"), "pip", "install", "--python", python, *needed]
-    if subprocess.run(uv, capture_output=True, check=False).returncode != 0:  # its settings may name no registry here
-        run(python, "-m", "pip", "install", "--disable-pip-version-check", *needed)
+    install(folder, "--no-deps", "--require-hashes", "-r", str(ROOT / "requirements.txt"))
     return folder
 
 

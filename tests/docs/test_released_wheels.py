@@ -1,5 +1,6 @@
 """Builds the packages of a release, installs server and clients outside the checkout, and runs the tutorials."""
 
+import fcntl
 import os
 import re
 import shutil
@@ -10,24 +11,32 @@ import pytest
 
 from ringward.version import installed_version
 from tests.docs.session import toolchain_session
-from tests.support.installing import RUST, committed_copy, pip, run
+from tests.support.installing import RUST, committed_copy, install, run
 from tests.support.page_steps import Command, steps_of
 from tests.support.programs import ROOT
 
-pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]  # downloads and builds
+# The build does not count against the test that happens to come first; each of its commands has a timeout of its own.
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(900, func_only=True)]
 
 
-@pytest.fixture
-def released(tmp_path_factory):
-    """The folder with the packages of a release."""
-    repository = committed_copy(tmp_path_factory.mktemp("source") / "ringward")
-    folder = tmp_path_factory.mktemp("released")
-    for step in ("wheel", "packages"):
-        run(str(repository / "deploy" / "release"), step, str(folder), PYTHON=sys.executable, **RUST)
+@pytest.fixture(scope="module")
+def released(tmp_path_factory, worker_id):
+    """The folder with the packages of a release, which one worker builds for all."""
+    own = tmp_path_factory.getbasetemp()
+    shared = own if worker_id == "master" else own.parent
+    folder = shared / "released"
+    with (shared / "released.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not folder.exists():
+            repository = committed_copy(tmp_path_factory.mktemp("source") / "ringward")
+            unfinished = tmp_path_factory.mktemp("packages")
+            for step in ("wheel", "packages"):
+                run(str(repository / "deploy" / "release"), step, str(unfinished), PYTHON=sys.executable, **RUST)
+            unfinished.rename(folder)
     return folder
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def released_programs(released, tmp_path_factory):
     """A PATH with the released client in one new environment, and the released server in another."""
     folder = tmp_path_factory.mktemp("installed")
@@ -37,13 +46,12 @@ def released_programs(released, tmp_path_factory):
     wanted = {"client": [f"{client}[fastapi,rest-framework]", "sqlmodel", "uvicorn"], "server": [str(server)]}
     for name, packages in wanted.items():
         run(sys.executable, "-m", "venv", "--without-pip", str(folder / name))
-        pip("--python", str(folder / name), "install", "--no-compile", "-c", str(folder / "pins.txt"), *packages)
+        install(folder / name, "-c", str(folder / "pins.txt"), *packages)
     toolchains = [Path(shutil.which(name)).parent for name in ("npm", "go")]
     return os.pathsep.join(map(str, [*(folder / name / "bin" for name in wanted), *toolchains, os.defpath]))
 
 
-def test_the_packages_of_a_release_run_the_tutorials(released, released_programs, tmp_path_factory):
-    """One test, so that parallel workers don't each build the packages."""
+def test_a_release_has_a_wheel_and_an_sdist_of_server_and_client(released):
     version = installed_version()
     wheel, *others = sorted(path.name for path in released.iterdir())
     assert re.fullmatch(rf"ringward-{version}-cp311-abi3-(manylinux|macosx)[\w.]+\.whl", wheel)
@@ -52,10 +60,12 @@ def test_the_packages_of_a_release_run_the_tutorials(released, released_programs
         f"ringward_client-{version}-py3-none-any.whl",
         f"ringward_client-{version}.tar.gz",
     ]
+
+
+@pytest.mark.parametrize("page", sorted(ROOT.glob("docs/tutorial*.md")), ids=lambda page: page.stem)
+def test_the_packages_of_a_release_run_the_tutorial(page, released_programs, tmp_path):
     variables = {"PATH": released_programs, "PYTHONPATH": "", "RINGWARD_GRPC_TRANSPORT": "native"}
-    tutorials = [steps_of(page.read_text("utf-8")) for page in sorted(ROOT.glob("docs/tutorial*.md"))]
-    for steps in tutorials:
-        with toolchain_session(tmp_path_factory.mktemp("page"), variables) as session:
-            session.do(Command("ringward version", f"v{version}"))
-            for step in steps:
-                session.do(step)
+    with toolchain_session(tmp_path, variables) as session:
+        session.do(Command("ringward version", f"v{installed_version()}"))
+        for step in steps_of(page.read_text("utf-8")):
+            session.do(step)

@@ -13,10 +13,18 @@ RUST = {  # as of `make setup`, whose compiled crates are used again
     "PYO3_PYTHON": sys.executable,
     "PATH": f"{os.environ['PATH']}:{Path.home()}/.cargo/bin",
 }
+INSTALL_TIMEOUT_S = 900  # for one command that downloads or builds
+
+
+def _attempt(*command, **environment):
+    variables = os.environ | environment
+    return subprocess.run(
+        command, capture_output=True, text=True, env=variables, cwd="/", check=False, timeout=INSTALL_TIMEOUT_S
+    )
 
 
 def run(*command, **environment):
-    done = subprocess.run(command, capture_output=True, text=True, env=os.environ | environment, cwd="/", check=False)
+    done = _attempt(*command, **environment)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
@@ -24,6 +32,14 @@ def run(*command, **environment):
 def pip(*arguments, python=sys.executable, native=False):
     wanted = "1" if native else "0"
     run(python, "-m", "pip", "--quiet", "--disable-pip-version-check", *arguments, RINGWARD_NATIVE=wanted, **RUST)
+
+
+def install(environment, *arguments):
+    """Install into a virtual environment with uv, which has cached the libraries in `make setup`, or else with pip."""
+    python = str(environment / "bin" / "python")
+    uv = Path(sys.executable).with_name("uv")
+    if _attempt(uv, "pip", "install", "--python", python, *arguments).returncode != 0:
+        pip("--python", python, "install", "--no-compile", *arguments)  # uv's settings may name no registry here
 
 
 def committed_copy(folder):
