@@ -37,6 +37,7 @@ COMMITS = {
     "0.4.0": releases.RELEASE_0_4,
     "0.5.0": releases.RELEASE_0_5,
     "0.6.0": releases.RELEASE_0_6,
+    "0.7.0": releases.RELEASE_0_7,
 }
 PROGRAMS = sorted(str(path.relative_to(HERE)) for path in HERE.glob("[0-9]*/*") if path.is_file())
 CURRENT = ""

@@ -25,11 +25,12 @@ RELEASE_0_3 = "acbe86e771d57bb1228edd3c2d6f00fe73376e7d"
 RELEASE_0_4 = "dc1b24797cd4d40c4c32914099db2d4b2ca406ed"
 RELEASE_0_5 = "a2c490d32effd165b41192f33365eec821040592"
 RELEASE_0_6 = "44095668e61a412415f1db6b9b8caa18634572a8"
+RELEASE_0_7 = "3e7766cd0e2c02295f43960088791f1a6b2bdb4f"
 
 since_0_2 = pytest.mark.parametrize(
     "release",
-    [*if_slow(RELEASE_0_2), RELEASE_0_3, *if_slow(RELEASE_0_4), *if_extended(RELEASE_0_5, RELEASE_0_6)],
-    ids=["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"],
+    [*if_slow(RELEASE_0_2), RELEASE_0_3, *if_slow(RELEASE_0_4), *if_extended(RELEASE_0_5, RELEASE_0_6, RELEASE_0_7)],
+    ids=["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"],
 )
 """Runs a test with the commit of each of these releases."""
 
