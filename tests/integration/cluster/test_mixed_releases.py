@@ -22,6 +22,7 @@ from tests.support.releases import (
     RELEASE_0_4,
     RELEASE_0_5,
     RELEASE_0_6,
+    RELEASE_0_7,
     program_of,
 )
 
@@ -126,7 +127,9 @@ async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    "release", [LAST_RELEASE, RELEASE_0_2, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6], ids=lambda commit: commit[:7]
+    "release",
+    [LAST_RELEASE, RELEASE_0_2, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, RELEASE_0_7],
+    ids=lambda commit: commit[:7],
 )
 async def test_a_rolling_upgrade_fails_no_call(databases: Databases, tmp_path: Path, release: str) -> None:
     database = databases.new()
