@@ -45,8 +45,8 @@ __all__ = (
     "give_to_plain_user",
     "migrate",
     "plain_user",
-    "postgres_18",
     "postgres_server",
+    "postgres_version",
     "rejoin",
     "replica_of",
     "switch_over",
@@ -56,6 +56,7 @@ _UNFLUSHED_IDS = 100
 _NEW_WAL_WRITER = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walwriter' AND pid <> $1)"
 
 _SMALL = {"shared_buffers": "24MB", "max_connections": "200"}  # starts and checkpoints visit all shared memory
+_VERSIONS = {13: "postgresql-13.23", 18: "postgresql-18.6"}  # as in .ci/install-extended
 _TEMPLATE = "template_of_tests"
 _MEMORY, _MIN_FREE_BYTES = "/dev/shm", 6 << 30
 
@@ -118,17 +119,17 @@ def postgres_server(
 
 
 @contextmanager
-def postgres_18() -> Iterator[PostgresServer]:
-    """A server of PostgreSQL 18. Start no other server while it runs."""
-    require_marker("PostgreSQL 18")
-    installed = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "ringward", "postgresql-18.6")
-    assert installed.exists(), "PostgreSQL 18 is needed: make test-all installs it"
-    with server_folder() as folder, patch("ringward.local.postgres_server.programs_folder", lambda: folder / "18/bin"):
-        clone = ["micromamba", "create", "--yes", "--offline", "--prefix", folder / "18", "--clone", installed]
+def postgres_version(major: int, **settings: str) -> Iterator[PostgresServer]:
+    """A server of PostgreSQL 13 or 18. Start no other server while it runs, except its replicas."""
+    require_marker(f"PostgreSQL {major}")
+    installed = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "ringward", _VERSIONS[major])
+    assert installed.exists(), f"PostgreSQL {major} is needed: make test-all installs it"
+    with server_folder() as folder, patch("ringward.local.postgres_server.programs_folder", lambda: folder / "pg/bin"):
+        clone = ["micromamba", "create", "--yes", "--offline", "--prefix", folder / "pg", "--clone", installed]
         subprocess.run(clone, check=True)  # the server's user cannot read root's cache
         server = PostgresServer(folder, free_port())
         server.initialize()
-        with server.running():
+        with server.running(**settings):
             yield server
 
 

@@ -12,7 +12,7 @@ from ringward_client import Entity, InvalidDeclaration, Related
 from tests.sdk.drive import stored
 from tests.sdk.drive.tables import engine_for
 from tests.sdk.outboxes import ANN, BEN, TWO_FOLDERS, engine, folders, on_postgres, on_sqlite, run, stack, start
-from tests.support.postgres import postgres_18
+from tests.support.postgres import postgres_version
 from tests.support.programs import ROOT
 from tests.support.releases import RELEASE_0_3, source_of
 
@@ -45,7 +45,7 @@ def teams(role=sa.Text, **attributes):
 
 @pytest.fixture
 def engine_18(stack):
-    engine = engine_for(stack.enter_context(postgres_18()).uri().replace("postgresql:", "postgresql+psycopg:"))
+    engine = engine_for(stack.enter_context(postgres_version(18)).uri().replace("postgresql:", "postgresql+psycopg:"))
     stack.callback(engine.dispose)
     return engine
 
