@@ -14,7 +14,8 @@ RUN apt-get update \
   && useradd --uid 10001 --gid 10001 --home-dir /data --no-create-home --shell /usr/sbin/nologin ringward \
   && install --directory --owner=10001 --group=10001 /data \
   && install --directory /config /etc/ringward/config \
-  && ln -s /config/config.yaml /etc/ringward/config/config.yaml
+  && for extension in .yaml .yml .json .toml .properties .props .prop .hcl .tfvars .dotenv .env .ini ""; do \
+    ln -s "/config/config$extension" /etc/ringward/config/ || exit; done
 
 FROM base AS build
 # hadolint ignore=DL3008
@@ -54,7 +55,8 @@ ENV PATH=/opt/ringward/bin:/usr/local/bin:/usr/bin:/bin \
     XDG_DATA_HOME=/data \
     PYTHONDONTWRITEBYTECODE=1
 USER 10001:10001
-# A configuration file is found at /etc/ringward/config/config.yaml, or, as in Permify's image, at /config/config.yaml.
+# A configuration file is found in /etc/ringward/config, or, as in Permify's image, in /config. The links above also
+# cover the names that only cause a warning.
 WORKDIR /etc/ringward
 VOLUME ["/data"]
 # gRPC, REST, peers, and metrics with probes

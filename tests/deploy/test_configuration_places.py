@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from ringward.config.default_file import FILE_NAMES
 from ringward.config.loading import load_configuration
 from tests.support.programs import ROOT
 
@@ -18,10 +19,10 @@ DOCKERFILE = (ROOT / "deploy" / "Dockerfile").read_text(encoding="utf-8")
 @pytest.fixture
 def image(tmp_path: Path) -> Path:
     """The folders and links of the image that have to do with configuration."""
-    commands = re.findall(r"&& ((?:install|ln) .*/etc/ringward/\S+)", DOCKERFILE)
+    commands = re.findall(r"&& ([^&\n]*/etc/ringward/[^&\n]*)", DOCKERFILE.replace("\\\n", ""))
     assert commands
     for command in commands:
-        subprocess.run(command.replace(" /", f" {tmp_path}/"), shell=True, check=True)
+        subprocess.run(re.sub(r'(?<=[ "])/', f"{tmp_path}/", command), shell=True, check=True)
     return tmp_path
 
 
@@ -36,6 +37,9 @@ def host_in(image: Path) -> str:
 def test_config_file_falls_back_to_the_permify_path(image: Path) -> None:
     assert host_in(image) == ""
 
+    (image / "config" / "config.yml").write_text("server: {host: 10.0.0.3}", encoding="utf-8")
+    assert host_in(image) == "10.0.0.3"
+
     (image / "config" / "config.yaml").write_text("server: {host: 10.0.0.1}", encoding="utf-8")
     assert host_in(image) == "10.0.0.1"
 
@@ -44,3 +48,8 @@ def test_config_file_falls_back_to_the_permify_path(image: Path) -> None:
     own.mkdir()
     (own / "config.yaml").write_text("server: {host: 10.0.0.2}", encoding="utf-8")
     assert host_in(image) == "10.0.0.2"
+
+
+def test_every_name_that_is_looked_for_is_linked(image: Path) -> None:
+    links = {link.name: link.readlink() for link in (image / "etc" / "ringward" / "config").iterdir()}
+    assert links == {name: image / "config" / name for name in FILE_NAMES}

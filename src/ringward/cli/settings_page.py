@@ -33,7 +33,9 @@ database:
   uri: postgres://ringward:secret@db.example.com/ringward
 ```
 
-- **File**: `--config FILE`, or `config/config.yaml` in the working directory. An unknown key is an error.
+- **File**: `--config FILE`, or else `config/config.yaml` in the working directory, or else `config/config.yml`.
+  An unknown key is an error. A `config.yml` with none of the sections below is ignored with a warning, and so are the
+  other files that Permify looks for, such as `config/config.json`. To read no file, pass `--config /dev/null`.
 - **Environment**: an unknown `{ENV_PREFIX}` variable is an error, and an empty one counts as not set.
   [The variables that point client commands at a node](commands.md#choose-the-node) are no error: a node ignores them.
   The prefix `{COMPATIBLE_ENV_PREFIX}` works too, with lower priority. Telemetry also reads

@@ -4,7 +4,7 @@ A flag overrides a variable, a variable overrides the file, and the file overrid
 problems instead of stopping at the first. A *problem* keeps a node from starting, and a *warning* does not.
 
 Defining:  settings_table.py lists every setting, and setting.py is the type of one.
-Loading:   sources.py reads the texts, and loading.py parses them and builds ``NodeSettings``.
+Loading:   default_file.py finds the file, sources.py reads the texts, and loading.py builds ``NodeSettings``.
 Deriving:  memory_budget.py fits the default budgets into the memory, and postgres_uri.py parses database addresses.
 Checking:  checks.py, security_checks.py, postgres_warnings.py and unused_settings.py.
 

@@ -29,11 +29,12 @@ from ringward.api.settings import (
 )
 from ringward.cluster.redis_server import RedisServer
 from ringward.config.checks import check_together, decision_rule, destination_of, profiler_port, sqlite_path
+from ringward.config.default_file import choose_file
 from ringward.config.memory_budget import derived_budgets, overcommit_warning
 from ringward.config.postgres_uri import PostgresUri, is_postgres_address
 from ringward.config.setting import Secrecy, Setting, Value
 from ringward.config.settings_table import SETTINGS, SETTINGS_BY_KEY
-from ringward.config.sources import RawSetting, SourceSettings, default_file, from_environment, from_file, from_flags
+from ringward.config.sources import RawSetting, SourceSettings, from_environment, from_file, from_flags
 from ringward.config.unused_settings import unused_setting_warnings
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import InvalidRequest
@@ -87,12 +88,14 @@ class Configuration:
     Attributes:
         problems: What keeps a node from starting, one line each. A setting with an invalid value has its default.
         warnings: What is probably not intended.
+        file: The configuration file that was read, if any.
     """
 
     values: Mapping[str, Value]
     origins: Mapping[str, Origin]
     problems: Sequence[str] = ()
     warnings: Sequence[str] = ()
+    file: Path | None = None
 
     def text(self, key: str) -> str:
         """Return the value of a text setting."""
@@ -143,10 +146,10 @@ def load_configuration(
 
     Args:
         flags: The texts on the command line, by the key of their setting.
-        file: The configuration file; None for config/config.yaml below ``folder``, if that exists.
+        file: The configuration file; None to look for one in config/ below ``folder``.
         environment: All variables; those of other programs are ignored.
     """
-    path = file or default_file(folder)
+    path, file_warnings = choose_file(file, folder)
     readings = {
         ValueSource.FLAG: from_flags(flags),
         ValueSource.ENVIRONMENT: from_environment(environment),
@@ -173,7 +176,9 @@ def load_configuration(
         warnings.append(warning)
     more_problems, more_warnings = check_together(values, places)
     more_warnings += unused_setting_warnings(values, places)
-    return Configuration(values, origins, (*problems, *more_problems), (*warnings, *more_warnings))
+    return Configuration(
+        values, origins, (*problems, *more_problems), (*file_warnings, *warnings, *more_warnings), path
+    )
 
 
 def node_settings(configuration: Configuration) -> NodeSettings:

@@ -6,7 +6,6 @@ Values are parsed later, in ``loading.py``, once it is known which source wins.
 from __future__ import annotations
 
 import re
-import stat
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -19,8 +18,6 @@ from ringward.model.suggestions import KEY_CUTOFF, closest_name, suggestion
 from ringward.text.encoding import decode_text
 from ringward.text.limits import read_limited
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
-
-_DEFAULT_FILE = Path("config/config.yaml")
 
 ENV_PREFIX = "RINGWARD_"
 COMPATIBLE_ENV_PREFIX = "PERMIFY_"
@@ -116,17 +113,6 @@ def _is_service_link(suffix: str, text: str) -> bool:
     if _SERVICE_PORT.fullmatch(suffix) and _SERVICE_ADDRESS.match(text):
         return True
     return _SERVICE_LINK.fullmatch(suffix) is not None
-
-
-def default_file(folder: Path = Path()) -> Path | None:
-    """Return config/config.yaml below a folder, the default configuration file, or None if it does not exist."""
-    path = folder / _DEFAULT_FILE
-    try:
-        return path if stat.S_ISREG(path.stat().st_mode) else None  # is_file() hides all errors since Python 3.14
-    except (FileNotFoundError, NotADirectoryError):
-        return None
-    except OSError:  # it may exist, so reading it must fail
-        return path
 
 
 def from_file(path: Path) -> SourceSettings:

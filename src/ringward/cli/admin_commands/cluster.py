@@ -32,6 +32,7 @@ from ringward.cli.serve_commands.setting_options import setting_option
 from ringward.cli.terminal import TextTable, give_up, say, say_json, warn
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.peers.admin import RemoteClusterAdmin
+from ringward.config.default_file import choose_file
 from ringward.config.loading import InvalidConfiguration, cluster_access, load_configuration
 from ringward.config.settings_table import SETTINGS_BY_KEY
 from ringward.model.check import Question
@@ -85,7 +86,7 @@ class ClusterCommand(click.Command):
                 ["-c", "--config"],
                 type=click.Path(path_type=Path),
                 metavar="FILE",
-                help="Configuration file (YAML) of a node; without it ./config/config.yaml, if there is one.",
+                help="Configuration file (YAML) of a node; without it ./config/config.yaml or .yml, if there is one.",
             ),
             *(setting_option(SETTINGS_BY_KEY[key]) for key in _SETTINGS),
         ]
@@ -110,7 +111,10 @@ class ClusterCommand(click.Command):
 def access_of(given: dict[str, Any]) -> ClusterAccess:
     """Return the address and credentials of the node to call, or exit with all configuration problems."""
     flags = {key: given[key.replace(".", "__")] for key in _SETTINGS}
-    configuration = load_configuration(flags=flags, file=given["config"], environment=os.environ)
+    file, warnings = choose_file(given["config"])
+    for warning in warnings:
+        warn(warning)
+    configuration = load_configuration(flags=flags, file=file, environment=os.environ)
     try:
         access = cluster_access(configuration, given["address"])
     except InvalidConfiguration as error:

@@ -36,7 +36,7 @@ def database_flags(command: Callable[..., None]) -> Callable[..., None]:
             "--config",
             type=click.Path(path_type=Path),
             metavar="FILE",
-            help="Configuration file (YAML) of the nodes; without it ./config/config.yaml, if there is one.",
+            help="Configuration file (YAML) of the nodes; without it ./config/config.yaml or .yml, if there is one.",
         ),
         click.option("--database-engine", metavar="NAME", help="postgres, if nothing else is configured."),
         click.option("--database-uri", metavar="URI", help="postgres://user:password@host:port/database."),

@@ -21,9 +21,10 @@ from ringward.cli.ignored_options import given_flags, warn_of_ignored
 from ringward.cli.node_commands.output import format_options
 from ringward.cli.node_commands.target import target_options
 from ringward.cli.node_commands.transport_variables import timeout_from_variable, tls_from_variables, warn_of_unused_tls
+from ringward.config.default_file import choose_file
 from ringward.config.setting import Value
 from ringward.config.settings_table import SETTINGS_BY_KEY
-from ringward.config.sources import default_file, from_environment, from_file
+from ringward.config.sources import from_environment, from_file
 from ringward.text.encoding import in_plain_utf8
 from ringward.text.value_forms import parse_duration
 
@@ -120,7 +121,11 @@ _FILE = click.Path(path_type=Path)
 )
 @format_options(["text", "json"], "A line for people, or JSON.")
 @click.option(
-    "-c", "--config", type=_FILE, metavar="FILE", help="The node's configuration file; else ./config/config.yaml."
+    "-c",
+    "--config",
+    type=_FILE,
+    metavar="FILE",
+    help="The node's configuration file; else ./config/config.yaml or .yml.",
 )
 def health(context: str, address: str | None, timeout: float, output: str, config: Path | None, **given: Any) -> None:
     """Ask a node over gRPC whether it takes requests, and say so in one line."""
@@ -207,7 +212,9 @@ class _Settings:
     """Looks up single settings in the environment, the file and the defaults, without validating the others."""
 
     def __init__(self, config: Path | None) -> None:
-        file = config or default_file()
+        file, warnings = choose_file(config)
+        for warning in warnings:
+            click.echo(f"warning: {warning}", err=True)
         self._readings = [from_environment(os.environ), *([from_file(file)] if file else [])]
         if config and not config.is_file():
             _give_up(*self._readings[-1].problems)

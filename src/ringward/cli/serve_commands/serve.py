@@ -143,6 +143,8 @@ def _stop_for_stdin(stop: asyncio.Event) -> None:
 
 async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogTap | None, stop: asyncio.Event) -> None:
     log = structlog.get_logger()
+    if configuration.file:
+        log.info("read the configuration file", path=str(configuration.file))
     for warning in configuration.warnings:
         log.warning(warning)
     if not HAS_CEL:

@@ -66,7 +66,7 @@ def _config_option() -> click.Option:
         ["-c", "--config"],
         type=click.Path(path_type=Path),
         metavar="FILE",
-        help="Configuration file (YAML); without it ./config/config.yaml, if there is one.",
+        help="Configuration file (YAML); without it ./config/config.yaml or .yml, if there is one.",
     )
 
 

@@ -1,0 +1,106 @@
+"""Which file in ``config/`` is read if none is named, and which cause a warning."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from ringward.config.loading import Configuration, load_configuration
+from tests.support.patience import PATIENCE_S
+from tests.support.processes import free_port
+from tests.support.programs import node, started
+
+AUTHN = "authn:\n  enabled: true\n  method: preshared\n  preshared:\n    keys: [a-long-and-secret-key]\n"
+
+
+def save(folder: Path, files: dict[str, str]) -> None:
+    (folder / "config").mkdir(exist_ok=True)
+    for name, text in files.items():
+        (folder / "config" / name).write_text(text, encoding="utf-8")
+
+
+def load(folder: Path, files: dict[str, str], named: Path | None = None) -> Configuration:
+    save(folder, files)
+    return load_configuration(flags={}, file=named, environment={"HOME": "/home/me"}, folder=folder)
+
+
+@pytest.mark.parametrize("text", [AUTHN, AUTHN.replace("authn", "Authn"), "authn.enabled: true"])
+def test_config_yml_is_read_where_there_is_no_config_yaml(tmp_path: Path, text: str) -> None:
+    assert load(tmp_path, {"config.yml": text}).is_on("authn.enabled")
+
+
+def test_config_yaml_wins_with_a_warning(tmp_path: Path) -> None:
+    configuration = load(tmp_path, {"config.yml": AUTHN, "config.yaml": "server: {host: 10.1.1.1}"})
+    assert not configuration.is_on("authn.enabled")
+    assert configuration.warnings == (
+        f"{tmp_path}/config/config.yml: ignored, since {tmp_path}/config/config.yaml is read",
+    )
+
+
+@pytest.mark.parametrize("text", ["", "- a", "dev-server:\n  database: shop", "locale: %locale%", "key: !ENV KEY"])
+def test_another_programs_config_yml_only_causes_a_warning(tmp_path: Path, text: str) -> None:
+    configuration = load(tmp_path, {"config.yml": text})
+    (warning,) = configuration.warnings
+    assert "config.yml: ignored, since it has none of Ringward's sections" in warning
+    assert not configuration.problems
+
+
+@pytest.mark.parametrize("text", [AUTHN + "colour: red", AUTHN.replace("  ", "\t"), AUTHN.replace("authn:", "authn")])
+def test_a_mistake_in_config_yml_is_a_problem(tmp_path: Path, text: str) -> None:
+    (problem,) = load(tmp_path, {"config.yml": text}).problems
+    assert "config.yml:" in problem
+
+
+def test_an_unreadable_config_yml_is_a_problem(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise PermissionError(13, "Permission denied")
+
+    save(tmp_path, {"config.yml": AUTHN})
+    monkeypatch.setattr(Path, "open", refuse)
+    (problem,) = load(tmp_path, {}).problems
+    assert problem.endswith("config.yml: cannot read the configuration file: Permission denied")
+
+
+def test_config_yaml_without_a_known_section_is_a_problem(tmp_path: Path) -> None:
+    assert load(tmp_path, {"config.yaml": "auth: {enabled: true}"}).problems
+
+
+@pytest.mark.parametrize("name", ["config.json", "config.toml", "config.env", "config"])
+def test_other_files_that_permify_finds_cause_a_warning(tmp_path: Path, name: str) -> None:
+    configuration = load(tmp_path, {name: AUTHN, "config.go": "", "config.yaml.example": AUTHN})
+    (warning,) = configuration.warnings
+    assert warning.startswith(f"{tmp_path}/config/{name}: ignored")
+    assert not configuration.problems
+
+
+def test_a_folder_in_place_of_the_file_causes_a_warning(tmp_path: Path) -> None:
+    (tmp_path / "config" / "config.yaml").mkdir(parents=True)
+    assert load(tmp_path, {}).warnings == (f"{tmp_path}/config/config.yaml: ignored, since it is not a regular file",)
+
+
+def test_a_named_file_hides_the_folder(tmp_path: Path) -> None:
+    files = {"config.yml": AUTHN, "config.json": '{"server": {"host": "10.1.1.1"}}'}
+    configuration = load(tmp_path, files, tmp_path / "config" / "config.json")
+    assert not configuration.is_on("authn.enabled")
+    assert not configuration.warnings
+
+
+@pytest.mark.slow
+def test_a_node_logs_the_file_that_it_found(tmp_path: Path) -> None:
+    save(tmp_path, {"config.yml": AUTHN})
+    with node(tmp_path, "--log-level=info") as (process, _):
+        process.terminate()
+        assert "config/config.yml" in process.communicate(timeout=PATIENCE_S)[1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["config", "health", "cluster status", "migrate status"])
+def test_commands_read_config_yml_and_warn_of_other_files(tmp_path: Path, command: str) -> None:
+    port = free_port()
+    save(tmp_path, {"config.yml": "server.grpc.port: high", "config.toml": ""})
+    words = [*command.split(), *([f"--address=127.0.0.1:{port}"] if "cluster" in command else [])]
+    with started(*words, home=tmp_path) as process:
+        output = "".join(process.communicate(timeout=PATIENCE_S))
+    assert "config/config.yml:1: server.grpc.port" in output
+    assert "config/config.toml: ignored" in output
