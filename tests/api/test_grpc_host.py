@@ -8,7 +8,9 @@ from typing import Any
 
 import grpc
 import pytest
+from google.protobuf.descriptor_database import DescriptorDatabase
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
+from google.protobuf.descriptor_pool import DescriptorPool
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_health.v1.health_pb2_grpc import HealthStub
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
@@ -83,12 +85,32 @@ async def test_reflection_describes_the_served_services(channel: grpc.aio.Channe
     assert file.name == "base/v1/service.proto"
 
 
+async def test_every_listed_service_can_be_described(channel: grpc.aio.Channel) -> None:
+    call = channel.stream_stream(
+        "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+        request_serializer=ServerReflectionRequest.SerializeToString,
+        response_deserializer=ServerReflectionResponse.FromString,
+    )
+    (listed,) = [each async for each in call(iter([ServerReflectionRequest(list_services="")]))]
+    names = [service.name for service in listed.list_services_response.service]
+    files = DescriptorDatabase()
+    async for answer in call(ServerReflectionRequest(file_containing_symbol=name) for name in names):
+        assert not answer.HasField("error_response"), answer.original_request
+        for file in answer.file_descriptor_response.file_descriptor_proto:
+            files.Add(FileDescriptorProto.FromString(file))
+    # Clients such as k6 link the files of all services together.
+    pool = DescriptorPool(files)
+    for name in names:
+        assert pool.FindFileContainingSymbol(name).services_by_name[name.rpartition(".")[2]].methods
+
+
 @pytest.mark.parametrize(
     ("symbol", "file"),
     [
         ("base.v1.Permission.Check", "base/v1/service.proto"),
         ("base.v1.Tuple.entity", "base/v1/base.proto"),
         ("grpc.health.v1.Health.Watch", "grpc_health/v1/health.proto"),
+        ("grpc.reflection.v1.ServerReflection.ServerReflectionInfo", "grpc/reflection/v1/reflection.proto"),
         ("base.v1.Permission.Nothing", ""),
         ("nothing", ""),
     ],
