@@ -58,6 +58,11 @@ def test_trim_markers_remove_the_blanks_beside_them() -> None:
     assert Template.parse("a \n{{- .u -}}\t b {{.u -}} {{- .u}} c").fill({"u": " 1"}) == "a 1b  1 1 c"
 
 
+def test_comments_are_left_out() -> None:
+    assert Template.parse("doc:{{/* a: #1 */}}{{.id}} {{- /* b\n */ -}} #owner") == Template.parse("doc:{{.id}}#owner")
+    assert Template.parse("a {{/**/}} {{- .u -}} {{/**/}} b").fill({"u": "1"}) == "a 1 b"
+
+
 def test_a_value_is_not_escaped() -> None:
     assert Template.parse("{{.a}}").fill({"a": "<a & 'b' \"c\">"}) == "<a & 'b' \"c\">"
 
@@ -81,7 +86,8 @@ def test_missing_argument_renders_as_empty() -> None:
         ("doc:{{. x}}", "{{. x}}"),
         ("doc:{{-.x}}", "{{-.x}}"),
         ("doc:{{.x-}}", "{{.x-}}"),
-        ("doc:{{/* who */}}", "{{/* who */}}"),
+        ("doc:{{/* a */ .x /* b */}}", "{{/* a */ .x /* b */}}"),
+        ("doc:{{/* a }} */}}", "{{/* a }}"),
         ("doc:{{{.x}}}", "{{{.x}}"),
         ("doc:{{.x}", "doc:{{.x}"),
         ("doc:{{ {{.x}}", "doc:{{ {{.x}}"),

@@ -8,7 +8,8 @@ Only where a template lacks a separator must an argument supply it, as part of a
 ``group:1#member`` for ``doc:{{.id}}#viewer@{{.who}}``, or a whole tuple for ``{{.row}}``.
 
 Of Go's template language ``{{.name}}`` is understood, also with spaces and trim markers (``{{- .name -}}``), and
-nothing else: no functions, conditionals or comments. A value is not escaped, and never read as a template itself.
+so are comments without double braces inside, but no functions or conditionals. A value is not escaped, and never read
+as a template itself.
 
 The results must pass the contract's validation rules for a Data.Write.
 """
@@ -38,6 +39,7 @@ _OPENING = "{{"
 _CLOSING = "}}"
 _BLANKS = " \t\r\n"
 _FIELD = re.compile(rf"(?:-[{_BLANKS}])?[{_BLANKS}]*\.([^\W\d]\w*)[{_BLANKS}]*(?:[{_BLANKS}]-)?")  # names as in Go
+_COMMENT = re.compile(rf"(?:-[{_BLANKS}])?/\*(?>.*?\*/)(?:[{_BLANKS}]-)?", re.DOTALL)
 _NAME = re.compile(r"[^:#@$|\s]+")
 T = TypeVar("T")
 
@@ -291,19 +293,21 @@ class Template:
 
         Raises InvalidRequest (VALIDATION), quoting the part that is not understood.
         """
-        first, *others = text.split(_OPENING)
-        literals = [first]
+        before, *others = text.split(_OPENING)
+        pieces: list[list[str]] = [[]]  # of each literal, which comments may divide
         names = []
         for part in others:
-            action, closing, literal = part.partition(_CLOSING)
+            action, closing, after = part.partition(_CLOSING)
             if not closing:
                 raise _refusal(f"{{{{ is not closed in {clipped(text)}")
-            names.append(_name_in(action))
-            # Go's trim markers, {{- and -}}, remove the whitespace beside the placeholder.
-            if action.startswith("-"):
-                literals[-1] = literals[-1].rstrip(_BLANKS)
-            literals.append(literal.lstrip(_BLANKS) if action.endswith("-") else literal)
-        return cls(tuple(literals), tuple(names))
+            # Go's trim markers, {{- and -}}, remove the whitespace beside the action.
+            pieces[-1].append(before.rstrip(_BLANKS) if action.startswith("-") else before)
+            before = after.lstrip(_BLANKS) if action.endswith("-") else after
+            if not _COMMENT.fullmatch(action):
+                names.append(_name_in(action))
+                pieces.append([])
+        pieces[-1].append(before)
+        return cls(tuple(map("".join, pieces)), tuple(names))
 
     def size(self, arguments: Mapping[str, str]) -> int:
         """Return how many characters ``fill`` would produce."""
