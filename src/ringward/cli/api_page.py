@@ -58,7 +58,8 @@ The examples build on those of [schemas/write](#post-schemaswrite), [data/write]
 - **Fields.** A field that is left out counts as empty. In gRPC, the parameters of the path are fields of the request.
   In JSON, an int64 or uint64 is a string, and a date-time has the form `2030-01-31T12:00:00Z`. See also
   [valid ids](compatibility.md#ids-and-names) and [limits](limits.md).
-- **Unknown fields.** Over REST, writes, Explain and Count refuse unknown fields. Other calls ignore them, unless they
+- **Unknown fields.** Over REST, writes, Explain and Count refuse unknown fields, except that the writes of `base.v1`
+  accept [harmless ones](compatibility.md#rest). Other calls ignore unknown fields, unless they
   look like a misspelt field of the context, such as `tupels`, or `value` in place of `data`. Values for rules belong
   in `context.data`. No call reads the query string, or a name in camel case such as `pageSize`.
 - **Misspelt filters.** A call of `ringward.v1` refuses every unknown key inside `filter`, unless the key is a comment,

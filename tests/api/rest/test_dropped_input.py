@@ -167,6 +167,63 @@ def test_harmless_extras_and_those_of_base_v1_change_nothing(call, body, extra, 
     assert parse(call, body | extra, query) == parse(call, body)
 
 
+REVOCATION = {"tuple_filter": {"entity": LAB_IDS}, "attribute_filter": {}}
+
+
+@pytest.mark.parametrize("call", [name[9:] for name, rpc in RPCS.items() if rpc.writes and name.startswith("/base.")])
+def test_permifys_writes_accept_the_metadata_of_other_calls_and_comments(call):
+    for extra in [
+        {"metadata": {"snap_token": "x", "schema_version": "", "depth": 20}},
+        {"metadata": {"snapToken": "x", "schemaVersion": "", "other": None}},
+        {"snap_token": "x", "schema_version": "", "_comment": "x"},
+    ]:
+        assert parse(call, {"metadata": {}} | extra) == parse(call, {"metadata": {}})
+    assert parse(call, {"metadata": None}) == parse(call, {})
+
+
+@pytest.mark.parametrize(
+    ("call", "body", "extra"),
+    [
+        ("Data/Delete", REVOCATION, {"metadata": {"schema_version": "x"}}),
+        ("Data/Delete", REVOCATION, {"metadata": []}),  # PHP's empty map
+        ("Data/WriteRelationships", {"tuples": [GUEST]}, {"attributes": [], "context": {}}),
+        ("Data/Write", {"tuples": [GUEST]}, {"tuples": [GUEST | {"entity": LAB | {"relation": ""}, "//": "x"}]}),
+    ],
+)
+def test_permifys_writes_accept_fields_that_cannot_change_them(call, body, extra):
+    assert parse(call, body | extra) == parse(call, body)
+
+
+@pytest.mark.parametrize(
+    ("call", "body", "name"),
+    [
+        *(("Data/Delete", {"tuple_filter": {"entity": LAB | {"id": id_}}}, "id") for id_ in ("lab", "", None, [])),
+        ("Data/Delete", {"tuple_filter": {"depth": 1}}, "depth"),
+        ("Data/Delete", {"subject_id": ""}, "subject_id"),
+        ("Data/Delete", {"metadata": {"snap_token": "", "dry_run": True}}, "metadata"),
+        ("Data/Delete", {"metadata": "x"}, "metadata"),
+        ("Data/DeleteRelationships", {"filter": {"subject": KIM}}, "id"),
+        ("Data/WriteRelationships", {"attributes": [{}]}, "attributes"),
+        ("Data/Write", {"tuples": [GUEST | {"ends_at": TIME}]}, "ends_at"),
+        ("Data/Write", {"tuples": [GUEST | {"active": False}]}, "active"),
+        ("Data/Write", {"metadata": {"tenant_id": "t2"}}, "tenant_id"),
+        ("Schema/PartialWrite", {"schema_version": "x"}, "schema_version"),
+        ("Schema/PartialWrite", {"metadata": {"version": "x"}}, "version"),
+        ("Changes/Delete", {"metadata": {}}, "metadata"),
+    ],
+)
+def test_a_write_refuses_a_field_whose_loss_could_change_it(call, body, name):
+    with pytest.raises(InvalidRequest, match=f"has no field '{name}'"):
+        parse(call, body)
+
+
+async def test_a_delete_with_metadata_revokes_and_is_logged(rest):
+    with capture_logs() as logs:
+        answer = await rest.post(T1 + "data/delete", REVOCATION | {"metadata": {"snap_token": "x"}})
+    assert (answer.status, ignored(logs)) == (200, ["the field metadata"])
+    assert (await rest.post(T1 + "permissions/check", CHECK)).body["can"] == "CHECK_RESULT_DENIED"
+
+
 def fields_of(message, above=()):
     """Yield the path to each field of a message, at any depth, as a tuple of descriptors."""
     for field in message.fields:

@@ -70,7 +70,7 @@ def add_nulls(members: Any, descriptor: Any) -> None:
 
 def read_outcome(body: bytes, kind: Any, *, is_strict: bool) -> object:
     try:
-        return from_json(body, kind, is_strict=is_strict).SerializeToString(deterministic=True)
+        return from_json(body, kind, may_drop=lambda _: not is_strict).SerializeToString(deterministic=True)
     except InvalidRequest as error:
         return str(error)
 

@@ -213,16 +213,16 @@ VALUE_URL = f"{VALUE}IntegerValue"
 def test_write_request_rejects_unknown_fields(body: str, complaint: str) -> None:
     from_json(body.encode(), pb.DataWriteRequest)
     with pytest.raises(InvalidRequest) as refusal:
-        from_json(body.encode(), pb.DataWriteRequest, is_strict=True)
+        from_json(body.encode(), pb.DataWriteRequest, may_drop=lambda _: False)
     assert str(refusal.value).startswith(complaint)
 
 
 def test_a_write_with_an_unpaired_surrogate_in_a_type_url_is_refused() -> None:
     with pytest.raises(InvalidRequest, match="the body is not a DataWriteRequest"):
-        from_json(b'{"attributes": [{"value": {"@type": "\\ud800"}}]}', pb.DataWriteRequest, is_strict=True)
+        from_json(b'{"attributes": [{"value": {"@type": "\\ud800"}}]}', pb.DataWriteRequest, may_drop=lambda _: False)
 
 
 def test_strict_parsing_accepts_both_field_spellings_and_null() -> None:
     value = f'{{"@type": "{VALUE_URL}", "data": "900"}}'
     body = f'{{"tenant_id": "t1", "tenantId": "t1", "attributes": [{{"value": {value}}}], "tuples": null}}'
-    assert from_json(body.encode(), pb.DataWriteRequest, is_strict=True).tenant_id == "t1"
+    assert from_json(body.encode(), pb.DataWriteRequest, may_drop=lambda _: False).tenant_id == "t1"

@@ -32,6 +32,7 @@ from ringward.api.limits.send_budget import LargeResponse
 from ringward.api.limits.time_limits import TimeLimits
 from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.rest.dropped_input import (
+    is_harmless_in_write,
     refuse_dropped_filters,
     refuse_filters_in_query,
     warn_of_fields,
@@ -214,9 +215,10 @@ def parse_request(rpc: Rpc, fields: PathFields, body: bytes, *, query: bytes = b
     # Dropping a misspelt field, such as "without" or "at", would answer another question than the one that was meant.
     strict_types = (ExplainRequest, CountRelationshipsRequest, PastRequest, UndoRequest, SetLeaseRequest)
     is_strict = rpc.writes or rpc.request_type in strict_types
+    may_drop = partial(is_harmless_in_write, rpc) if is_strict else None
     dropped: list[DroppedField] = []
     try:
-        request = from_json(body, rpc.request_type, is_strict=is_strict, dropped=dropped)
+        request = from_json(body, rpc.request_type, may_drop=may_drop, dropped=dropped)
     except InvalidRequest:
         # Prefer the error for a dropped filter: it names the right field, even if that is at another level.
         if is_strict:

@@ -3,7 +3,7 @@
 A dropped filter makes a call return or change too much. So a dropped part is refused if it stands for a restriction in
 ``filter_names``, and the request does not set that restriction too. Inside ``filter``, every dropped value but a
 comment is refused. So is a field in camel case that can select data, at any depth. All this holds for ``ringward.v1``
-only. Any other dropped part is logged.
+only. A write also refuses every unknown field that is not known to be harmless. Any other dropped part is logged.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from ringward.api.rest.filter_names import (
     restriction_named,
 )
 from ringward.api.rest.request import HttpRequest
+from ringward.api.services import Rpc
 from ringward.model.errors import InvalidRequest
 from ringward.proto.served import SERVICE_FILES
 
@@ -38,6 +39,21 @@ _MAX_LEVELS = 4  # how deep a dropped value is examined
 _INDEX = re.compile(r"\[.*?\]")
 # Numbers and switches only tune a call, as the size of a page does, unless ``filter_names`` lists them.
 _SELECTING_TYPES = (FieldDescriptor.CPPTYPE_STRING, FieldDescriptor.CPPTYPE_MESSAGE, FieldDescriptor.CPPTYPE_ENUM)
+_READ_OPTIONS = ("snap_token", "snapToken", "depth")
+_SCHEMA_VERSION = ("schema_version", "schemaVersion")
+
+
+def is_harmless_in_write(rpc: Rpc, field: DroppedField) -> bool:
+    """Return whether the RPC is one of Permify's, and writes the same without this unknown field.
+
+    Permify drops unknown fields, so applications send the same metadata with every call. Harmless are the metadata of
+    other calls, comments, and fields without a value.
+    """
+    if not rpc.name.startswith("/base.v1."):
+        return False
+    if field.path == "metadata" and isinstance(field.value, dict):
+        return all(_is_harmless(rpc, f"metadata.{name}", value) for name, value in field.value.items())
+    return _is_harmless(rpc, field.path, field.value)
 
 
 def refuse_dropped_filters(rpc: str, dropped: Sequence[DroppedField], request: Message) -> None:
@@ -82,6 +98,19 @@ def warn_of_head(call: str, request: HttpRequest) -> None:
     if request.query:
         for name, _ in _parameters(request.query)[:_MAX_LOGGED]:
             warn_ignored(call, "the query parameter", "send fields in the JSON body", name=name)
+
+
+def _is_harmless(rpc: Rpc, path: str, value: Any) -> bool:
+    name = path.removeprefix("metadata.")
+    if name in _READ_OPTIONS or is_comment(path.rpartition(".")[2]):
+        return True
+    is_blank = value in (None, "", [], {})
+    if name in _SCHEMA_VERSION:
+        # A write that has metadata takes its version there, so this one is misplaced.
+        return is_blank or "metadata" not in rpc.descriptor.input_type.fields_by_name
+    # A delete that loses "id": "" would delete the rows of all ids.
+    may_restrict = rpc.descriptor.name.startswith("Delete") and path.partition(".")[0] != "metadata"
+    return is_blank and not may_restrict
 
 
 @cache

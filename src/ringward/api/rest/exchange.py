@@ -69,7 +69,7 @@ class Exchange:
         ``Reservation.receive``, DeadlineExceeded for a body that does not arrive in time, and ClientLeft.
         """
         if self.request.declared_bytes > max_bytes:
-            raise _too_large(max_bytes)
+            raise body_too_large(max_bytes)
         if self.request.is_complete:
             return await self._read_pieces(max_bytes, reservation)
         set_outcome_of_leaving("invalid")  # a slow sender is no failure of the node
@@ -86,7 +86,7 @@ class Exchange:
         while piece := await self.request.read():
             body += piece
             if len(body) > max_bytes:
-                raise _too_large(max_bytes)
+                raise body_too_large(max_bytes)
             reservation.receive(len(piece))
         return bytes(body)
 
@@ -139,7 +139,8 @@ class Exchange:
         return common + encode_headers(headers) if headers else common
 
 
-def _too_large(max_bytes: int) -> LimitExceeded:
+def body_too_large(max_bytes: int) -> LimitExceeded:
+    """Return the error for a body over the limit."""
     return LimitExceeded(f"the body is larger than {max_bytes} bytes")
 
 

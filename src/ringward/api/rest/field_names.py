@@ -6,7 +6,7 @@ Permify drops unknown names. In a write that loses data: ``"value": 900`` where 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -35,6 +35,10 @@ class DroppedField(NamedTuple):
     choices: tuple[str, ...] = ()
 
 
+DropRule = Callable[[DroppedField], bool]
+"""Returns whether a request may lose an unknown field, instead of being refused."""
+
+
 def dropped_fields(members: Mapping[str, Any], message: Descriptor, place: str) -> Iterator[DroppedField]:
     """Yield the members whose name or enum value is unknown.
 
@@ -58,13 +62,13 @@ def dropped_fields(members: Mapping[str, Any], message: Descriptor, place: str) 
                 yield DroppedField(f"{place}.{name}".partition(".")[2], unknown[0], message, choices)
 
 
-def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *, is_strict: bool) -> None:
-    """Raise InvalidRequest for a misspelt part of a context, and with ``is_strict`` for any unknown name."""
+def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *, may_drop: DropRule | None) -> None:
+    """Raise InvalidRequest for a misspelt part of a context, and for an unknown name that ``may_drop`` rejects."""
     known = _names(message)
     for name in names:
         if name in known:
             continue
-        if is_strict:
+        if may_drop and not may_drop(DroppedField(f"{place}.{name}".partition(".")[2], names[name], message)):
             raise InvalidRequest(f"{place} has no field {name[:100]!r}{_suggestion(name, message)}")
         meant = misspelt_field(name, names, message)
         # Refuse only if the member is inside a context or stands for one. A subject or a value may be elsewhere too.

@@ -21,6 +21,7 @@ from google.protobuf.message import Message
 
 from ringward.api.rest.field_names import (
     DroppedField,
+    DropRule,
     dropped_fields,
     ensure_known,
     is_well_known,
@@ -57,12 +58,13 @@ def to_object(message: Message) -> dict[str, Any]:
     return written
 
 
-def from_json(body: bytes, kind: type[M], *, is_strict: bool = False, dropped: list[DroppedField] | None = None) -> M:
+def from_json(
+    body: bytes, kind: type[M], *, may_drop: DropRule | None = None, dropped: list[DroppedField] | None = None
+) -> M:
     """Parse JSON into a message; an empty body gives a message without fields.
 
     Args:
-        is_strict: Whether to refuse unknown fields instead of dropping them. A misspelt part of a context is always
-            refused.
+        may_drop: Which unknown fields to drop; by default all. A misspelt part of a context is always refused.
         dropped: Receives the dropped fields and the unknown enum values.
 
     Raises:
@@ -76,7 +78,7 @@ def from_json(body: bytes, kind: type[M], *, is_strict: bool = False, dropped: l
     read = _load(body)
     if fill_plain(message, read, is_strict=True):
         return message
-    check_shape(read, _type_of(message), kind.DESCRIPTOR.name, is_strict=is_strict, dropped=dropped)
+    check_shape(read, _type_of(message), kind.DESCRIPTOR.name, may_drop=may_drop, dropped=dropped)
     # A failed fill leaves the message partly filled, so each attempt starts with a new one.
     message = kind()
     if dropped and fill_plain(message, read, is_strict=False):  # an extra field is no reason for the slow parser
@@ -188,7 +190,12 @@ def _type_of(message: Message) -> Descriptor:
 
 
 def check_shape(
-    read: Any, message: Descriptor, place: str, *, is_strict: bool, dropped: list[DroppedField] | None = None
+    read: Any,
+    message: Descriptor,
+    place: str,
+    *,
+    may_drop: DropRule | None = None,
+    dropped: list[DroppedField] | None = None,
 ) -> None:
     """Raise InvalidRequest if anything but an object is given where a message belongs, at any depth.
 
@@ -199,36 +206,43 @@ def check_shape(
     if not isinstance(read, Mapping):
         raise InvalidRequest(f"expected an object at {place}, got {_quoted(read)}")
     if message.full_name == _ANY:
-        _check_any(read, place, is_strict=is_strict, dropped=dropped)
+        _check_any(read, place, may_drop=may_drop, dropped=dropped)
         return
-    _check_names(read, message, place, is_strict=is_strict, dropped=dropped)
+    _check_names(read, message, place, may_drop=may_drop, dropped=dropped)
     for part in _parts(message):
         for name in {part.name, part.json_name} & read.keys():
             value = read[name]
             if value is None:
                 continue
             for key, held in _places(value, part.shape):
-                check_shape(held, part.message, f"{place}.{name}{key}", is_strict=is_strict, dropped=dropped)
+                check_shape(held, part.message, f"{place}.{name}{key}", may_drop=may_drop, dropped=dropped)
 
 
-def _check_any(read: Mapping[str, Any], place: str, *, is_strict: bool, dropped: list[DroppedField] | None) -> None:
+def _check_any(
+    read: Mapping[str, Any], place: str, *, may_drop: DropRule | None, dropped: list[DroppedField] | None
+) -> None:
     if not read:
         return
     if not isinstance(read.get("@type"), str):
         raise InvalidRequest(f'expected an "@type" at {place}, such as "type.googleapis.com/base.v1.StringValue"')
     if (packed := packed_type(read["@type"])) is not None:
         members = {name: value for name, value in read.items() if name != "@type"}
-        _check_names(members, packed, place, is_strict=is_strict, dropped=dropped)
+        _check_names(members, packed, place, may_drop=may_drop, dropped=dropped)
 
 
 def _check_names(
-    members: Mapping[str, Any], message: Descriptor, place: str, *, is_strict: bool, dropped: list[DroppedField] | None
+    members: Mapping[str, Any],
+    message: Descriptor,
+    place: str,
+    *,
+    may_drop: DropRule | None,
+    dropped: list[DroppedField] | None,
 ) -> None:
     if plain_names(message).issuperset(members):
         return
     if dropped is not None:
         dropped += dropped_fields(members, message, place)
-    ensure_known(members, message, place, is_strict=is_strict)
+    ensure_known(members, message, place, may_drop=may_drop)
 
 
 def _places(value: Any, shape: _Shape) -> Iterator[tuple[str, Any]]:

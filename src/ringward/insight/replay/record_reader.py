@@ -217,7 +217,7 @@ def _record(value: Any, default_tenant: str) -> LoggedCheck:
     if missing and not is_failed_listing:
         raise InvalidRequest(f"is no record: it has no {missing[0]!r}")
     used = {name: item for name, item in value.items() if item and name not in ("caller", "cost")}
-    check_shape(used, cast("Descriptor", pb.Decision.DESCRIPTOR), "record", is_strict=False)
+    check_shape(used, cast("Descriptor", pb.Decision.DESCRIPTOR), "record")
     try:
         return LoggedCheck(_decision(given, default_tenant), str(given.get("time", "")), str(value.get("method", "")))
     except (TypeError, ValueError, OverflowError, json_format.ParseError) as error:
