@@ -29,5 +29,8 @@ class Recorder:
         self.skipped: Counter[str] = Counter()
         self.calls: list[ObservedCall] = []
 
+    def skip(self, _path: str, reason: str) -> None:
+        self.skipped[reason] += 1
+
     def put(self, call: ObservedCall) -> None:
         self.calls.append(call)

@@ -73,7 +73,7 @@ def test_rest_calls_are_found_however_the_bytes_are_cut(bodies: list[bytes], siz
     answer = b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"
     read_in_pieces(observer, asked, answer * len(bodies), size)
     assert [call.request for call in recorder.calls] == bodies
-    assert {call[:3] + call[4:] for call in recorder.calls} == {(False, PATH, "Bearer a", b"{}", 200, "")}
+    assert {call[:3] + call[4:] for call in recorder.calls} == {(False, PATH, "Bearer a", b"{}", 200, "", "POST")}
     assert observer.is_idle
 
 

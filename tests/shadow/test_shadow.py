@@ -7,6 +7,7 @@ import signal
 import time
 from contextlib import closing
 from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -251,3 +252,35 @@ def test_rest_passes_byte_for_byte_and_is_compared(
             summary = running.stop()
     assert (summary["passed_on"], summary["agree"]) == (8, 7)
     assert summary["not_compared"] == {"calls that cannot be read": 1}
+
+
+@pytest.mark.slow
+def test_writes_that_ringward_would_refuse_are_reported_but_not_sent(shadow: Start, address: str) -> None:
+    class Accepting(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
+
+    received: list[bytes] = []
+    recording = dict.fromkeys(("Create", "Delete"), lambda request, _: received.append(request) or b"")
+    with (
+        HTTPServer(("127.0.0.1", 0), Accepting) as rest,
+        permify(address, {"Create": lambda *_: b""}) as first,
+        permify(address, recording) as second,
+        shadow(first, second, f"--primary-http=127.0.0.1:{rest.server_port}") as running,
+        grpc.insecure_channel(running.grpc) as channel,
+    ):
+        channel.unary_unary("/base.v1.Tenancy/Create")(pb.TenantCreateRequest(id="acme corp").SerializeToString())
+        with pytest.raises(grpc.RpcError):  # both refuse this one
+            channel.unary_unary("/base.v1.Data/Delete")(b"")
+        for entity in ({"id": "plan"}, {"ids": ["plan"]}):
+            body = {"metadata": {"snap_token": "x"}, "tuple_filter": {"entity": entity}, "attribute_filter": {}}
+            with closing(HTTPConnection(running.http)) as connection:
+                connection.request("POST", "/v1/tenants/t1/data/delete?trace=1", json.dumps(body))
+                rest.handle_request()
+                assert connection.getresponse().read() == b"{}"
+        summary = running.stop(code=0)
+    assert (summary["writes"]["accepted"], summary["not_compared"], received) == (1, {}, [])
+    delete, create = sorted(summary["writes"]["refused"])
+    assert delete == "Data.Delete: DataDeleteRequest.tuple_filter.entity has no field 'id'; did you mean 'ids'?"
+    assert create.startswith("Tenancy.Create: tenant id 'acme corp'")

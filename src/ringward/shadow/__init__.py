@@ -9,6 +9,7 @@ comparison. Calls are compared in a separate process; if that falls behind, call
     compare     answers.py decodes a call, system.py repeats it, comparing.py compares, report.py counts
     explain     difference.py finds the cause, with known_differences.py; scenario.py writes a validation file with
                 the schema, the data and the checks on which the systems disagree
+    writes      writes.py applies Ringward's rules for requests to the writes that the primary accepted
     roll back   token_filter.py removes Ringward's snap tokens from calls, for an application that returns to Permify
 
 Start at relay.py, then read comparing.py.

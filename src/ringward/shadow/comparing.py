@@ -22,10 +22,11 @@ from ringward.node_access.connection import NodeAccess
 from ringward.shadow.answers import CallFailure, ComparableCall, FoundIds, NotReadable, SystemAnswer, read_call
 from ringward.shadow.difference import DifferenceExplainer, answers_agree, difference_of
 from ringward.shadow.known_differences import TOKEN_REFUSED
-from ringward.shadow.observed import ObservedCall
+from ringward.shadow.observed import ObservedCall, write_route
 from ringward.shadow.report import AnswerDifference, ComparisonReport
 from ringward.shadow.system import ComparedSystem, from_first_page, without_snap_token
 from ringward.shadow.token_filter import is_ringward_token
+from ringward.shadow.writes import WriteValidator
 
 _T = TypeVar("_T")
 _MAX_AT_ONCE = 500  # concurrent comparisons; most of them wait for a second system that is behind
@@ -69,6 +70,7 @@ class CallComparer:
 
     Args:
         on_difference: Called once for each question whose difference is not a known one.
+        on_refusal: Called once for each reason for which Ringward would refuse a write.
         on_summary: Called periodically with the counts.
     """
 
@@ -79,11 +81,13 @@ class CallComparer:
         second: ComparedSystem,
         *,
         on_difference: Callable[[AnswerDifference], None],
+        on_refusal: Callable[[str], None],
         on_summary: Callable[[ComparisonReport], None],
     ) -> None:
         self.report = ComparisonReport()
         self._on_difference = on_difference
         self._on_summary = on_summary
+        self._writes = WriteValidator(self.report.writes, on_refusal)
         self._settings = settings
         self._first = first
         self._second = second
@@ -106,21 +110,24 @@ class CallComparer:
             async for item in items:
                 if isinstance(item, dict):
                     self.report.passed_on = item["passed_on"]
+                    self.report.writes.not_validated += item["skipped_writes"]
                     for reason, count in item["skipped"].items():
                         self.report.skip(reason, count)
                     continue
                 await self._slots.acquire()
-                task = group.create_task(self._compare(ObservedCall(*item)))
+                call = ObservedCall(*item)
+                write = write_route(call.path, call.method)
+                task = group.create_task(self._writes.validate(call, write) if write else self._compare(call))
                 running.add(task)
                 task.add_done_callback(running.discard)
+                task.add_done_callback(lambda _: self._slots.release())
             if running:
                 await asyncio.wait(running, timeout=self._settings.lag_s + _ENDING_S)
             # Tasks remove themselves when they finish, so these outlasted the wait.
-            if running:
-                self.report.skip("not finished at the end", len(running))
             for task in (summaries, *running):
                 task.cancel()
         self._threads.shutdown(wait=False, cancel_futures=True)
+        self._writes.close()
 
     async def _compare(self, observed: ObservedCall) -> None:
         try:
@@ -131,8 +138,9 @@ class CallComparer:
             self.report.skip(str(error))
         except Exception as error:  # one odd answer must not end the comparison
             self.report.skip(f"an answer that cannot be understood ({type(error).__name__})")
-        finally:
-            self._slots.release()
+        except asyncio.CancelledError:
+            self.report.skip("not finished at the end")
+            raise
 
     async def _compare_and_count(self, call: ComparableCall) -> None:
         """Compare one call and count the outcome, or raise _NotCompared."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 import httptools
 
-from ringward.shadow.observed import MAX_CALL_BYTES, ComparisonQueue, ObservedCall, is_compared
+from ringward.shadow.observed import MAX_CALL_BYTES, ComparisonQueue, ObservedCall, is_observed
 
 _FIRST_FINAL = 200  # lower statuses are informational, and the real response follows
 
@@ -46,15 +46,16 @@ class Http1Observer:
             return
         call = self._open.popleft()
         self._queue.passed_on += 1
-        path = call.path.partition("?")[0]
-        if not is_compared(path):
+        if not call.is_observed:
             return
         if len(call.request) + len(call.response) > MAX_CALL_BYTES:
-            self._queue.skipped["large requests or responses"] += 1
+            self._queue.skip(call.path, "large requests or responses")
             return
         request = bytes(call.request)
         response = bytes(call.response)
-        self._queue.put(ObservedCall(False, path, call.authorization, request, response, call.status, ""))
+        self._queue.put(
+            ObservedCall(False, call.path, call.authorization, request, response, call.status, "", call.method)
+        )
 
 
 @dataclass(slots=True)
@@ -64,12 +65,13 @@ class _CallInProgress:
     Attributes:
         is_sent: Whether the request is complete.
         status: The status of the complete response; 0 until then.
-        is_head: Whether the method is HEAD.
+        is_observed: Whether its bodies are kept; known once the request's head is complete.
     """
 
     is_sent: bool = False
     status: int = 0
-    is_head: bool = False
+    is_observed: bool = False
+    method: str = ""
     path: str = ""
     authorization: str = ""
     request: bytearray = field(default_factory=bytearray)
@@ -95,7 +97,10 @@ class _RequestCallbacks:
             self._calls[-1].authorization = value.decode(errors="replace")
 
     def on_headers_complete(self) -> None:
-        self._calls[-1].is_head = self.parser.get_method() == b"HEAD"
+        call = self._calls[-1]
+        call.method = self.parser.get_method().decode()
+        call.path = call.path.partition("?")[0]
+        call.is_observed = is_observed(call.path, call.method)
 
     def on_body(self, body: bytes) -> None:
         _add(self._calls[-1], self._calls[-1].request, body)
@@ -116,7 +121,7 @@ class _ResponseReader:
 
     def read(self, data: bytes) -> None:
         """Parse the next bytes."""
-        if not (self._calls and self._calls[0].is_head):
+        if not (self._calls and self._calls[0].method == "HEAD"):
             self.parser.feed_data(data)
             return
         # The response to HEAD has a length but no body, which httptools would wait for. Skip it without the parser.
@@ -139,9 +144,9 @@ class _ResponseReader:
 
 
 def _add(call: _CallInProgress, body: bytearray, data: bytes) -> None:
-    """Append data to the body of a call that will be compared.
+    """Append data to the body of an observed call.
 
     One chunk beyond MAX_CALL_BYTES is kept, so that the excess is noticed at the end of the call.
     """
-    if is_compared(call.path) and len(call.request) + len(call.response) <= MAX_CALL_BYTES:
+    if call.is_observed and len(call.request) + len(call.response) <= MAX_CALL_BYTES:
         body += data

@@ -12,7 +12,7 @@ from urllib.parse import unquote
 
 from hpack import Decoder
 
-from ringward.shadow.observed import MAX_CALL_BYTES, ComparisonQueue, ObservedCall, is_compared
+from ringward.shadow.observed import MAX_CALL_BYTES, ComparisonQueue, ObservedCall, is_observed
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
@@ -46,7 +46,7 @@ class Http2Observer:
         self._queue = queue
         self._client = _HalfConnection(len(PREFACE))
         self._server = _HalfConnection(0)
-        self._open: dict[int, _GrpcStream | None] = {}  # None for calls that are not compared
+        self._open: dict[int, _GrpcStream | None] = {}  # None for calls that are not observed
 
     @property
     def is_idle(self) -> bool:
@@ -96,14 +96,14 @@ class Http2Observer:
         self._queue.passed_on += 1
         path = headers.get(b":path", b"").decode(errors="replace")
         authorization = headers.get(b"authorization", b"").decode(errors="replace")
-        self._open[number] = _GrpcStream(path, authorization) if is_compared(path) else None
+        self._open[number] = _GrpcStream(path, authorization) if is_observed(path) else None
 
     def _add(self, number: int, body: bytearray, data: bytes) -> None:
         body += data
         stream = self._open[number]
         if stream and len(stream.request) + len(stream.response) > MAX_CALL_BYTES:
             self._open[number] = None
-            self._queue.skipped["large requests or responses"] += 1
+            self._queue.skip(stream.path, "large requests or responses")
 
     def _end(self, number: int) -> None:
         stream = self._open.pop(number, None)

@@ -1,4 +1,4 @@
-"""Counts how comparisons ended."""
+"""Counts how comparisons and the validation of writes ended."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 _MAX_REASONS = 20
+_MAX_REASON_LENGTH = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +27,29 @@ class AnswerDifference:
 
 
 @dataclass(slots=True)
+class WriteReport:
+    """The number of the primary's writes that Ringward would accept and refuse.
+
+    Attributes:
+        refused: By the RPC and the reason, as in ``Data.Delete: a delete needs a filter…``.
+        not_validated: Writes that were too large, too many at once or unreadable, or that are still waiting.
+    """
+
+    accepted: int = 0
+    refused: Counter[str] = field(default_factory=Counter)
+    not_validated: int = 0
+
+    def refuse(self, rpc: str, reason: str) -> str:
+        """Count a refusal, and return its key."""
+        key = f"{rpc}: {reason[:_MAX_REASON_LENGTH]}"
+        # Reasons quote the request. Each RPC has its own bound, so that the refusals of one cannot hide another's.
+        if key not in self.refused and sum(each.startswith(f"{rpc}:") for each in self.refused) >= _MAX_REASONS:
+            key = f"{rpc}: other reasons"
+        self.refused[key] += 1
+        return key
+
+
+@dataclass(slots=True)
 class ComparisonReport:
     """The number of calls with each outcome.
 
@@ -43,6 +67,7 @@ class ComparisonReport:
     behind: int = 0
     different: int = 0
     not_compared: Counter[str] = field(default_factory=Counter)
+    writes: WriteReport = field(default_factory=WriteReport)
 
     @property
     def compared(self) -> int:

@@ -31,18 +31,14 @@ class BundleService:
     async def write(self, request: pb.BundleWriteRequest) -> pb.BundleWriteResponse:
         """Store bundles atomically, each replacing any of the same name, and return their names in order.
 
-        Raises InvalidRequest as ``check_bundle`` does, and (ALREADY_EXIST) for a name that two of them have.
+        Raises as ``bundles_of``.
         """
-        bundles = [bundle_from_proto(message) for message in request.bundles]
-        for bundle in bundles:
-            check_bundle(bundle)
-        names = [bundle.name for bundle in bundles]
-        _ensure_distinct(names)
+        bundles = bundles_of(request)
         if bundles:
             await self._bundles.write(request.tenant_id, bundles, author=current_author())
         for bundle in bundles:
             warn_of_lists(request.tenant_id, bundle.name, mistyped_lists(bundle))
-        return pb.BundleWriteResponse(names=names)
+        return pb.BundleWriteResponse(names=[bundle.name for bundle in bundles])
 
     async def read(self, request: pb.BundleReadRequest) -> pb.BundleReadResponse:
         """Return a bundle as it was written.
@@ -75,6 +71,18 @@ class BundleListService:
         read = partial(self._bundles.read_page, request.tenant_id)
         response.continuous_token = await fill_page(response.bundles, read, page, copying(bundle_to_proto))
         return response
+
+
+def bundles_of(request: pb.BundleWriteRequest) -> list[Bundle]:
+    """Return the bundles of a request.
+
+    Raises InvalidRequest as ``check_bundle`` does, and (ALREADY_EXIST) for a name that two of them have.
+    """
+    bundles = [bundle_from_proto(message) for message in request.bundles]
+    for bundle in bundles:
+        check_bundle(bundle)
+    _ensure_distinct(bundle.name for bundle in bundles)
+    return bundles
 
 
 async def find_bundle(bundles: BundleStore, tenant: str, name: str) -> Bundle:

@@ -136,14 +136,12 @@ class DataService:
 
     async def delete(self, request: DataDeleteRequest) -> DataDeleteResponse:
         """Delete what either filter matches; an empty filter matches nothing here, and at least one must be set."""
-        tuples = tuple_filter_from_proto(request.tuple_filter)
-        attributes = attribute_filter_from_proto(request.attribute_filter)
-        applied = await self._apply(request.tenant_id, _deletion_by(tuples, attributes))
+        applied = await self._apply(request.tenant_id, deletion_of(request))
         return DataDeleteResponse(snap_token=applied.snap_token)
 
     async def delete_relationships(self, request: RelationshipDeleteRequest) -> RelationshipDeleteResponse:
         """Delete the tuples that the filter matches; it must not be empty."""
-        applied = await self._apply(request.tenant_id, _deletion_by(tuple_filter_from_proto(request.filter)))
+        applied = await self._apply(request.tenant_id, deletion_of(request))
         return RelationshipDeleteResponse(snap_token=applied.snap_token)
 
     async def run_bundle(self, request: BundleRunRequest) -> BundleRunResponse:
@@ -326,11 +324,16 @@ def _not_after_of(request: ApplyRequest) -> float:
     return not_after.timestamp()
 
 
-def _deletion_by(*filters: TupleFilter | AttributeFilter) -> AtomicChange:
-    """Return the change that deletes by the filters that are not empty.
+def deletion_of(request: DataDeleteRequest | RelationshipDeleteRequest) -> AtomicChange:
+    """Return the change that deletes by the request's filters that are not empty.
 
     Raises InvalidRequest if all are empty.
     """
+    filters: list[TupleFilter | AttributeFilter]
+    if isinstance(request, DataDeleteRequest):
+        filters = [tuple_filter_from_proto(request.tuple_filter), attribute_filter_from_proto(request.attribute_filter)]
+    else:
+        filters = [tuple_filter_from_proto(request.filter)]
     if not (deletes := [where for where in filters if not where.is_empty]):
         raise InvalidRequest("a delete needs a filter that restricts something", ErrorCode.VALIDATION)
     return AtomicChange(deletes=deletes)

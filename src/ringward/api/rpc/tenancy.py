@@ -29,11 +29,7 @@ class TenancyService:
 
         Raises Conflict if the id is taken, and InvalidRequest if no other call would accept it.
         """
-        if not _USABLE_ID.fullmatch(request.id):
-            raise InvalidRequest(
-                f"tenant id {request.id!r} would be refused by all other calls; use letters, digits and _-@.:+",
-                ErrorCode.VALIDATION,
-            )
+        check_tenant_id(request.id)
         tenant = await self._tenants.create(request.id, request.name, author=current_author())
         return pb.TenantCreateResponse(tenant=tenant_to_proto(tenant))
 
@@ -57,6 +53,15 @@ class TenancyService:
         response = pb.TenantListResponse()
         response.continuous_token = await fill_page(response.tenants, read, page, copying(tenant_to_proto))
         return response
+
+
+def check_tenant_id(tenant: str) -> None:
+    """Raise InvalidRequest for the id of a new tenant that no other call would accept."""
+    if not _USABLE_ID.fullmatch(tenant):
+        raise InvalidRequest(
+            f"tenant id {tenant!r} would be refused by all other calls; use letters, digits and _-@.:+",
+            ErrorCode.VALIDATION,
+        )
 
 
 def tenant_to_proto(tenant: Tenant) -> base_pb2.Tenant:

@@ -95,7 +95,8 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
 
     It listens on Permify's two ports. Callers get the answers of the --primary, byte for byte and without waiting for
     the other. The system at --address is asked afterwards whatever asks who may do what: checks, lookups and Expand.
-    Writes go to the primary alone. The other options about a connection, such as --token, are for --address.
+    Writes go to the primary alone; those that Ringward would refuse are reported, and don't change the exit code.
+    The other options about a connection, such as --token, are for --address.
     """
     http = primary_http or (primary[0], _HTTP_PORT)
     own = {given["grpc_port"], given["http_port"]}

@@ -20,12 +20,13 @@ from typing import Any
 import msgpack
 
 from ringward.cli.node_commands.command import FAILED
-from ringward.cli.terminal import say, say_line
+from ringward.cli.terminal import say, say_line, warn
 from ringward.node_access.connection import connected
 from ringward.shadow.comparing import CallComparer, ComparisonSettings
 from ringward.shadow.observed import MAX_CALL_BYTES
-from ringward.shadow.report import AnswerDifference, ComparisonReport
+from ringward.shadow.report import AnswerDifference, ComparisonReport, WriteReport
 from ringward.shadow.system import ComparedSystem
+from ringward.telemetry.logs import LogLevel, configure_logs
 from ringward.text.escapes import printable_json
 
 DIFFERENT = 1
@@ -38,19 +39,20 @@ _READ_BYTES = 2**16
 def print_summary(report: ComparisonReport, *, is_json: bool) -> None:
     """Print all counts: as a few lines, or as JSON on one."""
     if is_json:
-        _print_json({"summary": {each.name: getattr(report, each.name) for each in fields(report)}})
+        _print_json({"summary": _fields_of(report) | {"writes": _fields_of(report.writes)}})
         return
     say(f"{report.passed_on} calls passed on, {report.compared} compared:")
-    for what, count, reasons in (
-        ("agree", report.agree, Counter[str]()),
-        ("differ as documented", report.known.total(), report.known),
-        ("the second was behind", report.behind, Counter[str]()),
-        ("different", report.different, Counter[str]()),
-        ("not compared", report.not_compared.total(), report.not_compared),
-    ):
-        say_line(f"  {what:<22}{count:>9}", style="red" if what == "different" and count else "")
-        for reason, number in reasons.most_common():
-            say_line(f"  {'':<22}{number:>9} {reason}", style="dim")
+    _print_count("agree", report.agree)
+    _print_count("differ as documented", report.known)
+    _print_count("the second was behind", report.behind)
+    _print_count("different", report.different, is_bad=True)
+    _print_count("not compared", report.not_compared)
+    writes = report.writes
+    if total := writes.accepted + writes.refused.total() + writes.not_validated:
+        say(f"{total} writes:")
+        _print_count("valid for Ringward", writes.accepted)
+        _print_count("Ringward would refuse", writes.refused, is_bad=True)
+        _print_count("not validated", writes.not_validated)
 
 
 def print_difference(found: AnswerDifference, *, names: tuple[str, str], is_json: bool) -> None:
@@ -65,6 +67,18 @@ def print_difference(found: AnswerDifference, *, names: tuple[str, str], is_json
     file = f"; saved as {found.file}" if found.file else ""
     text = f"{found.question}: {found.primary} by {names[0]}, {found.second} by {names[1]}; {found.cause}{file}"
     say_line(f"different: {text}", style="red")
+
+
+def _print_count(what: str, counted: int | Counter[str], *, is_bad: bool = False) -> None:
+    count = counted if isinstance(counted, int) else counted.total()
+    say_line(f"  {what:<22}{count:>9}", style="red" if is_bad and count else "")
+    if isinstance(counted, Counter):
+        for reason, number in counted.most_common():
+            say_line(f"  {'':<22}{number:>9} {reason}", style="dim")
+
+
+def _fields_of(report: ComparisonReport | WriteReport) -> dict[str, object]:
+    return {each.name: getattr(report, each.name) for each in fields(report)}  # asdict would garble the Counters
 
 
 def _print_json(value: object) -> None:
@@ -96,6 +110,7 @@ async def _compare_calls() -> int:
             settings,
             *systems,
             on_difference=partial(print_difference, names=(systems[0].name, systems[1].name), is_json=settings.is_json),
+            on_refusal=lambda reason: warn(f"Ringward would refuse {reason}"),
             on_summary=partial(print_summary, is_json=settings.is_json),
         )
         await comparer.run(items)
@@ -112,4 +127,6 @@ if __name__ == "__main__":
         signal.signal(number, signal.SIG_IGN)
     if hasattr(os, "nice"):
         os.nice(_NICENESS)
+    # The node's parser logs the fields that it ignores, which would go to standard output by default.
+    configure_logs(LogLevel.parse("warn"), json=False)
     sys.exit(asyncio.run(_compare_calls()))
