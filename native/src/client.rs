@@ -1,12 +1,18 @@
 //! Calls made to another server: a stream of messages each way.
+//!
+//! A server retires a connection with GOAWAY. The calls that it has accepted finish on that connection, and new ones
+//! open another. A request of one message is sent again if the server cannot have processed it (RFC 9113, 8.7).
 
 use std::convert::Infallible;
+use std::error::Error;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::header::{CONTENT_TYPE, TE};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body::{Body, Frame};
@@ -28,6 +34,9 @@ use crate::framing::{Encoding, Status, Unframer, code};
 use crate::service::Messages;
 use crate::unsent::Message;
 
+/// Bounds the attempts of a call to a server that refuses every one.
+const MAX_ATTEMPTS: usize = 5;
+
 /// How a server is reached.
 pub struct Dialling {
     /// `host:port`.
@@ -41,10 +50,10 @@ pub struct Dialling {
 /// A connection to a server that calls share: made by the first of them, and anew by the next one after it broke.
 pub struct Channel {
     dialling: Dialling,
-    connection: Mutex<Option<Connection>>,
+    connection: Mutex<Option<Arc<Connection>>>,
 }
 
-/// A connection, and the tasks that drive it. It is closed when it is dropped, whatever its calls wait for.
+/// A connection, and the tasks that drive it. It is closed once its channel and all its calls have dropped it.
 struct Connection {
     sender: SendRequest<Outgoing>,
     tasks: Tasks,
@@ -81,10 +90,18 @@ impl Channel {
         &self.dialling.address
     }
 
-    /// Make a call, and tell the event loop of it until it ends. Its headers are the request's, its replies its messages.
-    pub async fn converse(self: Arc<Self>, path: String, call: Arc<Call>, arrivals: Arc<Arrivals>) {
+    /// Make a call, and tell the event loop of it until it ends.
+    ///
+    /// The request has the call's headers, and the framed `message`. Without one, the call's replies are its messages.
+    pub async fn converse(
+        self: Arc<Self>,
+        path: String,
+        message: Option<Bytes>,
+        call: Arc<Call>,
+        arrivals: Arc<Arrivals>,
+    ) {
         let status = tokio::select! {
-            said = self.said_by(&path, &call, &arrivals) => said.unwrap_or_else(|broken| broken),
+            said = self.said_by(&path, message, &call, &arrivals) => said.unwrap_or_else(|broken| broken),
             () = call.is_given_up() => Status::new(code::CANCELLED, "given up"),
         };
         call.take(Reply::End(Status::ok())); // the request ends too, or its stream would stay open
@@ -93,9 +110,37 @@ impl Channel {
     }
 
     /// The status a call ends with, said by the server, or as an error by whatever came between.
-    async fn said_by(&self, path: &str, call: &Arc<Call>, arrivals: &Arc<Arrivals>) -> Result<Status, Status> {
+    async fn said_by(
+        &self,
+        path: &str,
+        message: Option<Bytes>,
+        call: &Arc<Call>,
+        arrivals: &Arc<Arrivals>,
+    ) -> Result<Status, Status> {
+        // A stream does not keep its messages, so it cannot be sent again.
+        let mut attempts_left = if message.is_some() { MAX_ATTEMPTS } else { 1 };
+        loop {
+            let is_sent = Arc::new(AtomicBool::new(false));
+            let outgoing = match message.clone() {
+                Some(message) => Outgoing::Only { message, is_sent: is_sent.clone() },
+                None => Outgoing::Stream(call.clone()),
+            };
+            let request = self.request(path, call, outgoing)?;
+            let connection = self.connection().await?; // held until the answer ends, even if the channel replaces it
+            let error = match connection.sender.clone().send_request(request).await {
+                Ok(response) => return answered(response, self.dialling.max_message_bytes, call, arrivals).await,
+                Err(error) => error,
+            };
+            attempts_left -= 1;
+            let may_be_processed = is_sent.load(Ordering::SeqCst) && !is_refusal(&error);
+            if may_be_processed || attempts_left == 0 {
+                return Err(unavailable(error));
+            }
+        }
+    }
+
+    fn request(&self, path: &str, call: &Call, outgoing: Outgoing) -> Result<Request<Outgoing>, Status> {
         let scheme = if self.dialling.tls.is_some() { "https" } else { "http" };
-        let outgoing = Outgoing(call.clone());
         let mut request =
             Request::post(format!("{scheme}://{}{path}", self.dialling.address)).body(outgoing).map_err(|error| {
                 Status::new(code::INTERNAL, format!("{} cannot be called: {error}", self.dialling.address))
@@ -103,21 +148,17 @@ impl Channel {
         *request.headers_mut() = call.headers.clone();
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         request.headers_mut().insert(TE, HeaderValue::from_static("trailers"));
-        let mut sender = self.sender().await?;
-        sender.ready().await.map_err(unavailable)?;
-        let response = sender.send_request(request).await.map_err(unavailable)?;
-        answered(response, self.dialling.max_message_bytes, call, arrivals).await
+        Ok(request)
     }
 
-    async fn sender(&self) -> Result<SendRequest<Outgoing>, Status> {
+    async fn connection(&self) -> Result<Arc<Connection>, Status> {
         let mut kept = self.connection.lock().await;
         if let Some(connection) = kept.as_ref().filter(|connection| !connection.sender.is_closed()) {
-            return Ok(connection.sender.clone());
+            return Ok(connection.clone());
         }
-        let connection = self.dialling.connected().await?;
-        let sender = connection.sender.clone();
-        *kept = Some(connection);
-        Ok(sender)
+        let connection = Arc::new(self.dialling.connected().await?);
+        *kept = Some(connection.clone());
+        Ok(connection)
     }
 }
 
@@ -179,7 +220,15 @@ async fn answered(
     Status::of_trailers(&messages.trailers).ok_or_else(|| Status::new(code::UNAVAILABLE, "the connection has ended"))
 }
 
-fn unavailable(error: impl std::error::Error) -> Status {
+/// True if the server has said that it did not process the request.
+///
+/// h2 reports a server's GOAWAY only to streams above the last one that the server accepted.
+fn is_refusal(error: &hyper::Error) -> bool {
+    let Some(cause) = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>()) else { return false };
+    cause.is_remote() && (cause.is_go_away() || cause.reason() == Some(h2::Reason::REFUSED_STREAM))
+}
+
+fn unavailable(error: impl Error) -> Status {
     let mut text = error.to_string();
     if let Some(cause) = error.source() {
         text = format!("{text}: {cause}");
@@ -187,17 +236,29 @@ fn unavailable(error: impl std::error::Error) -> Status {
     Status::new(code::UNAVAILABLE, text)
 }
 
-/// The messages of a request, as the event loop gives them.
-struct Outgoing(Arc<Call>);
+/// The messages of a request.
+enum Outgoing {
+    /// `is_sent` is set when HTTP/2 takes the message.
+    Only { message: Bytes, is_sent: Arc<AtomicBool> },
+    /// As the event loop gives them.
+    Stream(Arc<Call>),
+}
 
 impl Body for Outgoing {
     type Data = Message;
     type Error = Infallible;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Message>, Infallible>>> {
-        self.0.poll_reply(context).map(|reply| match reply {
-            Reply::Message(message) => Some(Ok(Frame::data(message))),
-            Reply::Open(_) | Reply::Only(_) | Reply::End(_) => None,
-        })
+        let next = match &*self {
+            Self::Only { message, is_sent } => {
+                let was_sent = is_sent.swap(true, Ordering::SeqCst);
+                (!was_sent).then(|| Message::uncounted(message.clone()))
+            }
+            Self::Stream(call) => match ready!(call.poll_reply(context)) {
+                Reply::Message(message) => Some(message),
+                Reply::Open(_) | Reply::Only(_) | Reply::End(_) => None,
+            },
+        };
+        Poll::Ready(next.map(|message| Ok(Frame::data(message))))
     }
 }

@@ -403,15 +403,16 @@ impl Transport {
 
 #[pymethods]
 impl PyChannel {
-    #[pyo3(signature = (path, metadata=Vec::new()))]
-    fn call(&self, path: String, metadata: Vec<(String, String)>) -> PyResult<PyCall> {
+    #[pyo3(signature = (path, metadata=Vec::new(), message=None))]
+    fn call(&self, path: String, metadata: Vec<(String, String)>, message: Option<&[u8]>) -> PyResult<PyCall> {
+        let message = message.map(bounded).transpose()?.map(framed);
         let (handle, _) = self.common.handles()?;
         let Common { arrivals, replies, numbers, .. } = &*self.common;
         let id = numbers.fetch_add(1, Ordering::Relaxed);
         let peer = self.channel.address().to_owned();
         let unsent = Unsent::new(id, Arc::default(), arrivals.clone());
         let call = Arc::new(Call::new(id, usize::MAX, headers_of(metadata)?, peer, None, unsent, None));
-        handle.spawn(self.channel.clone().converse(path, call.clone(), arrivals.clone()));
+        handle.spawn(self.channel.clone().converse(path, message, call.clone(), arrivals.clone()));
         Ok(PyCall { call, replies: replies.clone() })
     }
 }

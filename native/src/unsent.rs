@@ -70,9 +70,14 @@ impl Message {
         Self { bytes, counted: Some((unsent.clone(), count)) }
     }
 
+    /// The only message of a request, whose sender never waits for room.
+    pub fn uncounted(bytes: Bytes) -> Self {
+        Self { bytes, counted: None }
+    }
+
     /// A text of this program, which takes no memory of its own.
     pub fn fixed(text: &'static [u8]) -> Self {
-        Self { bytes: Bytes::from_static(text), counted: None }
+        Self::uncounted(Bytes::from_static(text))
     }
 }
 

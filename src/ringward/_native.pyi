@@ -253,8 +253,11 @@ class Transport:
 class Channel:
     """A connection to a server, which the first call opens and a later one reopens if it has broken."""
 
-    def call(self, path: str, metadata: Sequence[tuple[str, str]] = ...) -> Call:
+    def call(self, path: str, metadata: Sequence[tuple[str, str]] = ..., message: bytes | None = None) -> Call:
         """Begin a call on a running transport.
+
+        ``message`` is the whole request, which is sent again if the server cannot have processed it. Without it, the
+        request is a stream.
 
         Raises ValueError for invalid metadata. Any other failure ends the call with a status.
         """

@@ -7,6 +7,7 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
+from itertools import count
 
 import pytest
 from grpc import StatusCode
@@ -446,6 +447,32 @@ async def test_a_channel_that_is_dropped_closes_its_connection_though_neither_en
         del channel
         made.native.give_up()
         await eventually(lambda: has_connections(server, 0))
+
+
+@pytest.mark.slow
+async def test_calls_outlast_the_age_of_their_connection() -> None:
+    handled, peers, may_answer = [], set(), asyncio.Event()
+
+    async def note(call: ServerCall) -> None:
+        message = call.take_message() or b""
+        handled.append(message)
+        peers.add(call.peer)
+        if message == b"slow":
+            await may_answer.wait()
+        call.reply(message)
+
+    async def keep_asking() -> None:
+        while len(peers) < 2:
+            message = b"%d" % next(numbers)
+            assert await ask(client, channel, ASK, message) == ([message], 0, "")
+
+    async with listening(replace(BOUNDS, age_s=1), note) as (_, address), calling() as client:
+        channel, numbers = client.channel(address, BOUNDS), count()
+        slow = asyncio.ensure_future(ask(client, channel, ASK, b"slow"))
+        await asyncio.gather(*(keep_asking() for _ in range(5)))
+        may_answer.set()
+        assert await slow == ([b"slow"], 0, "")
+    assert len(handled) == len(set(handled))
 
 
 async def ask(transport: NativeTransport, channel: native.Channel, method: str, message: bytes) -> Answer:

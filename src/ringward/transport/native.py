@@ -140,11 +140,8 @@ class NativeTransport:
 
         Raises ValueError for invalid metadata. Other failures end the call.
         """
-        outgoing = NativeClientCall(channel.call(method, metadata))
+        outgoing = NativeClientCall(channel.call(method, metadata, message))
         self._outgoing[outgoing.native.id] = outgoing
-        if message is not None:
-            outgoing.native.send(message)
-            outgoing.native.finish()
         return outgoing
 
     def use(self) -> None:
