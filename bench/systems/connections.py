@@ -1,17 +1,19 @@
 """Sends encoded requests over gRPC and HTTP.
 
-gRPC uses the client of the native transport where it was built, except with TLS. It takes a tenth of the CPU time of
-``grpc.aio``, which at a thousand requests a second delays them by about a millisecond. HTTP has a minimal client for
-the same reason: a client that is slower than the server cannot keep the intended number of requests open.
+gRPC uses the client of the native transport where it was built, for a host and port without TLS. It takes a tenth of the
+CPU time of ``grpc.aio``, which at a thousand requests a second delays them by about a millisecond. HTTP has a minimal
+client for the same reason: a client that is slower than the server cannot keep the intended number of requests open.
 """
 
 from __future__ import annotations
 
 import asyncio
 import errno
+import re
 import ssl
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from http import HTTPStatus
 from importlib.util import find_spec
 from itertools import cycle
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
 
 C = TypeVar("C")
 
+_HOST_AND_PORT = re.compile(r"(?!unix:)(\[[0-9a-fA-F:.]+]|[\w.-]+):\d+", re.ASCII)
 _OUT_OF_SOCKETS = (errno.EMFILE, errno.ENFILE, errno.EADDRNOTAVAIL)
 _LIMITS = TransportLimits(
     message_bytes=2**30, metadata_bytes=2**20, connections=0, calls_per_connection=0, ping_s=60.0, pong_s=20.0
@@ -44,16 +47,19 @@ async def connect_grpc(
     """Open this many connections to each address, and use them in rotation.
 
     Args:
+        addresses: In any of gRPC's forms, such as ``dns:///host:3478`` or ``unix:path``.
         access: The TLS settings; None for plain text.
     """
     targets = [address for _ in range(connections) for address in addresses]
-    if find_spec("ringward._native") is not None and not (access and access.is_encrypted):
+    hosts = [target.removeprefix("dns:///") for target in targets]
+    is_plain = all(map(_HOST_AND_PORT.fullmatch, hosts)) and not (access and access.is_encrypted)
+    if is_plain and find_spec("ringward._native") is not None:
         from ringward.transport.native import NativeTransport  # noqa: PLC0415 - it may not be built
 
         transport = NativeTransport()
         transport.use()
         try:
-            yield _NativeConnection(transport, [transport.channel(target, _LIMITS) for target in targets], headers)
+            yield _NativeConnection(transport, [transport.channel(host, _LIMITS) for host in hosts], headers)
         finally:
             await transport.leave()
         return
@@ -78,7 +84,9 @@ async def connect_http(
 
 def _channel(target: str, access: NodeAccess) -> grpc.aio.Channel:
     # Without a pool of its own, channels to the same address would share one connection.
-    options = [("grpc.use_local_subchannel_pool", 1), *channel_options(access)]
+    options = [("grpc.use_local_subchannel_pool", 1), *channel_options(replace(access, address=target))]
+    if target.startswith(("ipv4:", "ipv6:")):  # gRPC would call only the first node of a list
+        options.append(("grpc.lb_policy_name", "round_robin"))
     if not access.is_encrypted:
         return grpc.aio.insecure_channel(target, options)
     return grpc.aio.secure_channel(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -13,6 +14,7 @@ import pytest
 from ringward.bench.operations import Request, RequestFailed
 from ringward.bench.systems import connections
 from ringward.bench.systems.connections import connect_grpc
+from tests.support.patience import PATIENCE_S
 
 ECHO, COUNT = "/test.Echo/Say", "/test.Echo/Count"
 
@@ -62,6 +64,14 @@ async def test_servers_are_called_round_robin() -> None:
             replies = [list(await connection.call(Request(ECHO, b"hello"))) for _ in range(12)]
     assert replies == [[b"hello"]] * 12
     assert seen == {"a": 4, "b": 4, "c": 4}
+
+
+async def test_a_list_of_addresses_shares_the_load() -> None:
+    seen: Counter[str] = Counter()
+    async with echoing("a", seen) as a, echoing("b", seen) as b, connect_grpc([f"ipv4:{a},{b}"], 1, {}) as connection:
+        async with asyncio.timeout(PATIENCE_S):
+            while len(seen) < 2:
+                await connection.call(Request(ECHO, b""))
 
 
 async def test_a_streaming_call_returns_all_messages() -> None:

@@ -230,3 +230,24 @@ def test_a_saved_key_goes_to_no_other_host(tmp_path, monkeypatch):
     assert run("context", "use", "saved").exit_code == 0
     result = run("bench", "checks", "-", f"--rest=http://127.0.0.1:{free_port()}")
     assert "give --context" in result.output
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("transport", ["native", "grpcio"])
+def test_no_call_fails_when_connections_reach_their_age(tmp_path, transport):
+    with running_node("--server-max-connection-age=1s", f"--grpc-transport={transport}", home=tmp_path) as node:
+        assert run("schema", "write", "-", f"--address={node.grpc}", stdin=SCHEMA).exit_code == 0
+        result = checks(f"--address={node.grpc}", "--rate=2000", "--duration=4", f"--output={tmp_path}")
+    # A busy machine may not keep this rate, which is high so that calls are under way at each GOAWAY.
+    assert only_test(tmp_path).trials[0].answered
+    assert "UNAVAILABLE" not in result.output
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("form", ["dns:///{0}", "dns:{0}", "ipv4:{0}", "ipv4:{0},{0}"])
+def test_it_takes_the_addresses_that_check_takes(node, form):
+    address = form.format(node.grpc)
+    assert run("check", QUESTIONS.split()[0], f"--address={address}", f"--token={KEY}").exit_code == 0
+    for nodes in ([f"--address={address}"], [f"--address={node.grpc}", f"--node={address}"]):
+        result = checks(*nodes)
+        assert result.exit_code == 0, result.output
