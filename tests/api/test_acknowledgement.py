@@ -6,17 +6,21 @@ from contextlib import nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
+from unittest.mock import patch
 
+import grpc
 import pytest
+from google.protobuf.empty_pb2 import Empty
 
 from ringward.api.auth.roles import REQUIREMENTS
 from ringward.api.limits.background import BackgroundCalls
-from ringward.api.services import Rpc, Services
+from ringward.api.services import ParsedRequest, Rpc, Services
 from ringward.api.settings import DecisionLogSettings, RestSettings, WatchSettings
 from ringward.model import errors
 from ringward.model.caller import Role
 from ringward.model.room import Room
 from ringward.node.node import open_node
+from ringward.proto.base.v1.service_pb2 import TenantDeleteRequest
 from ringward.proto.served import SERVICE_FILES
 from tests.api.feed_calls import feed
 from tests.support.api import SCHEMA
@@ -66,19 +70,25 @@ async def steps_of(name, error=None):
         assert steps == ["handle"]
         steps.append("wait")
 
+    async def send_all(responses, _stream):
+        async for response in responses:
+            steps.append(response)  # noqa: PERF401 - in order with the other steps
+
     method = RPCS[name].descriptor
     attribute = re.sub(r"\B([A-Z])", r"_\1", method.name).lower()
     service = SimpleNamespace(**{attribute: stream if method.server_streaming else answer})
     services = Services.of(
         {method.containing_service.name: service}, SimpleNamespace(wait=wait), BackgroundCalls(Room())
     )
-    with pytest.raises(error) if error else nullcontext():
-        result = services.endpoints[name].handler(None)
+    with (
+        patch("ringward.api.services.RequestReader.of_message", return_value=ParsedRequest(None, None)),
+        patch("ringward.api.services.send_all", send_all),
+        pytest.raises(error) if error else nullcontext(),
+    ):
         if method.server_streaming:
-            async for response in result:
-                steps.append(response)  # noqa: PERF401 - in order with the other steps
+            await services.endpoints[name].send_all(Empty(), stream=None)
         else:
-            steps.append(await result)
+            steps.append(await services.answer(name, Empty()))
     return steps
 
 
@@ -96,6 +106,11 @@ async def test_every_rpc_that_needs_more_than_a_reading_role_waits_once_before_i
 async def test_errors_that_may_reveal_stored_state_wait(name):
     for error in (errors.FailedPrecondition, errors.Conflict, errors.NotFound, errors.InvalidRequest):
         assert await steps_of(name, error) == ["handle", "wait"]
+
+
+async def test_every_rpc_waits_once_before_it_refuses_a_snapshot():
+    for name in RPCS:
+        assert await steps_of(name, errors.SnapshotExpired) == ["handle", "wait"], name
 
 
 @pytest.mark.parametrize("name", UNARY_AND_STREAM)
@@ -146,3 +161,51 @@ async def test_the_feed_waits_before_it_reports_a_schema_version(client, channel
         held.release()
         await write
         assert (await report).schema_version
+
+
+async def delete_tenant(caller):
+    await caller.succeed(CALLS["tenancyDelete"]._replace(tenant="t1"))
+
+
+async def erase_subject(caller):
+    subject = CALLS["dataWrite"].body["tuples"][0]["subject"]
+    await caller.succeed(CALLS["erasureErase"].having(subject=subject, dry_run=False))
+
+
+async def test_a_watch_waits_before_it_ends_for_the_deletion_of_its_tenant(client, channel, held):
+    async with feed(channel) as read:
+        held.waits = 0
+        deletion = await held.holding(client.call("Tenancy.Delete", TenantDeleteRequest(id="t1")))
+        end = asyncio.ensure_future(read())
+        await wait_until(lambda: held.waits == 2 or end.done())
+        has_waited = not end.done()
+        held.release()
+        await deletion
+        with pytest.raises(grpc.aio.AioRpcError, match="was deleted"):
+            await end
+        assert has_waited
+
+
+@pytest.mark.parametrize("caller", ["grpc", "rest"], indirect=True)
+@pytest.mark.parametrize("change", [delete_tenant, erase_subject])
+async def test_the_refusal_of_a_token_waits_since_it_tells_of_a_deletion(caller, held, change, monkeypatch):
+    monkeypatch.setattr("ringward.insight.erasure.SETTLE_S", 0.0)
+    token = (await caller.succeed(CALLS["dataWrite"]))["snap_token"]
+    await change(caller)
+    for name in ("watch", "feedWatch", "dataReadRelationships", "dataReadAttributes", "relationshipsRead"):
+        call = await held.holding(caller.send(CALLS[name].having(snap_token=token, metadata={"snap_token": token})))
+        held.release()
+        assert "is too old" in str((await call).last), name
+
+
+async def test_a_read_waits_before_it_says_that_the_schema_is_gone(caller, held):
+    await delete_tenant(caller)
+    call = await held.holding(caller.send(CALLS["schemaRead"]))
+    held.release()
+    assert "SCHEMA_NOT_FOUND" in (await call).last
+
+
+async def test_the_feed_waits_before_it_warns_that_the_schema_is_gone(channel, held):
+    async with feed(channel, tenant="gone", send_start=True) as read:
+        assert (await read()).start.warnings
+        assert held.waits == 2  # for the start, and for the head that was read after that

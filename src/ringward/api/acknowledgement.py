@@ -1,26 +1,38 @@
-"""Makes the handlers of writes wait out the read lease before they answer (docs/adr/0036).
+"""Makes calls wait out the read lease before they tell their caller of a change (docs/adr/0036).
 
 The wait begins when the handler is done, so it holds no lock, connection or turn. It does not depend on what the call
 has changed: a write that changes nothing, or is refused, can tell its caller of another write that is still waiting.
+So can the error of a read, as when a Watch ends because its tenant was deleted.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
+from dataclasses import dataclass
 from functools import wraps
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 
 from ringward.api.streams import Responses
 from ringward.cluster.invoker.commit_wait import CommitWait
-from ringward.model.errors import Conflict, FailedPrecondition, InvalidRequest, NotFound
+from ringward.model.errors import AuthzError
 
-T = TypeVar("T")
 
-_ERRORS_ABOUT_STATE = (Conflict, FailedPrecondition, InvalidRequest, NotFound)
-"""Errors that may reveal what is stored. InvalidRequest is one, since the stored schema decides what is valid."""
+@dataclass(frozen=True, slots=True)
+class WaitOnError:
+    """A reusable context that waits before it lets one of ``errors`` pass."""
+
+    commit_wait: CommitWait
+    errors: tuple[type[AuthzError], ...]
+
+    async def __aenter__(self) -> None:
+        pass
+
+    async def __aexit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if isinstance(error, self.errors):
+            await self.commit_wait.wait()
 
 
 def unary_with_wait(
@@ -30,7 +42,9 @@ def unary_with_wait(
 
     @wraps(handler)  # keeps the conversion that ``takes`` has declared
     async def handle(request: Any) -> Message:
-        return await _wait_after(handler(request), commit_wait)
+        response = await handler(request)
+        await commit_wait.wait()
+        return response
 
     return handle
 
@@ -41,19 +55,10 @@ def stream_with_wait(handler: Callable[[Any], Responses], commit_wait: CommitWai
     @wraps(handler)
     async def handle(request: Any) -> Responses:
         async with aclosing(handler(request)) as responses:
-            response = await _wait_after(anext(responses, None), commit_wait)
+            response = await anext(responses, None)
+            await commit_wait.wait()
             while response is not None:
                 yield response
                 response = await anext(responses, None)
 
     return handle
-
-
-async def _wait_after(work: Awaitable[T], commit_wait: CommitWait) -> T:
-    try:
-        result = await work
-    except _ERRORS_ABOUT_STATE:
-        await commit_wait.wait()
-        raise
-    await commit_wait.wait()
-    return result

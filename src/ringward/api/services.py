@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from contextlib import aclosing
+from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, NamedTuple, Protocol, TypeVar, cast
@@ -19,7 +19,7 @@ from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
-from ringward.api.acknowledgement import stream_with_wait, unary_with_wait
+from ringward.api.acknowledgement import WaitOnError, stream_with_wait, unary_with_wait
 from ringward.api.auth.roles import tenant_field_of
 from ringward.api.limits.background import BackgroundCalls
 from ringward.api.observation.traces import describe
@@ -28,7 +28,7 @@ from ringward.api.validation import check_fields
 from ringward.cluster.invoker.commit_wait import CommitWait
 from ringward.model.caller import current_caller
 from ringward.model.current_call import note_origin
-from ringward.model.errors import InvalidRequest
+from ringward.model.errors import AuthzError, Conflict, FailedPrecondition, InvalidRequest, NotFound, SnapshotExpired
 from ringward.proto.served import SERVICE_FILES
 from ringward.telemetry.spans import current_span
 from ringward.text.value_forms import usable_memory_bytes
@@ -38,7 +38,8 @@ MAX_CACHED_REQUESTS = min(10_000, usable_memory_bytes() // 100_000)
 MAX_CACHED_REQUEST_BYTES = 512  # of a cached request; larger ones carry contexts, which rarely repeat
 MAX_INLINE_PARSE_BYTES = 16 * 1024  # parsed on the event loop, in five milliseconds at most
 _VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply", "Add", "Erase")
-_UNPACED_SERVICES = ("Permission", "Checks", "Lookup")  # checks and lookups are never background work
+_QUESTION_SERVICES = ("Permission", "Checks", "Lookup")
+_NO_WAIT = nullcontext()
 
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
@@ -77,6 +78,17 @@ class Rpc:
         """Whether an answer can tell its caller that a change has happened, and so must wait out the read lease."""
         # A plan can say that nothing is left to undo.
         return self.writes or self.name == "/ringward.v1.Undo/Plan"
+
+    @property
+    def revealing_errors(self) -> tuple[type[AuthzError], ...]:
+        """The errors that can tell their caller that a change has happened, and so must wait out the read lease."""
+        if self.acknowledges:
+            # InvalidRequest is one, since the stored schema decides what is valid.
+            return (Conflict, FailedPrecondition, InvalidRequest, NotFound)
+        # For a check or lookup, a missing schema is an answer like a denial, and must not wait for a lost database.
+        if self.descriptor.containing_service.name in _QUESTION_SERVICES:
+            return (SnapshotExpired,)
+        return (NotFound, SnapshotExpired)
 
     def parse(self, raw: bytes) -> Message:
         """Parse a serialized request.
@@ -163,9 +175,16 @@ class UnaryEndpoint:
         handler: Takes the message, or the result of its declared conversion (``takes``).
     """
 
-    def __init__(self, rpc: Rpc, handler: Callable[[Any], Awaitable[Message]]) -> None:
+    def __init__(
+        self,
+        rpc: Rpc,
+        handler: Callable[[Any], Awaitable[Message]],
+        *,
+        on_error: AbstractAsyncContextManager[None] = _NO_WAIT,
+    ) -> None:
         self.rpc = rpc
         self.handler = handler
+        self._on_error = on_error
         self.reader = RequestReader(rpc, handler)
 
     async def answer(self, request: Message) -> Message:
@@ -173,19 +192,27 @@ class UnaryEndpoint:
 
         Raises AuthzError; any other exception but cancellation is a bug.
         """
-        return await self.handler(_accept(await parsed_off_loop(request, self.reader.of_message, request.ByteSize())))
+        return await self._handle(await parsed_off_loop(request, self.reader.of_message, request.ByteSize()))
 
     async def answer_bytes(self, raw: bytes) -> Message:
         """Answer a serialized request, like ``answer``."""
-        return await self.handler(_accept(await parsed_off_loop(raw, self.reader.of_bytes, len(raw))))
+        return await self._handle(await parsed_off_loop(raw, self.reader.of_bytes, len(raw)))
+
+    async def _handle(self, request: ParsedRequest) -> Message:
+        argument = _accept(request)
+        async with self._on_error:
+            return await self.handler(argument)
 
 
 class StreamEndpoint:
     """An RPC with a stream of responses; the handler is an asynchronous generator, as ``api.streams`` describes."""
 
-    def __init__(self, rpc: Rpc, handler: Callable[[Any], Responses]) -> None:
+    def __init__(
+        self, rpc: Rpc, handler: Callable[[Any], Responses], *, on_error: AbstractAsyncContextManager[None] = _NO_WAIT
+    ) -> None:
         self.rpc = rpc
         self.handler = handler
+        self._on_error = on_error
         self._reader = RequestReader(rpc, handler)
 
     async def send_all(self, request: Message, stream: ResponseStream) -> None:
@@ -194,7 +221,7 @@ class StreamEndpoint:
         Raises as ``UnaryEndpoint.answer`` and ``streams.send_all``.
         """
         argument = _accept(await parsed_off_loop(request, self._reader.of_message, request.ByteSize()))
-        async with aclosing(self.handler(argument)) as responses:
+        async with self._on_error, aclosing(self.handler(argument)) as responses:
             await send_all(responses, stream)
 
 
@@ -257,13 +284,18 @@ def endpoints_of(
         if handler is None:
             continue
         rpc = Rpc.of(method)
+        on_error = WaitOnError(commit_wait, rpc.revealing_errors)
         if method.server_streaming:
-            yield StreamEndpoint(rpc, stream_with_wait(handler, commit_wait) if rpc.acknowledges else handler)
+            if rpc.acknowledges:
+                handler = stream_with_wait(handler, commit_wait)
+            yield StreamEndpoint(rpc, handler, on_error=on_error)
         else:
-            # Inside the wait for the lease, so that this wait takes no turn.
-            if service.name not in _UNPACED_SERVICES:
+            # Checks and lookups are never background work. Pace inside the wait for the lease, which needs no turn.
+            if service.name not in _QUESTION_SERVICES:
                 handler = background.paced(handler, writes=rpc.writes)
-            yield UnaryEndpoint(rpc, unary_with_wait(handler, commit_wait) if rpc.acknowledges else handler)
+            if rpc.acknowledges:
+                handler = unary_with_wait(handler, commit_wait)
+            yield UnaryEndpoint(rpc, handler, on_error=on_error)
 
 
 def _handler_name(method: MethodDescriptor) -> str:

@@ -50,8 +50,8 @@ class FeedOptions:
         elif self.has_filter:
             warnings = [*self._unknown_names((await self._invoker.plan(tenant, version)).schema)]
         reported = version if request.with_schemas else ""
-        if reported:
-            # The version may have been written while the stream was waiting to open.
+        if reported or warnings:
+            # The schema may have been written or deleted while the stream was waiting to open.
             await self._wait_until_visible()
         return FeedResponse(changes={"snap_token": token}, start={"warnings": warnings}, schema_version=reported)
 
