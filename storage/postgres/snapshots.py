@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
+from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, TokenFault, Unavailable
 from ringward.model.snapshot import LOST, Snapshot
 from ringward.storage.versions import Versions
 
@@ -26,7 +26,9 @@ def wire_of(snapshot: Snapshot) -> Wire:
     """
     xmin, xmax, in_progress = snapshot[:3]
     if not 0 < xmin <= xmax < LIVE:
-        raise InvalidRequest(f"the snap token for {snapshot} was given by another kind of database")
+        raise InvalidRequest(
+            f"the snap token for {snapshot} was given by another kind of database", token_fault=TokenFault.FOREIGN
+        )
     ids = sorted(in_progress)
     if xmin % _WRAPAROUND and xmax % _WRAPAROUND:
         return xmin, xmax, tuple(ids)
@@ -136,16 +138,18 @@ def ensure_readable(snapshot: Snapshot, *, view: Snapshot, horizon: Snapshot, is
     """
     # A snapshot whose whole epoch was collected looks lost too. It is behind the horizon, and is reported as too old.
     if is_lost and snapshot.covers(horizon):
-        raise SnapshotExpired(f"the snap token {LOST}")
+        raise SnapshotExpired(f"the snap token {LOST}", token_fault=TokenFault.LOST)
     if snapshot.xmax > view.xmax:
         raise InvalidRequest(
             f"the snap token for transaction {snapshot.xmax - 1} was given by another database: the newest transaction"
-            f" here is {view.xmax - 1}"
+            f" here is {view.xmax - 1}",
+            token_fault=TokenFault.LOST,
         )
     if not view.covers(snapshot):
         raise Unavailable(f"the snap token for {snapshot} sees a transaction that still runs", ErrorCode.EXECUTION)
     if not snapshot.covers(horizon):
         raise SnapshotExpired(
             f"the snap token for transaction {snapshot.xmax - 1} is too old: history before transaction {horizon.xmax}"
-            " has been collected or erased, or the database was reset by SQL"
+            " has been collected or erased, or the database was reset by SQL",
+            token_fault=TokenFault.EXPIRED,
         )

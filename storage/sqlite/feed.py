@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import cache, partial
 from typing import NamedTuple
 
-from ringward.model.errors import ErrorCode, SnapshotExpired, Unavailable
+from ringward.model.errors import ErrorCode, SnapshotExpired, TokenFault, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage import commit_changes
 from ringward.storage.base import Commit
@@ -111,7 +111,8 @@ class SqliteChangeReader:
         if number := self.deletion_after(tenant, first):
             raise SnapshotExpired(
                 f"the snap token for commit {first} is too old: tenant {tenant!r} was deleted in commit {number}, or"
-                " a subject of it was erased"
+                " a subject of it was erased",
+                token_fault=TokenFault.ERASED,
             )
         # Checked last, since the record of a deletion is removed once the horizon has passed it.
         self._commit_range.ensure_readable(first)

@@ -10,7 +10,7 @@ from contextlib import suppress
 from threading import Lock
 from typing import Any, TypeVar
 
-from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
+from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, SnapshotExpired, TokenFault, Unavailable
 from ringward.model.snapshot import LOST, Epochs, Snapshot
 from ringward.model.turns import give_way
 from ringward.storage.sqlite.connection import DRIVER_ERRORS, translated
@@ -96,14 +96,17 @@ class CommitRange:
         xmin, xmax, in_progress = snapshot[:3]
         number = xmax - 1
         if xmin != xmax or in_progress or number < 0:
-            raise InvalidRequest(f"the snap token for {snapshot} was given by another kind of database")
+            raise InvalidRequest(
+                f"the snap token for {snapshot} was given by another kind of database", token_fault=TokenFault.FOREIGN
+            )
         # Behind the horizon the snapshot's epoch may have been collected, so it is reported as too old, not as lost.
         if number >= self._horizon and not self.epochs.has(snapshot):
-            raise SnapshotExpired(f"the snap token {LOST}")
+            raise SnapshotExpired(f"the snap token {LOST}", token_fault=TokenFault.LOST)
         if number > self._head:
             raise InvalidRequest(
                 f"the snap token for commit {number} was given by another database: the newest commit here is"
-                f" {self._head}"
+                f" {self._head}",
+                token_fault=TokenFault.LOST,
             )
         self.ensure_readable(number)
         return number
@@ -113,7 +116,8 @@ class CommitRange:
         if number < self._horizon:
             raise SnapshotExpired(
                 f"the snap token for commit {number} is too old: history before commit {self._horizon} has been"
-                " collected"
+                " collected",
+                token_fault=TokenFault.EXPIRED,
             )
 
     def __repr__(self) -> str:

@@ -15,7 +15,15 @@ from typing import NamedTuple
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.model.check import value_class
 from ringward.model.current_call import EXACT, StalenessBound
-from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, NotFound, SnapshotExpired, Unavailable
+from ringward.model.errors import (
+    AuthzError,
+    ErrorCode,
+    InvalidRequest,
+    NotFound,
+    SnapshotExpired,
+    TokenFault,
+    Unavailable,
+)
 from ringward.model.snapshot import LOST, DatabaseId, Snapshot, is_of_permify, is_of_store, parse_snap_token
 from ringward.storage.lease import CLOCK_MARGIN
 
@@ -286,8 +294,8 @@ def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | M
     # node's. That needs the same schema version, no start or end that is due, and data that can be read at this head.
     if terms.head and has_same_schema and not (snapshot.time or known.earlier or tenant.may_be_due(known.now)):
         return State(tenant.database, tenant.reading.head.snapshot, version)
-    if expiry := tenant.expiry_of(snapshot):
-        raise SnapshotExpired(expiry)
+    if tenant.expiry_of(snapshot):
+        raise tenant.expiry_error(snapshot)
     return State(tenant.database, snapshot, version, is_at_token=terms.head is None, is_leased=known.is_leased)
 
 
@@ -351,17 +359,25 @@ def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State |
     if kind is TokenKind.EXPIRED and tenant:
         if not known.is_fresh:
             return _missing_head(wanted, known)
-        raise SnapshotExpired(tenant.expiry_of(token))
-    error: type[AuthzError]
+        raise tenant.expiry_error(token)
+    raise _unknown_token(kind, use)
+
+
+def _unknown_token(kind: TokenKind, use: TokenUse) -> InvalidRequest:
+    """Return the error for a token that is lost or foreign."""
+    error: type[InvalidRequest]
     if kind is TokenKind.LOST:
         error = SnapshotExpired
         cause = LOST
+        fault = TokenFault.LOST
     else:
         error = InvalidRequest
         cause = "was given by another database"
+        fault = TokenFault.FOREIGN
     if use is TokenUse.FURTHER_PAGE:
-        raise error(f"the continuous token {cause}; begin the list anew", ErrorCode.INVALID_CONTINUOUS_TOKEN)
-    raise error(f"the snap token {cause}; leave it out to read the newest state")
+        message = f"the continuous token {cause}; begin the list anew"
+        return error(message, ErrorCode.INVALID_CONTINUOUS_TOKEN, token_fault=fault)
+    return error(f"the snap token {cause}; leave it out to read the newest state", token_fault=fault)
 
 
 def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Snapshot, TokenKind]:

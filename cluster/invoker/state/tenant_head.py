@@ -15,6 +15,7 @@ from math import inf
 
 from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
 from ringward.engine.lookup.columns import ColumnTracker
+from ringward.model.errors import SnapshotExpired, TokenFault
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.versions import StoreHead, TenantUpdate
 
@@ -133,15 +134,22 @@ class TenantHead:
         read_at = (reading or self.reading).read_at
         return limit_s > 0 and read_at >= max(self.written_at, now - limit_s) and not self.may_be_due(now)
 
-    def expiry_of(self, snapshot: Snapshot) -> str:
-        """Return the message that says why a snapshot has expired; empty if it has not."""
-        is_kept = snapshot.covers(self.reading.head.horizon)
-        if is_kept and (not self.deleted_by or snapshot.sees(self.deleted_by)):
-            return ""
+    def expiry_of(self, snapshot: Snapshot) -> TokenFault | None:
+        """Return why a snapshot has expired; None if it has not."""
+        if not snapshot.covers(self.reading.head.horizon):
+            return TokenFault.EXPIRED
+        if self.deleted_by and not snapshot.sees(self.deleted_by):
+            return TokenFault.ERASED
+        return None
+
+    def expiry_error(self, snapshot: Snapshot) -> SnapshotExpired:
+        """Return the error for a snapshot that has expired."""
+        expiry = self.expiry_of(snapshot)
         cause = "its state has been collected, or the database was reset by SQL"
-        if is_kept:
+        if expiry is TokenFault.ERASED:
             cause = "the tenant was deleted since, or a subject was erased"
-        return f"the snap token for transaction {snapshot.xmax - 1} is too old: {cause}"
+        message = f"the snap token for transaction {snapshot.xmax - 1} is too old: {cause}"
+        return SnapshotExpired(message, token_fault=expiry)
 
     def accepts(self, reading: HeadReading, limit_s: float, now: float) -> bool:
         """Return whether an earlier reading is within the age ``limit_s``, and neither expired nor outdated."""

@@ -6,6 +6,7 @@ import math
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from enum import Enum
 from typing import Any
 
 import grpc
@@ -33,12 +34,30 @@ _is_malformed_reference = re.compile(
 # A read is *narrowed* if it selects by a prefix of the id or by several relations. Older nodes can do neither.
 _NARROWED_READ = "read by a prefix or by several relations"
 _resume_point = re.compile(r"; go on from the snap token (\S+)$").search
-# The second text is for a token of this database that is ahead of it.
-_says_lost = re.compile(r"includes writes that were lost|another database: the newest").search
 # Nodes up to 0.3.0 send no detail code.
 _says_outside_schema = re.compile(
     r"is not in the schema|has no permission|is a rule, not|is an entity type, not"
 ).search
+
+
+class TokenRefusal(Enum):
+    """Why a node has refused a snap token; the values are detail codes."""
+
+    LOST = "TOKEN_LOST"
+    FOREIGN = "TOKEN_FOREIGN"
+    EXPIRED = "TOKEN_EXPIRED"
+    ERASED = "TOKEN_ERASED"
+
+
+# Nodes up to 0.7.0 send only these texts. The first match counts.
+_TOKEN_REFUSALS_BY_TEXT = {
+    "includes writes that were lost": TokenRefusal.LOST,
+    "another database: the newest": TokenRefusal.LOST,  # a token of this database that is ahead of it
+    "was given by another": TokenRefusal.FOREIGN,
+    "is too old: the tenant was deleted": TokenRefusal.ERASED,
+    "or a subject of it was erased": TokenRefusal.ERASED,
+    "is too old: ": TokenRefusal.EXPIRED,
+}
 
 
 class Denied(Exception):
@@ -157,9 +176,16 @@ def is_outside_schema(error: CallFailed) -> bool:
     return error.reason.endswith("_NOT_FOUND") and bool(_says_outside_schema(str(error)))
 
 
+def token_refusal(error: CallFailed) -> TokenRefusal | None:
+    """Return why a node refused a snap token; None for any other failure, or a cause that this client doesn't know."""
+    if error.detail_code:
+        return next((each for each in TokenRefusal if each.value == error.detail_code), None)
+    return next((refusal for text, refusal in _TOKEN_REFUSALS_BY_TEXT.items() if text in str(error)), None)
+
+
 def is_lost_token(error: CallFailed) -> bool:
     """Return whether a node refused a snap token because its database lacks writes that the token includes."""
-    return bool(_says_lost(str(error)))
+    return token_refusal(error) is TokenRefusal.LOST
 
 
 def resume_token(error: CallFailed) -> str:

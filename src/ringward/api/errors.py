@@ -136,6 +136,8 @@ def rich_status(error: AuthzError) -> Status:
     if status_of(error) is NOT_FOUND:
         # Without a code, clients would match the explanation, which may quote the request.
         info.metadata["code"] = "OUTSIDE_SCHEMA" if isinstance(error, OutsideSchema) else "OTHER"
+    if isinstance(error, InvalidRequest) and error.token_fault:
+        info.metadata["code"] = error.token_fault.value
     if isinstance(error, PermissionDenied) and error.tenants:
         ids_first = sorted(error.tenants, key=lambda pattern: (pattern.endswith("*"), pattern))
         info.metadata["tenants"] = " ".join(ids_first[:_MAX_TENANTS_NAMED])

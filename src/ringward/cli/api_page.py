@@ -88,7 +88,16 @@ gRPC `code` and a `message`, and `details[0].metadata.explanation` says what wen
 still have been committed. [The runbook](alerts.md) has the remedies for common errors.
 
 A 404 also has `details[0].metadata.code`. That is `OUTSIDE_SCHEMA` if the schema lacks the type or permission of a
-check, lookup or filter, and `OTHER` in all other cases, such as a tenant without a schema."""
+check, lookup or filter, and `OTHER` in all other cases, such as a tenant without a schema.
+
+Nodes after 0.7.0 also send that code when they refuse a snap token, a page token's snapshot or a past moment:
+
+| code | cause |
+|--|--|
+| `TOKEN_LOST` | The token includes writes that the database lacks, as after a failover or a restore. |
+| `TOKEN_FOREIGN` | It comes from another database. |
+| `TOKEN_ERASED` | Its tenant was deleted since, or a subject was erased. |
+| `TOKEN_EXPIRED` | Its state was collected or reset. On PostgreSQL, a read says this for `TOKEN_ERASED` too. |"""
 
 
 class _DocumentedCall(NamedTuple):

@@ -18,7 +18,7 @@ from typing import NamedTuple, TypeVar
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import State, StateRequest, TokenUse
-from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, SnapshotExpired
+from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, SnapshotExpired, TokenFault
 from ringward.model.history import HistoryFilter
 from ringward.model.periods import text_of_time
 from ringward.model.snapshot import Snapshot, encode_snap_token
@@ -80,7 +80,9 @@ class Moments:
             wanted = StateRequest(tenant, moment.snap_token, moment.schema_version, use=TokenUse.PAST)
             return await self._resolver.answer(wanted, partial(work, moment))
         except SnapshotExpired as error:
-            raise SnapshotExpired(f"{error}{await self._earliest_text(tenant)}", error.code) from error
+            raise SnapshotExpired(
+                f"{error}{await self._earliest_text(tenant)}", error.code, token_fault=error.token_fault
+            ) from error
 
     async def _moment_of(self, tenant: str, as_of: datetime | str, schema_version: str) -> Moment:
         versions = await self._store.schemas.stored_times(tenant)
@@ -95,7 +97,9 @@ class Moments:
             version = await self._version_at(tenant, versions, time)
             snapshot = await self._state_at(tenant, time)
         if time < await self._last_unfinished_erasure(tenant):
-            raise SnapshotExpired(f"the state of {text_of_time(time)} is gone: a subject is being erased")
+            raise SnapshotExpired(
+                f"the state of {text_of_time(time)} is gone: a subject is being erased", token_fault=TokenFault.ERASED
+            )
         # With a time in the snapshot, the store shows due starts and ends as if they had been applied.
         second = int(time.timestamp())
         if await self._store.times.is_due(tenant, snapshot, second):
@@ -118,7 +122,9 @@ class Moments:
         except SnapshotExpired as error:
             # The resolver's message is about a token, which the caller has not sent.
             cause = "a subject was erased or the tenant deleted since, or it has just been collected"
-            raise SnapshotExpired(f"the state of {text_of_time(time)} is gone: {cause}") from error
+            raise SnapshotExpired(
+                f"the state of {text_of_time(time)} is gone: {cause}", token_fault=error.token_fault
+            ) from error
 
     async def _state_of_token(self, tenant: str, token: str, first: StoredVersion) -> tuple[Snapshot, datetime]:
         """Return the snapshot of a token, and the time that it stands for."""

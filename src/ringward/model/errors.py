@@ -29,7 +29,7 @@ is sent to clients. ``api/errors.py`` maps each error to a gRPC and an HTTP stat
 from __future__ import annotations
 
 from collections.abc import Sequence
-from enum import IntEnum
+from enum import Enum, IntEnum
 from typing import Self
 
 
@@ -83,6 +83,15 @@ class ErrorCode(IntEnum):
         return f"ERROR_CODE_{self.name}"
 
 
+class TokenFault(Enum):
+    """Why a snapshot cannot be read. Clients get the value as ``code`` in the metadata of the ErrorInfo."""
+
+    LOST = "TOKEN_LOST"  # it includes writes that the database lacks, as after a failover or a restore
+    FOREIGN = "TOKEN_FOREIGN"  # it is of another database
+    EXPIRED = "TOKEN_EXPIRED"  # it is behind the horizon, so it is unknown whether its writes were lost
+    ERASED = "TOKEN_ERASED"  # its tenant was deleted since, or a subject was erased
+
+
 class AuthzError(Exception):
     """The base class of all errors.
 
@@ -104,7 +113,15 @@ class AuthzError(Exception):
 
 
 class InvalidRequest(AuthzError):
-    """The request cannot be served as it is, whatever the state of the data."""
+    """The request cannot be served as it is, whatever the state of the data.
+
+    Attributes:
+        token_fault: Set if the fault is in the request's snapshot.
+    """
+
+    def __init__(self, message: str, code: ErrorCode | None = None, *, token_fault: TokenFault | None = None) -> None:
+        super().__init__(message, code)
+        self.token_fault = token_fault
 
 
 class InvalidSchema(InvalidRequest):

@@ -14,7 +14,7 @@ import math
 from collections.abc import Callable, Mapping
 from typing import TypeVar
 
-from ringward.sdk.errors import CallFailed
+from ringward.sdk.errors import CallFailed, TokenRefusal, token_refusal
 
 _log = logging.getLogger(__name__)
 
@@ -24,8 +24,6 @@ SMALL_BATCH = 100
 # At a fixed rate, batches are small unless that would take fewer or more calls than these.
 _MIN_CALLS_PER_S = 10
 _MAX_CALLS_PER_S = 50
-
-_EXPIRED = "is too old: "  # all refusals of a snap token have the same status and reason
 
 _T = TypeVar("_T")
 
@@ -69,7 +67,7 @@ class JobPace:
         try:
             return work()
         except CallFailed as error:
-            if _EXPIRED not in str(error):
+            if token_refusal(error) not in (TokenRefusal.EXPIRED, TokenRefusal.ERASED):
                 raise
             had_given_way = self.stop_giving_way()
             if not had_given_way:

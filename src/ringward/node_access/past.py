@@ -10,9 +10,9 @@ from typing import Any
 
 import grpc
 
-from ringward.model.snapshot import LOST
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.proto.ringward.v1.past_pb2 import PastMoment, PastRequest, PastResponse
+from ringward.sdk.errors import is_lost_token
 from ringward.sdk.steps import Call, Pause, Receive
 
 _log = logging.getLogger(__name__)
@@ -71,7 +71,7 @@ class PastClient(NodeClient):
         except CallFailed as error:
             # Drop this reason, which a narrowed read takes for a sign of an old release.
             if error.reason == "ERROR_CODE_INVALID_CONTINUOUS_TOKEN":
-                raise CallFailed(str(error), error.code) from error
+                error.reason = ""
             if error.code is not grpc.StatusCode.UNIMPLEMENTED:
                 raise
             text = f"{self.address} cannot answer for a past moment; use the gRPC port of a node newer than 0.5.0"
@@ -95,7 +95,7 @@ class PastClient(NodeClient):
         try:
             super().perform(Call(_ASK, request, PastResponse))
         except CallFailed as error:
-            if LOST in str(error):
+            if is_lost_token(error):
                 text = "a failover or a restore has lost writes of this moment meanwhile; run the command again"
                 raise CallFailed(text, error.code) from error
             # A token may select an older schema than its time, which need not fit the question.

@@ -31,6 +31,7 @@ from ringward.node_access.retries import TRANSIENT, RetryingCaller
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
+from ringward.sdk.errors import TokenRefusal, token_refusal
 from ringward.sdk.steps import Call
 from ringward.transfer.refusals import if_found, if_implemented
 
@@ -210,11 +211,11 @@ class _Fate(Enum):
     UNKNOWN = auto()
 
 
-# All refusals of a token have the same status and reason, so only their texts tell them apart.
 _FATE_BY_REFUSAL = {
-    "given by another": _Fate.LOST,
-    "or a subject was erased": _Fate.KEPT,  # said only of a state that the database has had
-    "is too old": _Fate.UNKNOWN,
+    TokenRefusal.LOST: _Fate.LOST,
+    TokenRefusal.FOREIGN: _Fate.LOST,
+    TokenRefusal.ERASED: _Fate.KEPT,  # said only of a state that the database has had
+    TokenRefusal.EXPIRED: _Fate.UNKNOWN,
 }
 
 
@@ -248,9 +249,8 @@ def _fate_of(caller: RetryingCaller, tenant: str, token: str) -> _Fate:
     try:
         caller.call("/base.v1.Data/ReadAttributes", request, pb.AttributeReadResponse)
     except CallFailed as error:
-        for text, fate in _FATE_BY_REFUSAL.items():
-            if text in str(error):
-                return fate
+        if refusal := token_refusal(error):
+            return _FATE_BY_REFUSAL[refusal]
         raise
     return _Fate.KEPT
 

@@ -26,7 +26,7 @@ from typing import Any, NamedTuple
 
 import asyncpg
 
-from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
+from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, TokenFault, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.turns import in_turns
 from ringward.storage import commit_changes
@@ -180,7 +180,8 @@ class PostgresChangeReader:
         if row["deletion"] is not None:
             raise SnapshotExpired(
                 f"the snap token for transaction {since.xmax - 1} is too old: tenant {tenant!r} was deleted in"
-                f" transaction {row['deletion'] + id_offset}, or a subject of it was erased"
+                f" transaction {row['deletion'] + id_offset}, or a subject of it was erased",
+                token_fault=TokenFault.ERASED,
             )
         view = raised(snapshot_of(row["view"]), id_offset)
         is_lost = await self._heads.epochs.is_lost(fetch, row["timeline"], since)

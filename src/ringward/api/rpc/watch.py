@@ -15,7 +15,7 @@ from ringward.api.settings import WatchSettings
 from ringward.api.streams import StreamOpened, StreamStalled
 from ringward.cluster.watch.tail import ChangeCursor
 from ringward.cluster.watch.tails import Tails
-from ringward.model.errors import InvalidRequest, LimitExceeded, NotServed, Unauthenticated, Unavailable
+from ringward.model.errors import InvalidRequest, LimitExceeded, NotServed, TokenFault, Unauthenticated, Unavailable
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token, is_of_store
 from ringward.proto.base.v1.service_pb2 import WatchRequest, WatchResponse
 from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
@@ -117,7 +117,10 @@ class WatchService:
 
     def _start_of(self, token: str) -> Snapshot:
         if not is_of_store(token, self._mark, accepts_short=True):
-            raise InvalidRequest("the snap token was given by another database; leave it out to watch from now on")
+            raise InvalidRequest(
+                "the snap token was given by another database; leave it out to watch from now on",
+                token_fault=TokenFault.FOREIGN,
+            )
         return decode_snap_token(token)
 
 
