@@ -23,8 +23,8 @@ from math import inf
 from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.erasure import Erasure
-from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired
+from ringward.model.erasure import Erasure, PastErasure
+from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired, TokenFault
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.periods import Period, Relationship, text_of_time
 from ringward.model.snapshot import Snapshot
@@ -284,7 +284,7 @@ class TimeReader(Protocol):
 
 def state_expired(time: datetime) -> SnapshotExpired:
     """Return the error for a time whose state has been collected."""
-    return SnapshotExpired(f"the state of {text_of_time(time)} has been collected")
+    return SnapshotExpired(f"the state of {text_of_time(time)} has been collected", token_fault=TokenFault.EXPIRED)
 
 
 # --- starts and ends ---
@@ -532,8 +532,11 @@ class HistoryStore(Protocol):
     async def unfinished_erasures(self, tenant: str) -> Sequence[EntityRef]:
         """Return the subjects whose erasure is running or was interrupted."""
 
-    async def erasures_without_trace(self, tenant: str) -> Sequence[datetime]:
-        """Return the times of the erasures by earlier releases, which kept bans without any entry."""
+    async def erasures(self, tenant: str) -> Sequence[PastErasure]:
+        """Return the finished erasures, in any order."""
+
+    async def oldest_time(self, tenant: str) -> datetime | None:
+        """Return the time of a tenant's oldest entry, even a hidden one; None if it has none."""
 
     async def plan_undo(self, tenant: str, undo: Undo) -> Sequence[RowUndo]:
         """Return what ``Storage.undo`` would do now, without changing anything."""

@@ -104,6 +104,11 @@ def time_of(microseconds: int) -> datetime:
     return _EPOCH + timedelta(microseconds=microseconds)
 
 
+def time_in(column: datetime | int) -> datetime:
+    """Return the time in ``changed_at``, which SQLite has in microseconds."""
+    return time_of(column) if isinstance(column, int) else column
+
+
 @lru_cache(256)
 def _shared(name: str) -> str:
     """Return one object for equal names of a schema, since an undo keeps many entries in memory."""

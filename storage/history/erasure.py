@@ -20,11 +20,11 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 
-from ringward.model.erasure import Erasure, is_distinctive
+from ringward.model.erasure import Erasure, ErasureTrace, PastErasure, is_distinctive
 from ringward.model.history import Author, ItemKind
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
-from ringward.storage.history.entries import HIDE, IS_HIDDEN, KIND
+from ringward.storage.history.entries import HIDE, IS_HIDDEN, KIND, time_in
 from ringward.storage.history.retention import IS_MARK, IS_REMOVABLE
 from ringward.storage.history.scans import Sql, SqlRunner, windows
 from ringward.storage.tables import TUPLES
@@ -32,11 +32,10 @@ from ringward.storage.tables import TUPLES
 MARKS = f"SELECT DISTINCT entity_type, entity_id FROM ringward.history WHERE tenant = $1 AND {IS_MARK}"
 """SQL for the subjects of a tenant's unfinished erasures."""
 
-WITHOUT_TRACE = f"""
-SELECT changed_at FROM ringward.history
-WHERE tenant = $1 AND entity_type = '' AND entity_id = '' AND {KIND} = {ItemKind.ERASURE:d} AND value IS NULL
+_ERASURES = f"""
+SELECT changed_at, relation, value FROM ringward.history
+WHERE tenant = $1 AND entity_type = '' AND entity_id = '' AND {KIND} = {ItemKind.ERASURE:d}
 """
-"""SQL for the times of a tenant's erasures by earlier releases, whose entries have no ``value``."""
 
 _SAME_ROW = " AND ".join(f"newer.{column} = history.{column}" for column in ("tenant", *TUPLES.columns))
 _IS_NEWEST_OF_STORED = f"""CASE WHEN kind = {ItemKind.RELATIONSHIP:d} AND NOT ({IS_REMOVABLE}) THEN NOT EXISTS (
@@ -67,6 +66,12 @@ async def read_unfinished(runner: SqlRunner, tenant: str) -> Sequence[EntityRef]
     return [*map(EntityRef._make, await runner.fetch(Sql(MARKS, (tenant,))))]
 
 
+async def read_erasures(runner: SqlRunner, tenant: str) -> Sequence[PastErasure]:
+    """See ``HistoryStore.erasures``."""
+    rows = await runner.fetch(Sql(_ERASURES, (tenant,)))
+    return [PastErasure(time_in(time), subject_type, value) for time, subject_type, value in rows]
+
+
 class SubjectEraser:
     """Erases one subject from one tenant, or in a dry run only counts what it would erase.
 
@@ -85,6 +90,7 @@ class SubjectEraser:
         self._report = erasure.report
         self._of_tenant = Sql("tenant = $1", (erasure.tenant,))
         self._similar_ids: dict[str, set[str]] = defaultdict(set)
+        self._trace = ErasureTrace(kept=frozenset((key.entity_type, key[2]) for key in erasure.kept))
 
     async def erase_decisions(self) -> None:
         """Remove or redact the records in the table of the decision log, which only PostgreSQL has."""
@@ -138,25 +144,29 @@ class SubjectEraser:
             _ADD_PLACEHOLDER,
             Sql(horizon, (self._tenant, self._deletion)) if self._report.rows else _REMOVE_PLACEHOLDER,
             Sql(  # see ``entries.KIND``
-                f"""UPDATE ringward.history SET tenant = $1, relation = $2, is_deletion = false, value = 'traces'
+                f"""UPDATE ringward.history SET tenant = $1, relation = $2, is_deletion = false, value = $3
                 {_OF_PLACEHOLDER}""",
-                (self._tenant, self._mentions.subject.type),
+                (self._tenant, self._mentions.subject.type, self._trace.to_json()),
             ),
         )
 
     async def _redact_history(self) -> None:
-        """Count the subject's entries, and redact the authors and attribute values of the others."""
+        """Count and trace the subject's entries, and redact the authors and attribute values of the others."""
         texts = ("caller", "request_id", "reason", "value")
-        columns = ", ".join(("id", *TUPLES.columns, "kind", *texts, IS_HIDDEN))
+        columns = ", ".join(("id", *TUPLES.columns, "kind", *texts, "changed_at", "is_deletion", IS_HIDDEN))
         async for window, rows in self._candidates("history", columns, [*texts, "entity_id", "subject_id"]):
             # Entries with the same author and value are redacted by one statement.
             alike: dict[tuple[Any, ...], list[int]] = defaultdict(list)
-            for row in rows:
-                # A row has the id, the six columns of the key, the kind, ``texts``, and whether it is hidden.
-                if self._is_own(row[1:7]):
-                    self._report.history_entries += not row[-1]
-                else:
-                    alike[tuple(row[7:-1])].append(row[0])
+            for id_, *row, changed_at, is_deletion, is_hidden in rows:
+                key = row[:6]
+                if not self._is_own(key):
+                    alike[tuple(row[6:])].append(id_)
+                    continue
+                self._report.history_entries += not is_hidden
+                *_, request_id, _, times_or_value = row
+                if is_deletion or times_or_value:
+                    request_id = self._mentions.redact_author(Author("", request_id, "")).request_id
+                    self._trace.add((key[0], key[2]), time=time_in(changed_at), request_id=request_id)
             for (kind, *names, text), ids in alike.items():
                 value = json.loads(text) if kind == ItemKind.ATTRIBUTE else None
                 author = self._mentions.redact_author(Author(*names))

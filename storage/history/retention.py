@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator
 from datetime import datetime
 
 from ringward.model.history import ItemKind
-from ringward.storage.history.entries import IS_HIDDEN, time_of
+from ringward.storage.history.entries import IS_HIDDEN, time_in, time_of
 from ringward.storage.history.scans import Sql, SqlRunner, windows
 from ringward.storage.tables import TUPLES
 
@@ -104,6 +104,12 @@ async def read_watermark(runner: SqlRunner) -> datetime | None:
     """See ``HistoryStore.complete_since``."""
     ((value,),) = await runner.fetch(Sql(WATERMARK))
     return watermark_of(value)
+
+
+async def read_oldest_time(runner: SqlRunner, tenant: str) -> datetime | None:
+    """See ``HistoryStore.oldest_time``."""
+    ((time,),) = await runner.fetch(Sql("SELECT min(changed_at) FROM ringward.history WHERE tenant = $1", (tenant,)))
+    return None if time is None else time_in(time)
 
 
 def watermark_of(value: str | None) -> datetime | None:

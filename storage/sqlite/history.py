@@ -6,13 +6,14 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Any
 
+from ringward.model.erasure import PastErasure
 from ringward.model.history import HistoryEntry, HistoryFilter
 from ringward.model.room import paced_step
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo
 from ringward.storage.history.entries import HIDE, microseconds_of, time_of
-from ringward.storage.history.erasure import WITHOUT_TRACE, add_mark, read_unfinished
+from ringward.storage.history.erasure import add_mark, read_erasures, read_unfinished
 from ringward.storage.history.pages import read_history
 from ringward.storage.history.retention import (
     IS_REMOVABLE,
@@ -20,12 +21,13 @@ from ringward.storage.history.retention import (
     WATERMARK_TENANT,
     RetentionProgress,
     raise_watermark,
+    read_oldest_time,
     read_watermark,
     windows_between,
 )
 from ringward.storage.history.scans import Sql, SqlRunner
 from ringward.storage.reads import Page, PageRequest
-from ringward.storage.sqlite.layout import for_sqlite, microseconds
+from ringward.storage.sqlite.layout import microseconds
 from ringward.storage.sqlite.reader import Reader
 from ringward.storage.sqlite.undo import plan_undo
 
@@ -102,9 +104,13 @@ class SqliteHistory:
         """See HistoryStore."""
         return await read_unfinished(self._runner, tenant)
 
-    async def erasures_without_trace(self, tenant: str) -> Sequence[datetime]:
+    async def erasures(self, tenant: str) -> Sequence[PastErasure]:
         """See HistoryStore."""
-        return [time for (time,) in await self.fetch(*for_sqlite(Sql(WITHOUT_TRACE, (tenant,))))]
+        return await read_erasures(self._runner, tenant)
+
+    async def oldest_time(self, tenant: str) -> datetime | None:
+        """See HistoryStore."""
+        return await read_oldest_time(self._runner, tenant)
 
     async def plan_undo(self, tenant: str, undo: Undo) -> Sequence[RowUndo]:
         """See HistoryStore."""

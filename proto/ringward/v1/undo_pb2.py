@@ -28,7 +28,7 @@ from ringward.proto.ringward.v1 import insight_pb2 as ringward_dot_v1_dot_insigh
 from ringward.proto.validate import validate_pb2 as validate_dot_validate__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16ringward/v1/undo.proto\x12\x0bringward.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19ringward/v1/insight.proto\x1a\x17validate/validate.proto\"\x98\x02\n\x0bUndoRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12\x1e\n\nrequest_id\x18\x02 \x01(\tR\nrequest_id\x12\x0e\n\x06\x63\x61ller\x18\x03 \x01(\t\x12)\n\x05since\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x05until\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x18\n\x07plan_id\x18\x06 \x01(\tR\x07plan_id\x12\x1e\n\nplan_token\x18\x07 \x01(\tR\nplan_token\"]\n\x0cUndoResponse\x12\"\n\x04rows\x18\x01 \x03(\x0b\x32\x14.ringward.v1.UndoRow\x12)\n\x07summary\x18\x02 \x01(\x0b\x32\x18.ringward.v1.UndoSummary\"\xe7\x01\n\x07UndoRow\x12\'\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x17.ringward.v1.UndoAction\x12\x0f\n\x07\x65\x61rlier\x18\x02 \x01(\t\x12\x0f\n\x07\x63urrent\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12+\n\x08obstacle\x18\x05 \x01(\x0e\x32\x19.ringward.v1.UndoObstacle\x12\x39\n\nchanged_by\x18\x06 \x01(\x0b\x32\x19.ringward.v1.HistoryEntryR\nchanged_by\x12\x1c\n\tlifts_ban\x18\x07 \x01(\tR\tlifts_ban\"\x9d\x03\n\x0bUndoSummary\x12&\n\x05\x63\x61lls\x18\x01 \x03(\x0b\x32\x17.ringward.v1.UndoneCall\x12\x1e\n\ncall_count\x18\x02 \x01(\rR\ncall_count\x12\x10\n\x08restored\x18\x03 \x01(\r\x12\x0f\n\x07removed\x18\x04 \x01(\r\x12\x0c\n\x04left\x18\x05 \x01(\r\x12\r\n\x05\x65nded\x18\x06 \x01(\r\x12$\n\rother_changes\x18\x07 \x01(\rR\rother_changes\x12)\n\x05since\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x05until\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x18\n\x07plan_id\x18\n \x01(\tR\x07plan_id\x12\x1e\n\nsnap_token\x18\x0b \x01(\tR\nsnap_token\x12\x1e\n\nrequest_id\x18\x0c \x01(\tR\nrequest_id\x12\x10\n\x08warnings\x18\r \x03(\t\x12\x1e\n\nplan_token\x18\x0e \x01(\tR\nplan_token\"\xa9\x01\n\nUndoneCall\x12#\n\x06\x61uthor\x18\x01 \x01(\x0b\x32\x13.ringward.v1.Author\x12)\n\x05since\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x05until\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07written\x18\x04 \x01(\r\x12\x0f\n\x07\x64\x65leted\x18\x05 \x01(\r*\x88\x01\n\nUndoAction\x12\x1b\n\x17UNDO_ACTION_UNSPECIFIED\x10\x00\x12\x17\n\x13UNDO_ACTION_RESTORE\x10\x01\x12\x16\n\x12UNDO_ACTION_REMOVE\x10\x02\x12\x15\n\x11UNDO_ACTION_LEAVE\x10\x03\x12\x15\n\x11UNDO_ACTION_ENDED\x10\x04*\x9d\x01\n\x0cUndoObstacle\x12\x1d\n\x19UNDO_OBSTACLE_UNSPECIFIED\x10\x00\x12\x19\n\x15UNDO_OBSTACLE_CHANGED\x10\x01\x12\x1f\n\x1bUNDO_OBSTACLE_UNKNOWN_TIMES\x10\x02\x12\x18\n\x14UNDO_OBSTACLE_ERASED\x10\x03\x12\x18\n\x14UNDO_OBSTACLE_SCHEMA\x10\x04\x32\xe2\x01\n\x04Undo\x12k\n\x04Plan\x12\x18.ringward.v1.UndoRequest\x1a\x19.ringward.v1.UndoResponse\",\x82\xd3\xe4\x93\x02&\"!/v1/tenants/{tenant_id}/undo/plan:\x01*0\x01\x12m\n\x05\x41pply\x12\x18.ringward.v1.UndoRequest\x1a\x19.ringward.v1.UndoResponse\"-\x82\xd3\xe4\x93\x02\'\"\"/v1/tenants/{tenant_id}/undo/apply:\x01*0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16ringward/v1/undo.proto\x12\x0bringward.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19ringward/v1/insight.proto\x1a\x17validate/validate.proto\"\xc8\x02\n\x0bUndoRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12\x1e\n\nrequest_id\x18\x02 \x01(\tR\nrequest_id\x12\x0e\n\x06\x63\x61ller\x18\x03 \x01(\t\x12)\n\x05since\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x05until\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x18\n\x07plan_id\x18\x06 \x01(\tR\x07plan_id\x12\x1e\n\nplan_token\x18\x07 \x01(\tR\nplan_token\x12.\n\x12\x61llow_missing_bans\x18\x08 \x01(\x08R\x12\x61llow_missing_bans\"]\n\x0cUndoResponse\x12\"\n\x04rows\x18\x01 \x03(\x0b\x32\x14.ringward.v1.UndoRow\x12)\n\x07summary\x18\x02 \x01(\x0b\x32\x18.ringward.v1.UndoSummary\"\xe7\x01\n\x07UndoRow\x12\'\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x17.ringward.v1.UndoAction\x12\x0f\n\x07\x65\x61rlier\x18\x02 \x01(\t\x12\x0f\n\x07\x63urrent\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12+\n\x08obstacle\x18\x05 \x01(\x0e\x32\x19.ringward.v1.UndoObstacle\x12\x39\n\nchanged_by\x18\x06 \x01(\x0b\x32\x19.ringward.v1.HistoryEntryR\nchanged_by\x12\x1c\n\tlifts_ban\x18\x07 \x01(\tR\tlifts_ban\"\x9d\x03\n\x0bUndoSummary\x12&\n\x05\x63\x61lls\x18\x01 \x03(\x0b\x32\x17.ringward.v1.UndoneCall\x12\x1e\n\ncall_count\x18\x02 \x01(\rR\ncall_count\x12\x10\n\x08restored\x18\x03 \x01(\r\x12\x0f\n\x07removed\x18\x04 \x01(\r\x12\x0c\n\x04left\x18\x05 \x01(\r\x12\r\n\x05\x65nded\x18\x06 \x01(\r\x12$\n\rother_changes\x18\x07 \x01(\rR\rother_changes\x12)\n\x05since\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x05until\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x18\n\x07plan_id\x18\n \x01(\tR\x07plan_id\x12\x1e\n\nsnap_token\x18\x0b \x01(\tR\nsnap_token\x12\x1e\n\nrequest_id\x18\x0c \x01(\tR\nrequest_id\x12\x10\n\x08warnings\x18\r \x03(\t\x12\x1e\n\nplan_token\x18\x0e \x01(\tR\nplan_token\"\xa9\x01\n\nUndoneCall\x12#\n\x06\x61uthor\x18\x01 \x01(\x0b\x32\x13.ringward.v1.Author\x12)\n\x05since\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x05until\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07written\x18\x04 \x01(\r\x12\x0f\n\x07\x64\x65leted\x18\x05 \x01(\r*\x88\x01\n\nUndoAction\x12\x1b\n\x17UNDO_ACTION_UNSPECIFIED\x10\x00\x12\x17\n\x13UNDO_ACTION_RESTORE\x10\x01\x12\x16\n\x12UNDO_ACTION_REMOVE\x10\x02\x12\x15\n\x11UNDO_ACTION_LEAVE\x10\x03\x12\x15\n\x11UNDO_ACTION_ENDED\x10\x04*\x9d\x01\n\x0cUndoObstacle\x12\x1d\n\x19UNDO_OBSTACLE_UNSPECIFIED\x10\x00\x12\x19\n\x15UNDO_OBSTACLE_CHANGED\x10\x01\x12\x1f\n\x1bUNDO_OBSTACLE_UNKNOWN_TIMES\x10\x02\x12\x18\n\x14UNDO_OBSTACLE_ERASED\x10\x03\x12\x18\n\x14UNDO_OBSTACLE_SCHEMA\x10\x04\x32\xe2\x01\n\x04Undo\x12k\n\x04Plan\x12\x18.ringward.v1.UndoRequest\x1a\x19.ringward.v1.UndoResponse\",\x82\xd3\xe4\x93\x02&\"!/v1/tenants/{tenant_id}/undo/plan:\x01*0\x01\x12m\n\x05\x41pply\x12\x18.ringward.v1.UndoRequest\x1a\x19.ringward.v1.UndoResponse\"-\x82\xd3\xe4\x93\x02\'\"\"/v1/tenants/{tenant_id}/undo/apply:\x01*0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,20 +41,20 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_UNDO'].methods_by_name['Plan']._serialized_options = b'\202\323\344\223\002&\"!/v1/tenants/{tenant_id}/undo/plan:\001*'
   _globals['_UNDO'].methods_by_name['Apply']._loaded_options = None
   _globals['_UNDO'].methods_by_name['Apply']._serialized_options = b'\202\323\344\223\002\'\"\"/v1/tenants/{tenant_id}/undo/apply:\001*'
-  _globals['_UNDOACTION']._serialized_start=1355
-  _globals['_UNDOACTION']._serialized_end=1491
-  _globals['_UNDOOBSTACLE']._serialized_start=1494
-  _globals['_UNDOOBSTACLE']._serialized_end=1651
+  _globals['_UNDOACTION']._serialized_start=1403
+  _globals['_UNDOACTION']._serialized_end=1539
+  _globals['_UNDOOBSTACLE']._serialized_start=1542
+  _globals['_UNDOOBSTACLE']._serialized_end=1699
   _globals['_UNDOREQUEST']._serialized_start=155
-  _globals['_UNDOREQUEST']._serialized_end=435
-  _globals['_UNDORESPONSE']._serialized_start=437
-  _globals['_UNDORESPONSE']._serialized_end=530
-  _globals['_UNDOROW']._serialized_start=533
-  _globals['_UNDOROW']._serialized_end=764
-  _globals['_UNDOSUMMARY']._serialized_start=767
-  _globals['_UNDOSUMMARY']._serialized_end=1180
-  _globals['_UNDONECALL']._serialized_start=1183
-  _globals['_UNDONECALL']._serialized_end=1352
-  _globals['_UNDO']._serialized_start=1654
-  _globals['_UNDO']._serialized_end=1880
+  _globals['_UNDOREQUEST']._serialized_end=483
+  _globals['_UNDORESPONSE']._serialized_start=485
+  _globals['_UNDORESPONSE']._serialized_end=578
+  _globals['_UNDOROW']._serialized_start=581
+  _globals['_UNDOROW']._serialized_end=812
+  _globals['_UNDOSUMMARY']._serialized_start=815
+  _globals['_UNDOSUMMARY']._serialized_end=1228
+  _globals['_UNDONECALL']._serialized_start=1231
+  _globals['_UNDONECALL']._serialized_end=1400
+  _globals['_UNDO']._serialized_start=1702
+  _globals['_UNDO']._serialized_end=1928
 # @@protoc_insertion_point(module_scope)

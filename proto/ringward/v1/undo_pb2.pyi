@@ -38,7 +38,7 @@ UNDO_OBSTACLE_ERASED: UndoObstacle
 UNDO_OBSTACLE_SCHEMA: UndoObstacle
 
 class UndoRequest(_message.Message):
-    __slots__ = ("tenant_id", "request_id", "caller", "since", "until", "plan_id", "plan_token")
+    __slots__ = ("tenant_id", "request_id", "caller", "since", "until", "plan_id", "plan_token", "allow_missing_bans")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     CALLER_FIELD_NUMBER: _ClassVar[int]
@@ -46,6 +46,7 @@ class UndoRequest(_message.Message):
     UNTIL_FIELD_NUMBER: _ClassVar[int]
     PLAN_ID_FIELD_NUMBER: _ClassVar[int]
     PLAN_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_MISSING_BANS_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     request_id: str
     caller: str
@@ -53,7 +54,8 @@ class UndoRequest(_message.Message):
     until: _timestamp_pb2.Timestamp
     plan_id: str
     plan_token: str
-    def __init__(self, tenant_id: _Optional[str] = ..., request_id: _Optional[str] = ..., caller: _Optional[str] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., plan_id: _Optional[str] = ..., plan_token: _Optional[str] = ...) -> None: ...
+    allow_missing_bans: bool
+    def __init__(self, tenant_id: _Optional[str] = ..., request_id: _Optional[str] = ..., caller: _Optional[str] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., plan_id: _Optional[str] = ..., plan_token: _Optional[str] = ..., allow_missing_bans: _Optional[bool] = ...) -> None: ...
 
 class UndoResponse(_message.Message):
     __slots__ = ("rows", "summary")

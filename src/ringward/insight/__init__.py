@@ -9,7 +9,8 @@ Only an erasure and an undo change a tenant's data. The rest reads it, and the d
     impact/          compares two schemas over all stored data
     history.py       pages through the history of writes
     past.py          the Past service; moments.py finds the state of a past moment, also for explain/
-    undo.py          the Undo service; undo_selection.py finds the changes to take back
+    undo.py          the Undo service; undo_selection.py finds the changes to take back,
+                     and missing_bans.py the bans that cannot return with them
     erasure.py       the Erasure service; bans.py finds the facts whose deletion would widen access
 
 Start at service.py.

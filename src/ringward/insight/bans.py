@@ -18,6 +18,7 @@ from typing import NamedTuple, TypeVar
 from ringward.engine.plan import Plan
 from ringward.insight.explain.dependents import Edge, MemberKind, reachable, reverse_schema
 from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.periods import Relationship
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.turns import give_way
@@ -77,6 +78,17 @@ def filters_of(subject: EntityRef) -> tuple[TupleFilter, TupleFilter, AttributeF
     return TupleFilter(type_, ids), TupleFilter(subject_type=type_, subject_ids=ids), AttributeFilter(type_, ids)
 
 
+def member_of(item: RelationTuple | Relationship | EntityAttribute | Attribute) -> MemberKind:
+    """Return the entity type of a row or key, and its relation or attribute."""
+    key = item.key if isinstance(item, Relationship) else item
+    return key.entity_type, key[2]
+
+
+def is_default(item: object) -> bool:
+    """Return whether the item is an attribute with its zero value, whose deletion changes nothing."""
+    return isinstance(item, Attribute) and item.value.value == item.value.kind.zero
+
+
 class ExcludedMembers:
     """Finds out from the schema alone whether a member can lead to an exclusion."""
 
@@ -87,7 +99,10 @@ class ExcludedMembers:
 
     def may_be_ban(self, row: RelationTuple) -> bool:
         """Return whether a relationship is a ban for some stored data."""
-        kind = (row.entity_type, row.relation)
+        return self.may_deny(member_of(row))
+
+    def may_deny(self, kind: MemberKind) -> bool:
+        """Return whether the rows of a relation or attribute are bans for some stored data."""
         arrows = self._reverse.arrows[kind]
         return self.is_excludable(kind) or any(edge.negates or self.is_excludable(edge.kind) for edge in arrows)
 
@@ -120,7 +135,7 @@ class BanFinder:
         self._schema = plan.schema
         self._reverse = reverse_schema(plan)
         self._subject = subject
-        self._facts = [fact for fact in facts if not _is_default(fact.item)]
+        self._facts = [fact for fact in facts if not is_default(fact.item)]
         # A tuple and an attribute both begin with entity type, entity id and member name.
         self._own_members = {fact.item[2] for fact in self._facts if fact.item[:2] == subject}
         self._harmless: set[tuple[MemberKind, str]] = set()
@@ -187,11 +202,6 @@ class BanFinder:
             return [start.id]
         where = TupleFilter(edge.kind[0], (), edge.via[0], start.type, (start.id,), edge.via[1])
         return [link.item.entity_id for link in await self._reader.relationships(where)]
-
-
-def _is_default(item: RelationTuple | Attribute) -> bool:
-    """Return whether the item is an attribute with its zero value, whose deletion changes nothing."""
-    return isinstance(item, Attribute) and item.value.value == item.value.kind.zero
 
 
 async def _all_pages(read: Callable[[PageRequest], Awaitable[Page[T]]]) -> list[T]:

@@ -21,8 +21,10 @@ from ringward.convert import time_from_proto, time_to_proto
 from ringward.engine.plan import Plan
 from ringward.insight.bans import BanFinder, ExcludedMembers, FactReader, SubjectFact
 from ringward.insight.history import author_to_proto, entry_to_proto
+from ringward.insight.missing_bans import MissingRows, erased_rows, risk_of, truncated_rows
 from ringward.insight.undo_selection import (
     SelectedChanges,
+    history_cut,
     history_gaps,
     possible_gaps,
     select,
@@ -47,6 +49,11 @@ _ROWS_PER_MESSAGE = 500
 _MESSAGE_BYTES = 1_000_000  # attribute values can be large, and gRPC clients refuse 4 MiB by default
 _ACTIONS = {action: getattr(pb, f"UNDO_ACTION_{action.name}") for action in UndoAction}
 
+# Ends the id of a plan that misses bans. Apply may not find those itself, since callers narrow it to the plan's times.
+_MISSES_BANS = "-misses-bans"
+_REFUSED = "The undo cannot be applied, since it could allow more than was ever allowed"
+_OVERRIDE = "To undo anyway, write the bans that should hold, and set allow_missing_bans (--allow-missing-bans)."
+
 
 class _PreparedUndo(NamedTuple):
     """The selected changes, and the head and schema under which they were examined."""
@@ -56,6 +63,8 @@ class _PreparedUndo(NamedTuple):
     head: Head
     plan: Plan
     warnings: Sequence[str]
+    missing: Sequence[MissingRows]
+    allows_missing_bans: bool
 
 
 class UndoService:
@@ -102,9 +111,11 @@ class UndoService:
         author = current_author()
         prepared = await self._prepare(request)
         version = prepared.head.schema_version
-        if request.plan_id != prepared.selection.plan_id(version):
+        if request.plan_id.removesuffix(_MISSES_BANS) != prepared.selection.plan_id(version):
             raise _outdated(request.plan_id)
-        undo = replace(prepared.undo, refusal=partial(_refusal, prepared.plan))
+        if request.plan_id.endswith(_MISSES_BANS) and not request.allow_missing_bans:
+            raise FailedPrecondition(f"{_REFUSED}: its plan warns that the history may have lost a ban. {_OVERRIDE}")
+        undo = replace(prepared.undo, refusal=partial(_refusal, prepared))
         try:
             async with self._invoker.writing(tenant):
                 schema = RequiredSchema(version, must_be_latest=True)
@@ -140,8 +151,15 @@ class UndoService:
             planned_at=decode_snap_token(request.plan_token) if request.plan_token else head.snapshot,
             admits=partial(_admits, plan.schema),
         )
-        warnings = await possible_gaps(self._storage, tenant, where, selection)
-        return _PreparedUndo(undo, selection, head, plan, warnings)
+        missing = [*await erased_rows(self._storage, tenant, plan, where=where, first_change=selection.since)]
+        cut_at = await history_cut(self._storage, tenant, where, undo.gaps)
+        if cut_at:
+            truncated = await truncated_rows(
+                self._storage, tenant, plan, since=where.since, first_change=selection.since, cut_at=cut_at
+            )
+            missing.append(truncated)
+        warnings = await possible_gaps(self._storage, tenant, where, selection, cut_at)
+        return _PreparedUndo(undo, selection, head, plan, warnings, missing, request.allow_missing_bans)
 
     async def _plan_token(self, tenant: str, prepared: _PreparedUndo) -> str:
         """Return a snap token with the writes that a finished plan has seen."""
@@ -163,7 +181,7 @@ class UndoService:
 
     async def _lifted_bans(self, tenant: str, plan: Plan, rows: Sequence[RowUndo]) -> Mapping[RowKey, str]:
         """Return the rows that are bans and restrict less after the undo, each with a permission that it restricts."""
-        facts = [SubjectFact(_fact_of(row.current)) for row in rows if row.current and _takes_away(row)]
+        facts = [SubjectFact(_fact_of(row.current)) for row in rows if row.current and row.takes_away()]
         if not facts:
             return {}
         reader = FactReader(self._storage, tenant, (await self._storage.head(tenant)).snapshot)
@@ -208,15 +226,6 @@ def _admits(schema: CompiledSchema, row: StoredRow) -> bool:
             admit_tuple(schema, row.key)
     except (NotFound, InvalidRequest):
         return False
-    return True
-
-
-def _takes_away(row: RowUndo) -> bool:
-    """Return whether the undo removes the current row, replaces its value, or leaves it less time."""
-    if row.action is not UndoAction.RESTORE:
-        return row.action is UndoAction.REMOVE
-    if isinstance(row.earlier, Relationship) and isinstance(row.current, Relationship):
-        return row.earlier.period.union(row.current.period) != row.earlier.period
     return True
 
 
@@ -271,19 +280,28 @@ def _changes_any(rows: Sequence[RowUndo]) -> bool:
     return any(row.action in (UndoAction.RESTORE, UndoAction.REMOVE) for row in rows)
 
 
-def _refusal(plan: Plan, rows: Sequence[RowUndo]) -> str:
+def _refusal(prepared: _PreparedUndo, rows: Sequence[RowUndo]) -> str:
     """Return why an undo is refused, if it could bring back a grant without its ban; else empty."""
+    risk = "" if prepared.allows_missing_bans else risk_of(prepared.plan, rows, prepared.missing)
+    return _refusal_for_risk(risk) if risk else _refusal_for_unknown_state(prepared.plan, rows)
+
+
+def _refusal_for_risk(risk: str) -> str:
+    return f"{_REFUSED}: {risk}. {_OVERRIDE}"
+
+
+def _refusal_for_unknown_state(plan: Plan, rows: Sequence[RowUndo]) -> str:
     missing = [ban.key for ban in _left_bans(plan, rows, UndoObstacle.UNKNOWN_TIMES) if ban.current is None]
     if not missing or not _changes_any(rows):
         return ""
     return (
-        f"The undo cannot be applied, since it could allow more than was ever allowed: {missing[0]} may be a ban, and"
+        f"{_REFUSED}: {missing[0]} may be a ban, and"
         " its earlier state is unknown. Write each such row, undo again, and then delete those that did not exist."
     )
 
 
 def _ban_warnings(plan: Plan, rows: Sequence[RowUndo]) -> Iterator[str]:
-    if refusal := _refusal(plan, rows):
+    if refusal := _refusal_for_unknown_state(plan, rows):
         yield refusal
     elif bans := _left_bans(plan, rows, UndoObstacle.UNKNOWN_TIMES):
         yield (
@@ -303,7 +321,7 @@ def _summary_of(prepared: _PreparedUndo, rows: Sequence[RowUndo]) -> pb.UndoSumm
     selection = prepared.selection
     counts = Counter(row.action for row in rows)
     calls = sorted(selection.calls.items(), key=lambda each: each[1].since)
-    return pb.UndoSummary(
+    summary = pb.UndoSummary(
         calls=[
             pb.UndoneCall(
                 author=author_to_proto(author),
@@ -325,3 +343,10 @@ def _summary_of(prepared: _PreparedUndo, rows: Sequence[RowUndo]) -> pb.UndoSumm
         warnings=[*prepared.warnings, *_ban_warnings(prepared.plan, rows)],
         plan_id=selection.plan_id(prepared.head.schema_version),
     )
+    risk = risk_of(prepared.plan, rows, prepared.missing)
+    if risk and prepared.allows_missing_bans:
+        summary.warnings.append(f"Missing bans are allowed: {risk}.")
+    elif risk:
+        summary.warnings.append(_refusal_for_risk(risk))
+        summary.plan_id += _MISSES_BANS
+    return summary

@@ -25,6 +25,7 @@ MAX_CHANGES = 250_000
 """The most changes of one undo. The node needs 1 to 2 kB of memory for each."""
 
 _DATA_KINDS = frozenset({ItemKind.RELATIONSHIP, ItemKind.ATTRIBUTE})
+_UNKNOWN_TIME = datetime.min.replace(tzinfo=UTC)
 _PAGE_SIZE = 400  # a few milliseconds of the event loop
 
 
@@ -108,10 +109,24 @@ async def select(history: HistoryStore, tenant: str, where: HistoryFilter) -> Se
     return selection
 
 
-async def possible_gaps(storage: Storage, tenant: str, where: HistoryFilter, selection: SelectedChanges) -> list[str]:
+async def history_cut(storage: Storage, tenant: str, where: HistoryFilter, gaps: HistoryGaps) -> datetime | None:
+    """Return the time of a tenant's oldest entry, if selected changes before it may be missing without any record.
+
+    That is so if the tenant is older than its history, as after a TRUNCATE of that table.
+    """
+    if gaps.tenant_since != _UNKNOWN_TIME:
+        return None
+    oldest = await storage.history.oldest_time(tenant)
+    start = where.since or gaps.complete_since or _UNKNOWN_TIME
+    return oldest if oldest and start < oldest else None
+
+
+async def possible_gaps(
+    storage: Storage, tenant: str, where: HistoryFilter, selection: SelectedChanges, cut_at: datetime | None
+) -> list[str]:
     """Return a warning for each reason why a selection may have only a part of the calls' changes."""
     warnings = []
-    watermark = await storage.history.complete_since()
+    watermark = cut_at or await storage.history.complete_since()
     if watermark and where.since is None:
         versions = await storage.schemas.stored_times(tenant)
         if any(version.time < watermark for version in versions):
@@ -147,7 +162,8 @@ async def history_gaps(
     """
     versions = await storage.schemas.stored_times(tenant)
     is_older_than_history = not (versions and versions[0].is_in_history)
-    erased_at = [time for time in await storage.history.erasures_without_trace(tenant) if time < selection.until]
+    erasures = await storage.history.erasures(tenant)
+    erased_at = [each.time for each in erasures if each.value is None and each.time < selection.until]
     erased_under = {version_at(versions, time) for time in erased_at} - {""}
     exclusions = [ExcludedMembers(await invoker.plan(tenant, version)) for version in erased_under]
 
@@ -158,7 +174,7 @@ async def history_gaps(
         return any(each.may_be_ban(row) for each in exclusions)
 
     unrecorded = {row async for rows in _first_written(selection) for row in rows if may_be_unrecorded(row)}
-    tenant_since = datetime.min.replace(tzinfo=UTC) if is_older_than_history else versions[0].time
+    tenant_since = _UNKNOWN_TIME if is_older_than_history else versions[0].time
     return HistoryGaps(tenant_since, complete_since, await storage.history.last_reset(), unrecorded)
 
 

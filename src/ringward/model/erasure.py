@@ -7,8 +7,10 @@ import re
 from collections import Counter
 from collections.abc import Set
 from dataclasses import dataclass, field
+from datetime import datetime
+from hashlib import blake2b
 from itertools import product
-from typing import Any
+from typing import Any, NamedTuple
 
 from ringward.model.attributes import EntityAttribute
 from ringward.model.history import Author
@@ -32,6 +34,10 @@ _UNSPACED_SCRIPTS = r"\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff\uac00-\ud7a3"  # T
 _APOSTROPHES = r"'\u2018\u2019"
 _IS_PROSE = re.compile(rf"[{_PUNCTUATION}{_UNSPACED_SCRIPTS}{_APOSTROPHES},=&]|mailto:")
 _TEXT_ATTRIBUTE = re.compile(r"([^#$]+\$\w+\|string(\[\])?:)(.*)", re.DOTALL)
+
+_MAX_TRACED_CALLS = 100  # for each relation or attribute; the newest are kept
+
+_Member = tuple[str, str]  # an entity type, and one of its relations or attributes
 
 
 @dataclass(slots=True)
@@ -73,6 +79,67 @@ class Erasure:
     is_dry_run: bool = False
     kept: Set[RelationTuple | EntityAttribute] = frozenset()
     report: ErasureReport = field(default_factory=ErasureReport)
+
+
+@dataclass(slots=True)
+class ErasureTrace:
+    """The removed entries that deleted a row of the subject, or gave it times or a value.
+
+    By these, an undo knows that it may miss a ban. The erasure's entry stores them, without any id.
+
+    Attributes:
+        kept: The relations and attributes of the subject's kept bans.
+        last_changes: The time of the newest such entry of each relation or attribute.
+        calls: Digests of the request ids of those entries.
+    """
+
+    kept: frozenset[_Member]
+    last_changes: dict[_Member, datetime] = field(default_factory=dict)
+    calls: dict[_Member, list[str]] = field(default_factory=dict)
+
+    def add(self, member: _Member, *, time: datetime, request_id: str) -> None:
+        """Add a removed entry."""
+        self.last_changes[member] = max(time, self.last_changes.get(member, time))
+        calls = self.calls.setdefault(member, [])
+        digest = _digest(request_id)
+        if digest not in calls:
+            calls.append(digest)
+            del calls[:-_MAX_TRACED_CALLS]
+
+    def changed(self, *, since: datetime, request_id: str) -> frozenset[_Member]:
+        """Return the relations and attributes that were changed since a time, or under a request id if one is given."""
+        digest = request_id and _digest(request_id)
+        return frozenset(
+            each for each, time in self.last_changes.items() if time >= since or digest in self.calls[each]
+        )
+
+    def to_json(self) -> str:
+        """Return the text that ``PastErasure.trace`` reads."""
+        changed = [(*member, time.isoformat(), self.calls[member]) for member, time in self.last_changes.items()]
+        return json.dumps({"kept": sorted(self.kept), "changed": changed})
+
+
+class PastErasure(NamedTuple):
+    """The entry of a finished erasure.
+
+    Attributes:
+        value: None up to release 0.5.0, which kept bans without any entry; ``traces`` up to 0.7.0; then the trace.
+    """
+
+    time: datetime
+    subject_type: str
+    value: str | None
+
+    def trace(self) -> ErasureTrace | None:
+        """Return the trace; None if an earlier release made the erasure."""
+        if self.value is None or self.value == "traces":
+            return None
+        stored = json.loads(self.value)
+        trace = ErasureTrace(frozenset(map(tuple, stored["kept"])))
+        for entity_type, name, time, calls in stored["changed"]:
+            trace.last_changes[entity_type, name] = datetime.fromisoformat(time)
+            trace.calls[entity_type, name] = calls
+        return trace
 
 
 def is_distinctive(id_: str) -> bool:
@@ -247,3 +314,7 @@ def _contents_of(context: dict[str, Any]) -> tuple[list[Any], list[str]]:
     sides = [fact[side] for fact in facts for side in ("entity", "subject") if side in fact]
     values = [context.get("data"), *(fact.get("value", {}).get("data") for fact in facts)]
     return values, [f"{side.get('type')}:{side.get('id')}" for side in sides]
+
+
+def _digest(request_id: str) -> str:
+    return blake2b(request_id.encode(errors="replace"), digest_size=4).hexdigest()

@@ -68,6 +68,14 @@ class RowUndo(NamedTuple):
     obstacle: UndoObstacle | None = None
     changed_by: HistoryEntry | None = None
 
+    def takes_away(self) -> bool:
+        """Return whether the undo removes the current row, replaces its value, or leaves it less time."""
+        if self.action is not UndoAction.RESTORE:
+            return self.action is UndoAction.REMOVE
+        if isinstance(self.earlier, Relationship) and isinstance(self.current, Relationship):
+            return self.earlier.period.union(self.current.period) != self.earlier.period
+        return self.current is not None
+
 
 @dataclass(slots=True)
 class RowEntries:

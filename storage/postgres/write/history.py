@@ -9,6 +9,7 @@ from typing import Any, cast
 
 import asyncpg
 
+from ringward.model.erasure import PastErasure
 from ringward.model.errors import Conflict
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.room import paced_step
@@ -17,7 +18,7 @@ from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo, plan_lost
 from ringward.storage.base import Changeset
 from ringward.storage.history.entries import COLUMNS, HIDE, microseconds_of, stored_author, time_of
-from ringward.storage.history.erasure import MARKS, WITHOUT_TRACE, add_mark, read_unfinished
+from ringward.storage.history.erasure import MARKS, add_mark, read_erasures, read_unfinished
 from ringward.storage.history.pages import read_history
 from ringward.storage.history.retention import (
     IS_REMOVABLE,
@@ -26,6 +27,7 @@ from ringward.storage.history.retention import (
     WATERMARK_TENANT,
     RetentionProgress,
     raise_watermark,
+    read_oldest_time,
     read_watermark,
     watermark_of,
     windows_between,
@@ -217,9 +219,13 @@ class PostgresHistory:
         """See HistoryStore."""
         return await read_unfinished(self._runner, tenant)
 
-    async def erasures_without_trace(self, tenant: str) -> Sequence[datetime]:
+    async def erasures(self, tenant: str) -> Sequence[PastErasure]:
         """See HistoryStore."""
-        return [time for (time,) in await self._pool.fetch(WITHOUT_TRACE, tenant)]
+        return await read_erasures(self._runner, tenant)
+
+    async def oldest_time(self, tenant: str) -> datetime | None:
+        """See HistoryStore."""
+        return await read_oldest_time(self._runner, tenant)
 
     async def plan_undo(self, tenant: str, undo: Undo) -> Sequence[RowUndo]:
         """See HistoryStore."""

@@ -27,7 +27,12 @@ class Selection(NamedTuple):
     def request(self, tenant, plan_id=""):
         times = {} if self.since is None else {"since": timestamp(self.since), "until": timestamp(self.until)}
         return pb.UndoRequest(
-            tenant_id=tenant, request_id=self.request_id, caller=self.caller, plan_id=plan_id, **times
+            tenant_id=tenant,
+            request_id=self.request_id,
+            caller=self.caller,
+            plan_id=plan_id,
+            allow_missing_bans=True,  # the model decides each row by itself
+            **times,
         )
 
 

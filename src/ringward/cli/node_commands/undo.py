@@ -66,8 +66,11 @@ _SELECTOR = TextForm(_selector, "text")
 @click.option("--until", type=UNTIL, metavar="TIME|DURATION", help="Changes up to then; 0s is now.")
 @click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask. Without it, nothing is changed where no terminal answers.")
+@click.option(
+    "--allow-missing-bans", is_flag=True, help="Undo even if a grant could return without a ban that the history lost."
+)
 @output_option
-def undo(node: NodeClient, *, dry_run: bool, yes: bool, output: str, **given: Any) -> None:
+def undo(node: NodeClient, *, dry_run: bool, yes: bool, allow_missing_bans: bool, output: str, **given: Any) -> None:
     """Take back the changes that some calls made to relationships and attributes, in one transaction.
 
     Give --request-id, or --caller with --since and --until; `ringward history` shows them. A change must match all that
@@ -76,6 +79,7 @@ def undo(node: NodeClient, *, dry_run: bool, yes: bool, output: str, **given: An
     It needs the roles insight and write-data.
     """
     selection = _selection(node.tenant, **given)
+    selection.allow_missing_bans = allow_missing_bans
     with long_running(node, "planning", if_cancelled="nothing was changed") as client:
         if given["until"]:
             _ensure_not_cut_off(client, selection, given["until"])
