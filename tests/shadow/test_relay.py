@@ -79,7 +79,7 @@ async def test_check_calls_are_observed() -> None:
             await ask(b"fail")
     assert recorder.calls[2][:4] == (True, CHECK, "Bearer secret", b"\0\0\0\0\x0222")
     assert all(call.request == call.response for call in recorder.calls[:200])
-    assert recorder.calls[200][5:] == (grpc.StatusCode.DATA_LOSS.value[0], "why: 50 % käse")
+    assert recorder.calls[200][5:7] == (grpc.StatusCode.DATA_LOSS.value[0], "why: 50 % käse")
     assert len(recorder.calls) == 201
 
 
