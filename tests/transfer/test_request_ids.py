@@ -3,19 +3,19 @@
 import os
 import sqlite3
 import time
-from contextlib import closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from ringward.transfer import importing
 from ringward.transfer.import_log import forget_import
-from ringward.transfer.writing import BatchWriter
 from tests.support.commands import SCHEMA
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import node, started
 from tests.support.releases import RELEASE_0_5, program_of
 from tests.support.undo_lines import changes_under, printed_id, undo_commands
+from tests.transfer.interruption import interrupted
 
 ROWS = [f"document:{number}#owner@user:ann" for number in range(6)]
 
@@ -27,25 +27,6 @@ def table(tmp_path, monkeypatch):
     file = tmp_path / "table.csv"
     file.write_text("entity,relation,subject\n" + "".join(f"document:{n},owner,user:ann\n" for n in range(6)))
     return str(file)
-
-
-@contextmanager
-def interrupted(*, after):
-    """Lets an import make so many writes, and interrupts it before it has recorded the last."""
-    write = BatchWriter.write
-    batches = []
-
-    def counted(writer, items):
-        batches.append(items)
-        if len(batches) <= after:
-            refused = write(writer, items)
-        if len(batches) >= after:
-            raise KeyboardInterrupt
-        return refused
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(BatchWriter, "write", counted)
-        yield
 
 
 def test_all_calls_have_one_id_and_the_next_import_another(run, ringward, table):

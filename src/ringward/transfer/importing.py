@@ -296,7 +296,7 @@ def _start_of(item: Writable, now: float) -> float:
 def _chunks(source: ImportSource, rules: RowRules, *, after: int, journal: BatchJournal | None) -> Iterator[RowChunk]:
     chunk = RowChunk()
     fault_of = rules.fault_of
-    earlier_refusals = journal.earlier_refusals if journal and journal.written else None
+    earlier_refusals = journal.earlier_rows().refusals if journal and journal.written else None
     for row in source.rows(after):
         items = row.items
         count = len(items)

@@ -43,16 +43,44 @@ class _WrittenBatch(NamedTuple):
     written: int
 
 
+class EarlierRows:
+    """Tells which rows were sent by earlier runs, while a source is read from any position onwards.
+
+    Attributes:
+        last: The highest position of such a row; 0 if there is none.
+    """
+
+    def __init__(self, batches: Sequence[_WrittenBatch]) -> None:
+        self.last = max((batch.last for batch in batches), default=0)
+        # The batches that the reading has not reached, the next one last, and the rows of the others.
+        self._ahead = sorted(batches, key=attrgetter("first"), reverse=True)
+        self._reached: dict[int, Sequence[str]] = {}
+
+    def refusals(self, position: int) -> Sequence[str] | None:
+        """Return None if a row has to be sent, or else why the node refused any of its items.
+
+        Call it with ascending positions.
+        """
+        while self._ahead and self._ahead[-1].first <= position:
+            batch = self._ahead.pop()
+            if batch.last < position:
+                continue
+            self._reached |= dict.fromkeys(_unpacked(batch.steps), ())
+            for refused, reason in batch.refusals:
+                self._reached[refused] = (*self._reached[refused], reason)
+        return self._reached.pop(position, None)
+
+
 class BatchJournal:
     """Keeps the batches of an import in a file, and passes their tokens to a ledger.
 
     Attributes:
-        is_complete: Whether it goes back to the first row. Releases up to 0.6.0 kept no journal.
+        start: The position at which it began; 0 unless an earlier run kept no journal, like releases up to 0.6.0.
         written: The number of items in the batches that ``resume`` found.
     """
 
     def __init__(self, file: Path, ledger: WriteLedger, request_id: str) -> None:
-        self.is_complete = True
+        self.start = 0
         self.written = 0
         self._file = file
         self._ledger = ledger
@@ -60,16 +88,19 @@ class BatchJournal:
         self._lock = Lock()  # keeps the file in the order of the ledger, on which checkpoints rely
         self._checkpoint = ""
         self._is_writable = True
-        # The batches of earlier runs that the reading has not reached, the next one last, and the rows of the others.
-        self._ahead: list[_WrittenBatch] = []
-        self._reached: dict[int, Sequence[str]] = {}
+        self._batches: Sequence[_WrittenBatch] = ()
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether it goes back to the first row."""
+        return not self.start
 
     def begin(self, position: int) -> None:
         """Replace the file with one that has no batches."""
         self.delete()
-        self.is_complete = not position
+        self.start = position
         self.written = 0
-        self._ahead = []
+        self._batches = ()
         self._ledger.receipts = []
         self._append({"request_id": self._request_id, "position": position})
 
@@ -79,21 +110,13 @@ class BatchJournal:
             entries = list(self._entries())
             is_ours = entries[0]["request_id"] == self._request_id
             if is_ours and any(entry.get("position") == position for entry in entries):
-                self._load(entries, position)
+                self._load(entries)
                 return
         self.begin(position)
 
-    def earlier_refusals(self, position: int) -> Sequence[str] | None:
-        """Return None if a row has to be sent, or else why the node refused any of its items.
-
-        Call it with ascending positions.
-        """
-        while self._ahead and self._ahead[-1].first <= position:
-            batch = self._ahead.pop()
-            self._reached |= dict.fromkeys(_unpacked(batch.steps), ())
-            for refused, reason in batch.refusals:
-                self._reached[refused] = (*self._reached[refused], reason)
-        return self._reached.pop(position, None)
+    def earlier_rows(self) -> EarlierRows:
+        """Return the rows of the batches that ``resume`` found, for one pass over the source."""
+        return EarlierRows(self._batches)
 
     def record(self, rows: Sequence[Row], tokens: Sequence[str], refused: Mapping[Any, str]) -> None:
         """Record a batch, with the reason for each refused item; raise as ``WriteLedger.add``."""
@@ -124,7 +147,7 @@ class BatchJournal:
         with suppress(OSError):
             self._file.unlink()
 
-    def _load(self, entries: Sequence[Mapping[str, Any]], position: int) -> None:
+    def _load(self, entries: Sequence[Mapping[str, Any]]) -> None:
         lost = {token for entry in entries for token in entry.get("lost", ())}
         batches = []
         receipts = []
@@ -136,9 +159,9 @@ class BatchJournal:
                 if lost.isdisjoint(batch.tokens):
                     batches.append(batch)
                     receipts += map(WriteReceipt, filter(epoch_of, batch.tokens))
-        self.is_complete = not entries[0]["position"]
+        self.start = entries[0]["position"]
         self.written = sum(batch.written for batch in batches)
-        self._ahead = sorted((each for each in batches if each.last > position), key=attrgetter("first"), reverse=True)
+        self._batches = batches
         self._ledger.receipts = receipts
 
     def _save_checkpoint(self) -> None:

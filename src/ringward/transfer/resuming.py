@@ -4,24 +4,30 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from itertools import islice
 from pathlib import Path
+
+import grpc
 
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pace import JobPace
 from ringward.node_access.pages import listed_schemas
+from ringward.schema.compiled import CompiledSchema
 from ringward.transfer.backup.catalog import parse_time
 from ringward.transfer.backup.schema_versions import VersionRules
 from ringward.transfer.import_log import JOURNAL_SUFFIX, ImportLog, SavedRequestId, state_file
 from ringward.transfer.importing import import_rows
 from ringward.transfer.journal import BatchJournal
 from ringward.transfer.ledger import WriteLedger, WritesLost, WritesUnverified, WrittenDefinitions
-from ringward.transfer.source import ImportSource, RowRules
+from ringward.transfer.skipped_bans import SkippedBans
+from ringward.transfer.source import ImportSource, Row, RowRules
 from ringward.transfer.writing import BatchWriter
 
 _log = logging.getLogger(__name__)
 
+_MAX_NAMED_ITEMS = 10
 _MIN_RENEWAL_PAUSE_S = 5.0
 _RENEWAL_SHARE_OF_TIME = 0.02
 
@@ -75,6 +81,28 @@ class ResumableImport:
         if not schema_times.keys() >= set(definitions.versions):
             self.verify()
 
+    def verify_skipped_bans(
+        self, source: ImportSource, rules: RowRules, *, schema: CompiledSchema | None, pace: JobPace
+    ) -> None:
+        """Raise CallFailed if an earlier run has written an item that can deny access, and that is gone."""
+        if not (self._journal.written or self._journal.start):
+            return
+        _log.info("verifying the skipped rows that can deny access")
+        bans = SkippedBans(self.node.paced(pace), schema)
+        pace.repeat_if_expired(lambda: bans.compare(self._skipped_rows(source, rules)))
+        if bans.changed:
+            _log.warning(
+                f"items that can deny access were changed since, and stay so: {_listed(bans.changed.values())}"
+            )
+        if bans.gone:
+            # Only the user knows whether the deletion has lifted a ban, which must hold, or was a clean-up.
+            raise CallFailed(
+                f"an earlier run wrote items that can deny access, and they are gone: {_listed(bans.gone.values())}."
+                " No further row was written. If they were deleted on purpose, go on with --keep-deletions. Otherwise"
+                " write them yourself, or use --from-start, which writes all rows again, even those revoked since",
+                grpc.StatusCode.FAILED_PRECONDITION,
+            )
+
     def write(
         self, source: ImportSource, rules: RowRules, *, calls: int, pace: JobPace, on_progress: Callable[[], None]
     ) -> None:
@@ -119,6 +147,21 @@ class ResumableImport:
             )
             raise CallFailed(f"{error}; {advice}", error.code) from error
 
+    def _skipped_rows(self, source: ImportSource, rules: RowRules) -> Iterator[Row]:
+        """Yield the rows that earlier runs have written."""
+        earlier = self._journal.earlier_rows()
+        last = max(earlier.last, self._journal.start)
+        for row in source.rows(0):
+            if row.position <= self._journal.start:
+                was_written = not any(map(rules.fault_of, row.items))
+            else:
+                refusals = earlier.refusals(row.position)
+                was_written = refusals is not None and len(refusals) < len(row.items)
+            if was_written:
+                yield row
+            if row.position >= last:
+                return
+
     def _resume_journal(self) -> None:
         self._journal.resume(self.log.progress.position)
         try:
@@ -144,11 +187,9 @@ class ResumableImport:
         if progress.position:
             _log.info(f"going on behind line {progress.position}; --from-start begins anew")
         if written := max(progress.written, self._journal.written):
-            # Only the user knows whether a deletion since then was a revocation, which must hold, or a clean-up.
             _log.warning(
-                f"this run skips the {written} items that were written before, and does not check that they still"
-                " exist. If you have deleted them to try again, run the import with --from-start: a missing ban would"
-                " allow access"
+                f"this run skips the {written} items that were written before, even if they were deleted since."
+                " If you have deleted them to try again, run the import with --from-start"
             )
             if not self._saved_id.is_kept:
                 _log.warning("the earlier run saved no request id, so an undo takes back only the rows of this run")
@@ -183,3 +224,8 @@ class FinishedImports:
             run.renew_checkpoint()
         ended_s = time.monotonic()
         self._renew_at_s = ended_s + max(_MIN_RENEWAL_PAUSE_S, (ended_s - begun_s) / _RENEWAL_SHARE_OF_TIME)
+
+
+def _listed(items: Collection[object]) -> str:
+    named = ", ".join(str(item)[:200] for item in islice(items, _MAX_NAMED_ITEMS))
+    return named if len(items) <= _MAX_NAMED_ITEMS else f"{named} and {len(items) - _MAX_NAMED_ITEMS} more"

@@ -71,6 +71,7 @@ _FILE_OPTIONS = (
     "date_format",
     "where",
     "strict",
+    "keep_deletions",
 )
 # Even a malformed address must not be taken for a file name: errors would quote it, and it may hold a password.
 _POSTGRES_PREFIX = re.compile(r"postgres(ql)?:", re.IGNORECASE)
@@ -135,6 +136,7 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
     help="Write at most this many rows a second, to spare the checks of other nodes.",
 )
 @click.option("--from-start", is_flag=True, help="Do not go on where an earlier run was broken off.")
+@click.option("--keep-deletions", is_flag=True, help="Go on even if bans of an earlier run were deleted since.")
 @click.option("--follow", is_flag=True, help="Keep up with further writes of a Permify, until Ctrl-C; then compare.")
 @click.option("--reconcile", is_flag=True, help="Delete the rows and bundles that Permify does not have.")
 @click.option("--dry-run", is_flag=True, help="Write nothing; tell which rows would be rejected.")
@@ -152,8 +154,10 @@ def import_file(
     """
     collect_garbage_rarely()
     say_undo_on_write(node)
+    if from_start and given["keep_deletions"]:
+        raise click.UsageError("--from-start and --keep-deletions do not go together")
     if dry_run:
-        warn_of_ignored("full_speed", "rate", reason="with --dry-run")
+        warn_of_ignored("full_speed", "rate", "keep_deletions", reason="with --dry-run")
     pace = JobPace() if dry_run else JobPace(is_marked=not given["full_speed"], rate=given["rate"])
     if is_postgres_address(place) or _POSTGRES_PREFIX.match(place):
         from ringward.cli.transfer_commands.import_permify import MirrorOptions, import_permify  # noqa: PLC0415 - takes long
@@ -308,6 +312,9 @@ def _import_one(
             from_start=from_start or dry_run or is_piped,
         )
         log = run.log
+        if not given["keep_deletions"]:
+            with source.warnings.muted():
+                run.verify_skipped_bans(source, rules, schema=target.schema, pace=given["pace"])
         done = "would be written" if dry_run else "written"
         _write_rows(run, source, rules, done=done, on_progress=on_progress, dry_run=dry_run, **given)
     except UnusableFile as error:
