@@ -52,13 +52,18 @@ class TextForm(_ParamType):
 def parse_texts(parse: Callable[[str], _T], texts: Iterable[str]) -> Iterator[_T]:
     """Parse each text and yield the items; ``-`` stands for the lines of standard input.
 
+    Warns if there are none, since the command before the pipe may have failed.
+
     Raises:
         click.UsageError: A text is malformed or has an invalid name or id. For standard input, it names the line.
     """
     for text in texts:
         try:
             if text == STANDARD_INPUT:
-                yield from parse_lines(parse, LINE_BREAK.split(read_document(text).text), place="standard input")
+                content = read_document(text).text
+                if not content.strip():
+                    warn("standard input is empty")
+                yield from parse_lines(parse, LINE_BREAK.split(content), place="standard input")
             else:
                 yield _valid_item(parse, text)
         except InvalidRequest as error:

@@ -16,6 +16,7 @@ from urllib.parse import unquote, urljoin, urlsplit
 from ringward.model.errors import InvalidRequest
 from ringward.text.encoding import decode_text
 from ringward.text.limits import MAX_DOCUMENT_BYTES, read_limited
+from ringward.text.secret_files import secret_problem
 
 STANDARD_INPUT = "-"
 
@@ -50,8 +51,8 @@ def read_document(source: str) -> SourceDocument:
     Pages of gist.github.com are read in their raw form.
 
     Raises:
-        UnusableFile: It cannot be read, is not text, or is larger than 64 MiB. For a web address also if the download
-            takes over 20 seconds, or is redirected to another scheme than http(s).
+        UnusableFile: It cannot be read, is not text, holds keys, or is larger than 64 MiB. For a web address also if
+            the download takes over 20 seconds, or is redirected to another scheme than http(s).
     """
     if is_web_address(source):
         return SourceDocument(source, _decode(_fetch(source), source))
@@ -104,6 +105,12 @@ def place_beside(document: SourceDocument, relative: str) -> str:
         found = Path(relative)
     # A file named "-" must not be taken for standard input.
     return str(found.absolute() if str(found) == STANDARD_INPUT else found)
+
+
+def refuse_secrets(text: str, *, place: str) -> None:
+    """Raise UnusableFile, without quoting the text, if it is the beginning of a file of keys."""
+    if problem := secret_problem(text):
+        raise UnusableFile(f"{place}: {problem}") from None
 
 
 def _read_standard_input() -> bytes:
@@ -210,6 +217,8 @@ def _decode(content: bytes, source: str) -> str:
     if len(content) > MAX_DOCUMENT_BYTES:
         raise UnusableFile(f"{source}: larger than {MAX_DOCUMENT_BYTES // 2**20} MiB")
     try:
-        return decode_text(content)
+        text = decode_text(content)
     except ValueError as error:
         raise UnusableFile(f"{source}: {error}") from error
+    refuse_secrets(text, place=source)
+    return text

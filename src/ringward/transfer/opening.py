@@ -13,7 +13,7 @@ from ringward.node_access.data_text import DataItem
 from ringward.schema.composition import SchemaFile
 from ringward.schema.faults import schema_problems
 from ringward.schema.source import with_line_feeds
-from ringward.text.documents import SourceDocument, UnusableFile, is_web_address
+from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, refuse_secrets
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.file_source import FileSource
@@ -90,6 +90,10 @@ def store_of_schema(document: SourceDocument, key: str) -> YamlMap:
 def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) -> FileReader:
     file = TextFile(place, encoding) if isinstance(place, str) else place
     head = with_line_feeds(file.head())
+    # With --row or --columns, one word or any JSON can be data. TableFile refuses a word that does not fit them.
+    is_described = context.options.templates or context.options.columns
+    if not (is_described and (len(head.split()) == 1 or _JSON.match(head))):
+        refuse_secrets(head, place=file.place)
     # A store file names other files, which are opened here too. The same file twice could be a cycle.
     if file.path and any(other.path and file.path.samefile(other.path) for other in context.files):
         raise UnusableFile(f"{file.place} is included more than once")
@@ -102,7 +106,7 @@ def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) 
         if _JSON.match(head):
             return JsonFile(file, context)
         # --row and --columns describe a table, so they win over a head that looks like YAML.
-        if context.options.templates or context.options.columns or not _YAML.search(head):
+        if is_described or not _YAML.search(head):
             return TableFile(file, context)
     document = SourceDocument(file.place, file.read())
     if not is_text(document.text):

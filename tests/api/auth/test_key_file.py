@@ -66,11 +66,18 @@ def test_a_key_has_its_name_roles_and_tenants(path, content):
     [
         ("", "expected a list of keys"),
         (f"- {SECRET}", "keys.yaml:1: .*expected name, sha256"),
-        (FILE.replace("check", "chek"), "keys.yaml:4: .*got 'chek'"),
+        (FILE.replace("check", "chek"), "keys.yaml:4: .*expected one of.*check"),
         (FILE.replace("tenants", "tenant"), "unknown field.*tenants"),
         (FILE + "  expires: 2030-01-01\n", "keys.yaml:6: .*unknown field"),
         (FILE.replace("[acme, 'eu-*', 007]", "[]"), "tenants is missing or empty"),
-        (FILE.replace("eu-*", "*-eu"), r"got '\*-eu'"),
+        (FILE.replace("eu-*", "*-eu"), r"tenants\[1]: expected a tenant id"),
+        (f"- {{name: shop, key:{SECRET}}}", "keys.yaml:1: .*unknown field"),
+        (f"- {SECRET}: a\n  {SECRET}: b", "keys.yaml:2: .*given twice"),
+        (f"- name: shop\n    key:{SECRET}", "expected a name"),
+        (f"- roles: check\n    key:{SECRET}", "expected one of"),
+        (f"- tenants: acme\n    key:{SECRET}", "expected a tenant id"),
+        (f"- key: !a {SECRET}", "keys.yaml:1: cannot read"),
+        (f"- key: *{SECRET}", "keys.yaml:1: not valid YAML"),
         (FILE.replace(DIGEST, SECRET), "64 hexadecimal digits"),
         (FILE.replace(f"sha256: {DIGEST}", "key: short"), "at least 16 characters"),
         (FILE + FILE.replace("shop", "other"), "the same key as 'shop' in line 2"),
@@ -121,7 +128,7 @@ async def test_an_invalid_edit_keeps_the_previous_keys_until_it_is_fixed(path):
     with capture_logs() as logs:
         following = asyncio.create_task(keys.keep_current())
         path.write_text(FILE.replace("check", "chek"))
-        await wait_until(lambda: any("chek" in each.get("error", "") for each in logs))
+        await wait_until(lambda: any("expected one of" in each.get("error", "") for each in logs))
         assert keys.known(f"Bearer {SECRET}").name == "shop"
         assert keys.is_file_invalid
         path.write_text(FILE)

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from ringward.api.auth.authenticator import digest_of
-from ringward.model.caller import Role, tenant_pattern
+from ringward.model.caller import Role, is_tenant_pattern
 from ringward.model.errors import InvalidRequest, Misconfigured
 from ringward.model.suggestions import suggestion
 from ringward.text.encoding import decode_text
@@ -32,7 +32,9 @@ _MAX_BYTES = 32 * 2**20  # some 200 000 keys
 _MIN_KEY_LENGTH = 16
 _FIELDS = ("name", "sha256", "key", "roles", "tenants")
 _NAME = re.compile(r"\w[\w.@:/-]{0,99}", re.ASCII)
+_EXPECTED_NAME = "expected a name of up to 100 letters, digits and _.@:/-"
 _DIGEST = re.compile(r"[0-9a-fA-F]{64}")
+_QUOTED = re.compile(r"""(['"])(?:\\.|[^\\])*?\1""")  # as repr() writes it
 _EMPTY_LIST = re.compile(r"^\[ *\] *\r?(\n|\Z)", re.MULTILINE)
 
 
@@ -71,15 +73,15 @@ def read_key_file(path: Path) -> bytes:
 def parse_keys(content: bytes, *, name: str) -> Sequence[NamedKey]:
     """Return the entries of a key file, in order.
 
-    Raises Misconfigured with the line of each problem; it never quotes a key. An empty file is an error, since a file
-    that is being rewritten is empty for a moment.
+    Raises Misconfigured with the line of each problem; it quotes no invalid text, since a slip can move a key into
+    any field. An empty file is an error, since a file that is being rewritten is empty for a moment.
     """
     try:
         root = read_yaml(decode_text(content), name=name)
     except ValueError as error:
         raise Misconfigured(f"{name}: {error}") from error
     except InvalidRequest as error:
-        raise Misconfigured(str(error)) from error
+        raise Misconfigured(name + _QUOTED.sub(_hidden, str(error).removeprefix(name))) from None
     if not isinstance(root, YamlList):
         raise Misconfigured(f"{name}: expected a list of keys, each with name, sha256, roles and tenants; [] for none")
     reader = FieldReader(name)
@@ -102,7 +104,7 @@ def key_name(text: str) -> str:
     Raises InvalidRequest if it is invalid.
     """
     if not _NAME.fullmatch(text):
-        raise InvalidRequest(f"expected a name of up to 100 letters, digits and _.@:/-, got {text[:200]!r}")
+        raise InvalidRequest(f"{_EXPECTED_NAME}, got {text[:200]!r}")
     return text
 
 
@@ -147,11 +149,11 @@ def _read_entry(reader: FieldReader, entry: Field) -> NamedKey | None:
     fields = reader.entries(entry)
     # Reject unknown fields: ignoring one, such as an expiry, could grant more than was meant.
     for unknown in fields.keys() - _FIELDS:
-        reader.complain(fields[unknown], f"unknown field{suggestion(unknown, _FIELDS)}")
-    name = reader.required(entry, fields.get("name"), "name", key_name)
+        reader.complain(Field(entry.path, fields[unknown].node), f"unknown field{suggestion(unknown, _FIELDS)}")
+    name = reader.required(entry, fields.get("name"), "name", _name)
     digest = _read_digest(reader, entry, fields)
     roles = [reader.parsed(item, _role) for item in _list(reader, entry, fields, "roles")]
-    tenants = [reader.parsed(item, tenant_pattern) for item in _list(reader, entry, fields, "tenants")]
+    tenants = [reader.parsed(item, _tenant) for item in _list(reader, entry, fields, "tenants")]
     if name is None or digest is None:
         return None
     return NamedKey(name, digest, tuple(filter(None, roles)), tuple(filter(None, tenants)), entry.node.line)
@@ -186,8 +188,25 @@ def _list(reader: FieldReader, entry: Field, fields: Mapping[str, Field], name: 
     return items
 
 
+def _hidden(quoted: re.Match[str]) -> str:
+    """Replace a quotation in an error of the YAML parser, unless it is a single character."""
+    return quoted[0] if len(quoted[0]) == len("':'") else "a text"
+
+
+def _name(text: str) -> str:
+    if not _NAME.fullmatch(text):
+        raise InvalidRequest(_EXPECTED_NAME)
+    return text
+
+
+def _tenant(text: str) -> str:
+    if not is_tenant_pattern(text):
+        raise InvalidRequest("expected a tenant id, a prefix such as 'acme-*', or '*'")
+    return text
+
+
 def _role(text: str) -> Role:
     try:
         return Role(text.lower().replace("_", "-").replace(" ", "-"))
     except ValueError:
-        raise InvalidRequest(f"expected one of {', '.join(Role)}, got {text[:100]!r}") from None
+        raise InvalidRequest(f"expected one of {', '.join(Role)}{suggestion(text, [*map(str, Role)])}") from None

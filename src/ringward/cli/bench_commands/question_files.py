@@ -16,7 +16,7 @@ from ringward.model.check import Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1.insight_pb2 import Decision
-from ringward.text.documents import UnusableFile
+from ringward.text.documents import UnusableFile, refuse_secrets
 from ringward.text.text_file import TextFile
 
 _MAX_NAMED = 5  # tenants in a message
@@ -58,10 +58,15 @@ class _QuestionReader:
         self._counts: Counter[str] = Counter()  # by the text of their warning
         self._other_tenants: Counter[str] = Counter()
         self._cut: list[str] = []
+        self._empty: list[str] = []
 
     def read(self, file: TextFile) -> Iterator[Decision]:
+        head = file.head()
+        refuse_secrets(head, place=file.place)
+        if not head.strip():
+            self._empty.append(file.place)
         # No question begins with a bracket.
-        is_log = file.head().lstrip().startswith(("{", "["))
+        is_log = head.lstrip().startswith(("{", "["))
         with progress_bar(lambda: "reading", share=file.share_read) as update_progress:
             for record in self._records(file) if is_log else self._questions(file):
                 update_progress()
@@ -73,6 +78,7 @@ class _QuestionReader:
             yield f"records of other tenants, such as {names}, which are left out (see --log-tenant): {others.total()}"
         yield from (f"{text}: {count}" for text, count in self._counts.items() if count)
         yield from (f"{place} ends within a record, which is left out" for place in self._cut)
+        yield from (f"{place} has no questions" for place in self._empty)
 
     def _questions(self, file: TextFile) -> Iterator[Decision]:
         with file.opened() as text:

@@ -22,6 +22,7 @@ from ringward.schema.syntax.formatter import format_schema
 from ringward.text.documents import STANDARD_INPUT, UnusableFile, read_document
 from ringward.text.encoding import decode_text, encoding_of
 from ringward.text.limits import read_limited
+from ringward.text.secret_files import secret_problem
 from ringward.validation.schema_files import schema_paths
 
 _UNFORMATTED = 1
@@ -84,7 +85,10 @@ def _format(path: str) -> tuple[bytes, bytes]:
     if os.path.exists(path) and not os.path.isfile(path):
         raise UnusableFile("not a regular file; use - for a pipe")
     content = read_limited(Path(path))
-    text = format_schema(decode_text(content))
+    source = decode_text(content)
+    if problem := secret_problem(source):
+        raise UnusableFile(problem)
+    text = format_schema(source)
     encoding = encoding_of(content)
     # Python's "utf-16" and "utf-32" write the machine's byte order, so keep a big-endian file's order by hand.
     if content.startswith((codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)):

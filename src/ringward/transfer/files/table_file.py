@@ -11,7 +11,7 @@ from itertools import chain, islice, product
 from typing import Any
 
 from ringward.model.errors import InvalidRequest
-from ringward.text.documents import UnusableFile
+from ringward.text.documents import UnusableFile, refuse_secrets
 from ringward.text.not_json import wrapped_json_problem
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.files.columns import Cells, column_name, references_in
@@ -147,6 +147,7 @@ class TableFile(FileReader):
         try:
             layout = self._layout(head)
         except (InvalidRequest, csv.Error) as error:
+            refuse_secrets("".join(head), place=self._file.place)
             raise UnusableFile(f"{self._file.place}: {wrapped_json_problem(''.join(head)) or error}") from error
         self._record_shape(layout)
         # A cell \N among tabs marks the text format of COPY, which escapes with backslashes and does not quote.

@@ -1,0 +1,29 @@
+"""Recognizes a file of keys that was given in place of another file, before a parser's error can quote it.
+
+None of these forms is valid as a schema, a validation file or a list of relationships.
+"""
+
+from __future__ import annotations
+
+import re
+
+_HEAD_CHARACTERS = 4096
+# As `ringward key create` prints it, or in hex or base64, or a JWT. Two slashes begin a schema's comment.
+_BARE_KEY = re.compile(r"(?!//)[\w+/=.~-]{16,}", re.ASCII)
+_COMMENT_OR_MARKER = re.compile(r"^(?:[ \t]*#.*|---\s)", re.MULTILINE)
+_FIRST_FIELD = re.compile(r"""\s*[-\[][\s{"']*(?:name|key|sha256|roles|tenants)["']? *:""")
+_FIELD = re.compile(r"""\b(key|sha256|roles|tenants)["']? *:""")
+
+
+def secret_problem(text: str) -> str:
+    """Return an error message if a file with this beginning holds keys, else an empty string."""
+    head = text[:_HEAD_CHARACTERS].strip()
+    if _BARE_KEY.fullmatch(head):
+        return "wrong kind of file: it holds only one long word, such as a key"
+    if head.startswith(("-----BEGIN ", "Bag Attributes\n")):  # the second is what `openssl pkcs12` writes
+        return "wrong kind of file: it holds a key or certificate in PEM form"
+    entries = _COMMENT_OR_MARKER.sub("", head)
+    # An entry has roles, tenants, and one of the other two.
+    if _FIRST_FIELD.match(entries) and set(_FIELD.findall(entries)) > {"roles", "tenants"}:
+        return "wrong kind of file: it holds named keys, as in authn.keys_file"
+    return ""
