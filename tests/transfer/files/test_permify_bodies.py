@@ -150,6 +150,7 @@ def test_a_body_for_another_tenant_stops_the_import(run, address, tmp_path):
     ("body", "key"),
     [
         ({"metadata": {"schema_version": "v1"}, "tuples": [ANN]}, "metadata.schema_version"),
+        ({"metadata": {"snap_token": "", "depth": 20}, "tuples": [ANN]}, "metadata.depth"),
         ({"writes": [FGA], "store_id": "01H"}, "store_id"),
         ({"writes": [FGA], "authorization_model_id": "01H"}, "authorization_model_id"),
         ({"writes": {"tuple_keys": [FGA], "on_duplicate": "error"}}, "on_duplicate"),

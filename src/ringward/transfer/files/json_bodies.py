@@ -18,7 +18,11 @@ _PAGE_KEYS = frozenset(_PAGE_LISTS + _PAGE_TOKENS)
 
 _PERMIFY_LISTS = ("tuples", "attributes")
 _TENANT_KEYS = ("tenant_id", "tenantId")
-_VERSION_KEYS = ("schema_version", "schemaVersion")
+# The keys of ``metadata``, each with the reason why it has no effect.
+_METADATA_KEYS = {
+    **dict.fromkeys(("schema_version", "schemaVersion"), "the rows must fit the tenant's latest schema"),
+    **dict.fromkeys(("snap_token", "snapToken", "depth"), "it applies only to checks and reads"),
+}
 _PERMIFY_KEYS = frozenset({*_PERMIFY_LISTS, *_TENANT_KEYS, "metadata", "schema"})
 _ROW_KEYS = {"tuples": {"entity", "relation", "subject"}, "attributes": {"entity", "attribute", "value"}}
 _ROW_PART_KEYS = {"entity": {"type", "id"}, "subject": {"type", "id", "relation"}}
@@ -141,9 +145,7 @@ def _permify_write(fields: Mapping[str, Any]) -> Body:
         schema=schema,
         tenants=[fields[key] for key in _TENANT_KEYS if fields.get(key) not in (None, "")],
         warnings=[
-            f"metadata.{key} has no effect: the rows must fit the tenant's latest schema"
-            for key in _VERSION_KEYS
-            if metadata.get(key)
+            f"metadata.{key} has no effect: {reason}" for key, reason in _METADATA_KEYS.items() if metadata.get(key)
         ],
         keeps_first_value=True,
     )
@@ -171,7 +173,7 @@ def _permify_problem(fields: Mapping[str, Any]) -> str:
     for key, kind, expected in (*shapes, ("schema", str, "a text")):
         if not isinstance(fields.get(key), kind | None):
             return f"expected {expected} under {key!r}"
-    if unknown := _without_comments(fields.get("metadata") or {}).keys() - _VERSION_KEYS:
+    if unknown := _without_comments(fields.get("metadata") or {}).keys() - _METADATA_KEYS.keys():
         return f"unexpected key {min(unknown)!r} in 'metadata'; remove it, or rename it to _comment"
     return ""
 
