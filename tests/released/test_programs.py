@@ -6,7 +6,8 @@ ends it, and ``exits CODE COMMAND…`` and ``prints PATTERN COMMAND…`` assert.
 own release first, and then again on the data that it has left.
 
 A program that names one of these variables gets it: ``$DATABASE`` is the address of an empty PostgreSQL database,
-``$GO_CLIENT`` the folder of the Go module, and ``$TYPESCRIPT_CLIENT`` the packed npm package.
+``$GO_CLIENT`` the folder of the Go module, and ``$TYPESCRIPT_CLIENT`` the packed npm package. ``$PORTS`` has four
+unused ports.
 """
 
 import json
@@ -132,6 +133,8 @@ def test_a_released_program_works(program, on, tmp_path, request):
         if needs(program, "DATABASE"):
             uri = addresses["DATABASE"] = request.getfixturevalue("database")
             request.getfixturevalue("databases").server.execute("DROP SCHEMA ringward CASCADE", uri.rpartition("/")[2])
+        if needs(program, "PORTS"):
+            addresses["PORTS"] = " ".join(map(str, free_ports(4)))
         if Path(program).name.startswith("upgraded_"):
             run(program, commit=release, home=tmp_path, addresses=addresses)
         run(program, commit=CURRENT if on == "current" else release, home=tmp_path, addresses=addresses)

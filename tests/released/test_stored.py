@@ -16,10 +16,11 @@ import pytest
 from click.testing import CliRunner
 
 from ringward.cli.main import main
+from tests.support.extended import if_extended
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.programs import RINGWARD, read_until, started
-from tests.support.releases import RELEASE_0_3, RELEASE_0_4, RELEASE_0_6, program_of, since_0_2
+from tests.support.releases import RELEASE_0_3, RELEASE_0_4, RELEASE_0_6, RELEASE_0_7, program_of, since_0_2
 
 SCHEMA = """
 entity user {}
@@ -225,7 +226,7 @@ def begin_tenant():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", [RELEASE_0_6], ids=["0.6.0"])
+@pytest.mark.parametrize("release", [RELEASE_0_6, *if_extended(RELEASE_0_7)], ids=["0.6.0", "0.7.0"])
 def test_each_release_undoes_the_undo_of_the_other_and_answers_for_its_past(old, release):
     with serving(release):
         begin_tenant()
@@ -248,7 +249,7 @@ def test_each_release_undoes_the_undo_of_the_other_and_answers_for_its_past(old,
 
 @pytest.mark.extended
 @pytest.mark.parametrize("old", ["postgres"], indirect=True)
-@pytest.mark.parametrize("release", [RELEASE_0_6], ids=["0.6.0"])
+@pytest.mark.parametrize("release", [RELEASE_0_6, RELEASE_0_7], ids=["0.6.0", "0.7.0"])
 def test_a_reset_still_ends_the_past_after_an_upgrade_and_a_rollback(old, release, databases, database):
     reset = "DELETE FROM ringward.tuples; INSERT INTO ringward.transactions (tenant) VALUES ('')"
     with serving(release):
@@ -265,3 +266,22 @@ def test_a_reset_still_ends_the_past_after_an_upgrade_and_a_rollback(old, releas
             ringward(f"data read --as-of {token}", code=2)
             ringward(f"undo --request-id {revocation} --yes", code=2)
             assert old(f"data read --as-of {after}") == "room:lab#guest@user:ben"
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("old", ["postgres"], indirect=True)
+@pytest.mark.parametrize("release", [RELEASE_0_7], ids=["0.7.0"])
+def test_each_release_writes_under_the_read_lease_of_the_other(old, release, database):
+    with serving(release):
+        begin_tenant()
+        old("lease set 50ms")
+    for running, lease_ms in ((None, 50), (release, 60)):
+        with serving(running):
+            assert records("lease show") == [{"lease_ms": lease_ms, "wait_ms": lease_ms, "unfinished": False}]
+            write("room:lab#guest@user:ann")
+            ringward("check room:lab#enter@user:ann")
+            ringward("data delete room:lab#guest@user:ann")
+            ringward("check room:lab#enter@user:ann", code=1)
+            ringward(f"lease set {lease_ms + 10}ms")
+    old(f"lease set 0 --database-uri {database}")
+    assert records(f"lease show --database-uri {database}")[0]["wait_ms"] == 0
