@@ -1,6 +1,6 @@
 """Sends encoded requests over gRPC and HTTP.
 
-gRPC uses the client of the native transport where it was built, for a host and port without TLS. It takes a tenth of the
+gRPC uses the native transport's client where it was built, for a host and port without TLS. It takes a tenth of the
 CPU time of ``grpc.aio``, which at a thousand requests a second delays them by about a millisecond. HTTP has a minimal
 client for the same reason: a client that is slower than the server cannot keep the intended number of requests open.
 """
