@@ -8,7 +8,15 @@ from itertools import chain
 
 import asyncpg
 
-from ringward.model.errors import AuthzError, ErrorCode, FailedPrecondition, InvalidRequest, StorageFailed, Unavailable
+from ringward.model.errors import (
+    AuthzError,
+    ErrorCode,
+    FailedPrecondition,
+    InvalidRequest,
+    StorageFailed,
+    StorageReadOnly,
+    Unavailable,
+)
 from ringward.storage.postgres.sequences import sequence_behind
 
 
@@ -24,6 +32,10 @@ class LoginFailed(Exception):
         super().__init__(f"the database {predicate}")
         self.predicate = predicate
         self.can_rotate = can_rotate
+
+
+class SessionSilent(TimeoutError):
+    """A login succeeded, but its first statements got no answer, as from a pooler that has no server for them."""
 
 
 DRIVER_ERRORS = (
@@ -110,7 +122,27 @@ def is_lost_connection(error: BaseException | None) -> bool:
 
 def is_server_full(error: BaseException) -> bool:
     """Return whether the server or pgbouncer refused a connection because it has too many."""
-    return isinstance(error, asyncpg.TooManyConnectionsError) or "no more connections allowed" in str(error)
+    return isinstance(error, asyncpg.TooManyConnectionsError) or is_pooler_full(error)
+
+
+def is_pooler_full(error: BaseException) -> bool:
+    """Return whether pgbouncer refused a connection because it has too many clients."""
+    return "no more connections allowed" in str(error)
+
+
+def writer_read_only() -> StorageReadOnly:
+    """Return the error for a read that needs the newest state, and has found the writer read-only."""
+    return StorageReadOnly(
+        "the database that should take writes is a standby, or set to be read-only", ErrorCode.EXECUTION
+    )
+
+
+def is_server_down(error: BaseException) -> bool:
+    """Return whether a new connection failed for lack of a server, and was not refused by the server or its pooler."""
+    if isinstance(error, OSError | asyncpg.CannotConnectNowError):
+        return True
+    # pgbouncer has the SQLSTATE of a lost connection for its refusals too.
+    return is_lost_connection(error) and not is_server_full(error) and not _failure(error, cause_of(error))
 
 
 def table_with_taken_id(error: BaseException | None) -> str | None:

@@ -19,10 +19,13 @@ _PROGRAM = Path("/usr/sbin/pgbouncer")
 
 
 @contextmanager
-def pooled(server: PostgresServer, *, connections: int = 2, ignored: str = "") -> Iterator[PostgresServer]:
+def pooled(
+    server: PostgresServer, *, connections: int = 2, ignored: str = "", more: str = ""
+) -> Iterator[PostgresServer]:
     """The server by way of a pooler, which gives each transaction any of so many connections to each database.
 
     ignored: settings that clients may ask for at the start, to no effect, with commas; others are refused.
+    more: further lines of its configuration.
     """
     if not _PROGRAM.exists():
         raise PostgresMissing("pgbouncer is needed: apt-get install pgbouncer")
@@ -34,7 +37,7 @@ def pooled(server: PostgresServer, *, connections: int = 2, ignored: str = "") -
             f"[databases]\n* = user={SUPERUSER} host=127.0.0.1 port={server.port}\n"
             f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
             f"pool_mode = transaction\ndefault_pool_size = {connections}\n"
-            f"ignore_startup_parameters = {ignored}\n",
+            f"ignore_startup_parameters = {ignored}\n{more}\n",
             encoding="ascii",
         )
         # Popen(user=...) would fork, and gRPC's fork handlers can crash the child.

@@ -31,6 +31,9 @@ log = structlog.get_logger(__name__)
 
 CONNECTION_LOST = "the connection to the database was lost during the commit"
 
+IS_WRITABLE = "current_setting('transaction_read_only') = 'off'"
+"""SQL: whether the server accepts writes. The setting is always on during recovery."""
+
 _NO_LIMIT_S = 1e8  # in effect no timeout; None would mean the default, at which the driver cancels the statement
 _BYTE_COUNTS = slice(120, 136)  # tcpi_bytes_acked and tcpi_bytes_received in Linux's struct tcp_info
 _PROBES = 3
@@ -49,7 +52,8 @@ class PooledConnection(asyncpg.Connection):
         replace_at: When its lifetime ends, in the loop's time.
         commit: A COMMIT that the server has not answered yet.
         warning: The last warning that the server sent.
-        refuses_writes: Known from the start for a standby, otherwise once a write was refused.
+        refuses_writes: Whether the server was read-only when it was opened, or was found to be since.
+        is_standby: Whether the server was in recovery when it was opened.
         is_direct: Whether no pooler is in between.
         has_all_settings: Whether its transactions need no SET LOCAL (``sessions.py``).
         has_rotating_password: Whether its password was read from a file.
@@ -67,6 +71,7 @@ class PooledConnection(asyncpg.Connection):
         "has_rotating_password",
         "idle_since",
         "is_direct",
+        "is_standby",
         "is_time_limited",
         "is_watched",
         "opened_at",
@@ -81,15 +86,17 @@ class PooledConnection(asyncpg.Connection):
         self.opened_at = self.idle_since = self.replace_at = 0.0
         self.commit: asyncio.Task[str] | None = None
         self.warning = self.begin = ""
-        self.refuses_writes = self.is_direct = self.has_all_settings = self.has_rotating_password = False
+        self.refuses_writes = self.is_standby = False
+        self.is_direct = self.has_all_settings = self.has_rotating_password = False
         self.pending: tuple[str, float] | None = None
         self.is_watched = self.is_time_limited = True
         self.add_log_listener(_note_warning)
 
     @property
     def is_read_only(self) -> bool:
-        """Whether the server is known to refuse writes; from version 14 on it reports changes of that."""
-        return self.refuses_writes or self.setting("default_transaction_read_only") == "on"
+        """Whether the server is known to refuse writes."""
+        # From version 14 on the server reports changes. A pooler repeats what some earlier session has reported.
+        return self.refuses_writes or (self.is_direct and self.setting("default_transaction_read_only") == "on")
 
     @property
     def socket(self) -> socket.socket:

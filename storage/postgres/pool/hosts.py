@@ -6,33 +6,47 @@ running, so that several silent hosts take little longer than one. Its result co
 
 The order is that of the URI and of DNS, except that the last writer comes first, and those that have just timed out
 come last. The order decides nothing else: each new connection is tested for being the writer.
+
+A pooler accepts a login even if its server is silent, so a session's first statements have the same timeout. But the
+pooler may only be busy, or paused for maintenance. So if no other server is found, the search is repeated for as long
+as a statement may take.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from functools import lru_cache, partial
 from time import monotonic
 from typing import Any, NamedTuple
 
 import asyncpg
 
-from ringward.storage.postgres.errors import DRIVER_ERRORS, is_server_full
+from ringward.model.errors import Misconfigured
+from ringward.storage.postgres.errors import (
+    DRIVER_ERRORS,
+    SessionSilent,
+    is_pooler_full,
+    is_server_down,
+    is_server_full,
+)
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.uri_options import LayeredOptions
+from ringward.storage.postgres.settings import PostgresSettings
 
 _HEAD_START_S = 0.5  # of an attempt before the next one
 _SILENT_LAST_S = 60.0  # how long a server that timed out is tried last
 
-_TRY_NEXT = (
-    OSError,  # TimeoutError is one
-    asyncpg.CannotConnectNowError,
-    asyncpg.ConnectionDoesNotExistError,  # from a proxy that has no server
-    asyncpg.TargetServerAttributeNotMatched,
-)
-"""Any other error, such as a refused login, ends the search."""
+_TARGETS: Mapping[str, Callable[[PooledConnection], bool]] = {
+    "any": lambda _: True,
+    "prefer-standby": lambda _: True,
+    "primary": lambda connection: not connection.is_standby,
+    "standby": lambda connection: connection.is_standby,
+    "read-write": lambda connection: not connection.is_read_only,
+    "read-only": lambda connection: connection.is_read_only,
+}
+"""What each value of ``target_session_attrs`` accepts. The driver would trust the parameters that a pooler reports."""
 
 
 class DatabaseHost(NamedTuple):
@@ -50,9 +64,9 @@ class DatabaseHost(NamedTuple):
     address: str = ""
 
     def driver_arguments(self) -> dict[str, Any]:
-        """Return the arguments with which ``asyncpg.connect`` tries only this host."""
+        """Return the arguments with which ``asyncpg.connect`` tries only this host, and accepts any server there."""
         loop = _PinnedLoop(self.address) if self.address else None
-        return {"host": self.name, "port": self.port, "loop": loop}
+        return {"host": self.name, "port": self.port, "loop": loop, "target_session_attrs": "any"}
 
 
 _OpenAt = Callable[[DatabaseHost], Coroutine[Any, Any, PooledConnection]]
@@ -64,29 +78,55 @@ class HostSearch:
     Args:
         open_at: Connects to one address, with a timeout.
         seeks_writer: Whether to take a read-only server only if no other answers, whatever the URI asks for.
-        timeout_s: The time limit for resolving one name.
+        settings: Has the time limits.
 
     Raises:
-        Misconfigured, ValueError: As ``LayeredOptions.of``.
+        Misconfigured, ValueError: As ``LayeredOptions.of``, and for an unknown ``target_session_attrs``.
     """
 
-    def __init__(self, uri: str, open_at: _OpenAt, *, seeks_writer: bool, timeout_s: float) -> None:
+    def __init__(self, uri: str, open_at: _OpenAt, *, seeks_writer: bool, settings: PostgresSettings) -> None:
         options = LayeredOptions.of(uri)
         self._hosts = [DatabaseHost(number, name, int(port)) for number, (name, port) in enumerate(options.servers())]
-        self._prefers_standby = options.first("target_session_attrs") == "prefer-standby"
-        self._open_at = open_at
+        self._target = options.first("target_session_attrs") or "any"
+        if self._target not in _TARGETS:
+            raise Misconfigured(
+                "the address of the database cannot be read:"
+                f" target_session_attrs is expected to be one of {', '.join(_TARGETS)}, got {self._target!r}"
+            )
+        self._open_session = open_at
         self._seeks_writer = seeks_writer
-        self._timeout_s = timeout_s
+        self._settings = settings
+        self._has_silent_session = False
 
     async def connect(self) -> PooledConnection:
         """Return the connection, or raise the error of the last server that was tried."""
-        return await self._first_suitable(self._hosts, self._open_at_any_address)
+        give_up_at = monotonic() + self._settings.statement_timeout_s
+        while True:
+            self._has_silent_session = False
+            try:
+                return await self._first_suitable(self._hosts, self._open_at_any_address)
+            except DRIVER_ERRORS as error:
+                if not (self._has_silent_session and _allows_next(error) and monotonic() < give_up_at):
+                    raise
+
+    async def _open_at(self, host: DatabaseHost) -> PooledConnection:
+        try:
+            connection = await self._open_session(host)
+        except SessionSilent:
+            self._has_silent_session = True
+            raise
+        if not _TARGETS[self._target](connection):
+            connection.terminate()
+            raise asyncpg.TargetServerAttributeNotMatched(
+                f"None of the hosts match the target attribute requirement {self._target!r}"
+            )
+        return connection
 
     async def _open_at_any_address(self, host: DatabaseHost) -> PooledConnection:
         if not host.name or host.name.startswith("/"):
             return await self._open_at(host)
         try:
-            async with asyncio.timeout(self._timeout_s):
+            async with asyncio.timeout(self._settings.connect_timeout_s):
                 found = await asyncio.get_running_loop().getaddrinfo(host.name, host.port, type=socket.SOCK_STREAM)
         except socket.gaierror:
             # The driver fails on the name too, but first reports an invalid option, which waiting would never fix.
@@ -113,28 +153,38 @@ class HostSearch:
     async def _choose(
         self, hosts: Sequence[DatabaseHost], result_of: Callable[[int], Awaitable[PooledConnection]], order: _HostOrder
     ) -> PooledConnection:
-        fallback = None
+        fallback: int | None = None  # the attempt whose outcome counts if no server is preferred
         for number, host in enumerate(hosts):
             try:
                 connection = await result_of(number)
             except DRIVER_ERRORS as error:
                 order.note_failure(host, error)
+                # Clients pile up in a pooler whose server is silent. But it may also be the busy pooler of the writer,
+                # so its error is a better outcome than a read-only server.
+                if is_pooler_full(error) and not order.is_live_writer(host):
+                    fallback = number
+                    continue
                 has_alternative = fallback is not None or host is not hosts[-1]
-                if isinstance(error, _TRY_NEXT) and has_alternative:
+                if _allows_next(error) and has_alternative:
                     continue
                 raise
             if self._is_preferred(connection):
                 order.note_success(host)
                 return connection
-            fallback = fallback or connection
+            if fallback is None:
+                fallback = number
         assert fallback is not None
-        return fallback
+        return await result_of(fallback)
 
     def _is_preferred(self, connection: PooledConnection) -> bool:
-        # The driver enforces the other values of target_session_attrs, which need no comparison of servers.
         if self._seeks_writer:
             return not connection.is_read_only
-        return connection.refuses_writes or not self._prefers_standby
+        return connection.is_standby or self._target != "prefer-standby"
+
+
+def _allows_next(error: BaseException) -> bool:
+    """Return whether the search goes on after an error; a refused login, for example, ends it."""
+    return isinstance(error, asyncpg.TargetServerAttributeNotMatched) or is_server_down(error)
 
 
 class _HostOrder:
@@ -149,6 +199,10 @@ class _HostOrder:
         now_s = monotonic()
         return sorted(hosts, key=lambda host: (now_s < self._silent_until.get(host, 0.0), host != self._writer))
 
+    def is_live_writer(self, host: DatabaseHost) -> bool:
+        """Return whether a host was the last writer, and has not timed out since."""
+        return host == self._writer and host not in self._silent_until
+
     def note_success(self, host: DatabaseHost) -> None:
         self._silent_until.pop(host, None)
         # Replicas keep their order, by which the operator prefers a near one, or DNS spreads the load.
@@ -159,7 +213,7 @@ class _HostOrder:
         if isinstance(error, TimeoutError):
             self._silent_until[host] = monotonic() + _SILENT_LAST_S
         # A former writer that refuses logins would otherwise end every search.
-        if host == self._writer and not isinstance(error, _TRY_NEXT) and not is_server_full(error):
+        if host == self._writer and not _allows_next(error) and not is_server_full(error):
             self._writer = None
 
 

@@ -21,7 +21,8 @@ import asyncpg
 import structlog
 
 from ringward.model.errors import Misconfigured
-from ringward.storage.postgres.pool.connection import PooledConnection, keepalive_settings
+from ringward.storage.postgres.errors import SessionSilent
+from ringward.storage.postgres.pool.connection import IS_WRITABLE, PooledConnection, keepalive_settings
 from ringward.storage.postgres.pool.hosts import DatabaseHost, HostSearch
 from ringward.storage.postgres.pool.login import log_in
 from ringward.storage.postgres.settings import PostgresSettings, place_of
@@ -111,7 +112,7 @@ class Opener:
         self._silent_s = max(1, round(settings.health_check_period_s))
         self._sends_options = not settings.is_behind_pooler
         self._detects_pooler = kind is POOLED and settings.is_behind_pooler is None  # to stop preparing statements
-        self._is_direct = False  # True once a session has shown that there is no pooler and the options take effect
+        self._direct_hosts: set[int] = set()  # by number; a session has shown no pooler there, and options in effect
         self.opened = 0
 
     async def open(self) -> PooledConnection:
@@ -120,8 +121,7 @@ class Opener:
         Raises DRIVER_ERRORS, and Misconfigured for an address that cannot be read.
         """
         try:
-            timeout_s = self._settings.connect_timeout_s
-            search = HostSearch(self._uri, self._open_at, seeks_writer=self._seeks_writer, timeout_s=timeout_s)
+            search = HostSearch(self._uri, self._open_at, seeks_writer=self._seeks_writer, settings=self._settings)
             connection = await search.connect()
         except OSError:
             # An untrusted certificate is both an OSError and a ValueError, and must not count as a bad address.
@@ -148,23 +148,23 @@ class Opener:
             return await self._open_behind_pooler(host)
         try:
             # A pooler may also accept the options and ignore them. It then reports a process id of its own.
-            if sends_options and not self._is_direct:
+            if sends_options and host.number not in self._direct_hosts:
                 is_own_process = f"pg_backend_pid() = {connection.get_server_pid()}"
-                self._is_direct = await self._holds(connection, is_own_process, *self._requirements())
-                if not self._is_direct and self._detects_pooler:
+                if await self._holds(connection, is_own_process, *self._requirements()):
+                    self._direct_hosts.add(host.number)
+                elif self._detects_pooler:
                     # This connection caches prepared statements, which a pooler would mix up, so it can't be used.
                     connection.terminate()
                     return await self._open_behind_pooler(host)
-            connection.is_direct = sends_options and self._is_direct
+            connection.is_direct = sends_options and host.number in self._direct_hosts
             # If the defaults lack a required setting, each single statement gets a transaction that sets it.
             if not connection.is_direct and not await self._holds(connection, *self._requirements()):
                 connection.begin = self._kind.begin()
             if connection.is_direct and self._kind is POOLED:
                 await self._set_for_transactions(connection)
-            is_standby = connection.setting("in_hot_standby")  # reported from version 14 on
-            connection.refuses_writes = (
-                is_standby == "on" if is_standby else await self._holds(connection, "pg_is_in_recovery()")
-            )
+            # Reported parameters won't do: version 13 has none for this, and a pooler's may predate a switchover.
+            connection.refuses_writes = not await self._holds(connection, IS_WRITABLE)
+            connection.is_standby = connection.refuses_writes and await self._holds(connection, "pg_is_in_recovery()")
             connection.enable_keepalive(self._silent_s)
         except BaseException:
             connection.terminate()
@@ -201,7 +201,7 @@ class Opener:
         """
         wanted = {**_FOR_TRANSACTIONS, **time_limits(self._settings)}
         calls = ", ".join(f"set_config('{name}', '{value}', false)" for name, value in wanted.items())
-        connection.has_all_settings = await connection.execute(f"SELECT {calls} WHERE {_HAS_NO_LIMITS}") == "SELECT 1"
+        connection.has_all_settings = await self._has_row(connection, f"SELECT {calls} WHERE {_HAS_NO_LIMITS}")
 
     async def _open_behind_pooler(self, host: DatabaseHost) -> PooledConnection:
         if self._detects_pooler and self._sends_options:
@@ -219,7 +219,15 @@ class Opener:
     async def _holds(self, connection: PooledConnection, *conditions: str) -> bool:
         """Return whether all SQL conditions are true, without a prepared statement, which a pooler could mix up."""
         statement = f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT WHERE {' AND '.join(conditions) or 'true'}"
-        return await connection.execute(statement, timeout=self._settings.statement_timeout_s) == "SELECT 1"
+        return await self._has_row(connection, statement)
+
+    async def _has_row(self, connection: PooledConnection, statement: str) -> bool:
+        """Run a statement that is part of connecting, and return whether it selects a row."""
+        timeout_s = min(self._settings.connect_timeout_s, self._settings.statement_timeout_s)
+        try:
+            return await connection.execute(statement, timeout=timeout_s) == "SELECT 1"
+        except TimeoutError as error:
+            raise SessionSilent from error
 
 
 async def connect_to_foreign(uri: str, command: str, unreadable: type[Exception]) -> PooledConnection:

@@ -29,6 +29,7 @@ from ringward.model.errors import AuthzError, ErrorCode, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
+from ringward.storage.postgres.pool.connection import IS_WRITABLE
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.unseen import unseen_transactions
 from ringward.storage.postgres.snapshots import snapshot_of, wire_of
@@ -44,6 +45,7 @@ SELECT {TIMELINE} AS timeline, (SELECT snapshot FROM {HORIZON}) AS horizon, EXIS
 ) AS has_come
 FROM unnest($1::text[], $2::pg_snapshot[]) WITH ORDINALITY AS waiting (tenant, since, place) ORDER BY place
 """  # noqa: S608 - names are constants
+_HEARTBEAT = f"SELECT 'listening' WHERE {IS_WRITABLE}"
 _NOTIFY_INTERVAL_S = 0.02
 _POLL_S = 1.0
 _WAITERS_PER_POLL = 500  # in one statement; the event loop takes about 2 ms for these
@@ -214,7 +216,7 @@ class PostgresCommitNotifier:
             await asyncio.sleep(Backoff(self._poll_s, _MAX_PAUSE_S).pause_s(failures))
 
     async def _listen_once(self) -> None:
-        """Listen until the connection is lost.
+        """Listen until the connection is lost, or its server is read-only, as after a switchover.
 
         Raises TimeoutError if it has gone silent.
         """
@@ -232,7 +234,8 @@ class PostgresCommitNotifier:
                         await lost.wait()
                 except TimeoutError:
                     # A heartbeat: a connection that only listens would not notice that the server is gone.
-                    await connection.execute("SELECT pg_listening_channels()", timeout=2 * _HEARTBEAT_S)
+                    if await connection.execute(_HEARTBEAT, timeout=2 * _HEARTBEAT_S) != "SELECT 1":
+                        return
         finally:
             connection.terminate()
 

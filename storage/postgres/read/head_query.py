@@ -29,6 +29,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.admin.readiness import ensure_counter
 from ringward.storage.postgres.epochs import ORIGIN, with_origin
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
+from ringward.storage.postgres.pool.connection import IS_WRITABLE
 from ringward.storage.postgres.position import POSITION, Position
 from ringward.storage.postgres.read.changed_tenants import (
     NEWEST_SCHEMA_WRITE,
@@ -59,8 +60,8 @@ from ringward.storage.versions import (
     attribute_version_of,
 )
 
-WRITABLE_TIMELINE = f"CASE WHEN current_setting('transaction_read_only') = 'off' THEN {TIMELINE} END"
-"""SQL: the server's timeline; null if it refuses writes. ``transaction_read_only`` is always on during recovery."""
+WRITABLE_TIMELINE = f"CASE WHEN {IS_WRITABLE} THEN {TIMELINE} END"
+"""SQL: the server's timeline; null if it refuses writes."""
 
 CLOCK = "date_part('epoch', clock_timestamp())"
 """SQL: the Unix time of the server."""

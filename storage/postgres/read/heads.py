@@ -29,12 +29,12 @@ import asyncpg
 import structlog
 
 from ringward.model.backoff import Backoff
-from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageFailed, StorageReadOnly
+from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageFailed
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Head
 from ringward.storage.lease import ReadLease
 from ringward.storage.postgres.epochs import EpochReader
-from ringward.storage.postgres.errors import cause_of
+from ringward.storage.postgres.errors import cause_of, writer_read_only
 from ringward.storage.postgres.lease_fence import FENCE_MISSING
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.position import POSITION, POSITION_BY_SESSION
@@ -256,9 +256,7 @@ class HeadReader:
         if rows.timeline is None:
             # The name may lead to a new primary by now, which only new connections would reach.
             self._writer.mark_read_only()
-            raise StorageReadOnly(
-                "the database that should take writes is a standby, or set to be read-only", ErrorCode.EXECUTION
-            )
+            raise writer_read_only()
         # If a repair has changed the offset, the statement got wrong ids for the snapshots, so its changes are dropped.
         update = rows.update(previous, tenants if rows.id_offset == offset else dict.fromkeys(tenants))
         # A table has a new file, perhaps from a TRUNCATE that no trigger recorded. Record it, then read a head that

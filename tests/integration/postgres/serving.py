@@ -26,6 +26,32 @@ SCHEMA = "entity user {}\nentity doc {\n relation viewer @user\n permission view
 SLACK_S = 6.0  # of a machine that is busy
 
 
+class SteadyChecks:
+    """Repeats one check without a pause."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._outcomes: list[str] = []
+
+    async def run(self) -> None:
+        while True:
+            outcomes = self._outcomes
+            try:
+                outcomes.append("ALLOWED" if await self._client.can("doc:1#view@user:ann") else "DENIED")
+            except grpc.aio.AioRpcError as error:
+                outcomes.append(error.code().name)
+
+    async def next_outcomes(self, *, until: str | None = None) -> set[str]:
+        """Return the outcomes of at least 200 checks that start after this call, up to a given one."""
+        self._outcomes = []
+
+        async def are_enough() -> bool:
+            return len(self._outcomes) >= 200 and until in (None, self._outcomes[-1])
+
+        await eventually(are_enough)
+        return set(self._outcomes)
+
+
 @asynccontextmanager
 async def serving(settings: PostgresSettings) -> AsyncIterator[Client]:
     """A client of a new node, with a schema, on the tables that are there or new ones."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
+from contextlib import suppress
 
 import asyncpg
 import pytest
@@ -14,9 +15,10 @@ from ringward.storage.base import Changeset
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.read import commit_notifier
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from tests.support.eventually import eventually
+from tests.support.eventually import eventually, wait_until
 from tests.support.postgres import (
     HOLD_COMMITS,
     PostgresServer,
@@ -215,6 +217,31 @@ async def test_old_primary_is_not_read_at_a_snapshot_of_the_new_one(
     connections.drop_idle()
     with pytest.raises(Unavailable, match="former primary"):
         await tuples_at(store, snapshot)
+    await store.close()
+
+
+@pytest.mark.extended
+async def test_the_connection_for_notifications_follows_a_switchover(primary, standby, name, monkeypatch):
+    monkeypatch.setattr(commit_notifier, "_HEARTBEAT_S", 0.5)
+    add_listener, ports = PooledConnection.add_listener, []
+
+    async def recorded(connection, *arguments):
+        await add_listener(connection, *arguments)
+        ports.append(await connection.fetchval("SELECT inet_server_port()"))
+
+    async def watch():
+        while True:
+            with suppress(Unavailable):
+                await store.feed.wait_for_commit("t1", await head_of(store))
+
+    monkeypatch.setattr(PooledConnection, "add_listener", recorded)
+    store = await PostgresStorage.open(PostgresSettings(_uri_of(name)))
+    watching = asyncio.create_task(watch())
+    await wait_until(lambda: primary.port in ports)
+    await asyncio.to_thread(switch_over, primary, standby)
+    name.server_port = standby.port
+    await wait_until(lambda: standby.port in ports)
+    watching.cancel()
     await store.close()
 
 

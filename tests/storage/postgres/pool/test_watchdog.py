@@ -151,7 +151,7 @@ async def test_a_silent_connection_for_notifications_is_replaced(stack, database
     waiting = asyncio.create_task(store.feed.wait_for_commit("t1", await head_of(store)))
     listeners = (
         "SELECT count(*) >= $1 FROM pg_stat_activity"
-        " WHERE datname = current_database() AND query ~ '^(LISTEN|SELECT pg_listening)'"
+        " WHERE datname = current_database() AND query ~ '^(LISTEN|SELECT .listening)'"
     )
     await eventually(partial(admin.fetchval, listeners, 1))
     proxy.silence()
