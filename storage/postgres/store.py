@@ -117,7 +117,7 @@ class PostgresStorage:
         self.tenants: TenantStore = PostgresTenants(pools, heads, writer)
         self.bundles: BundleStore = PostgresBundles(pools, heads, writer)
         self.history: HistoryStore = PostgresHistory(pools.writer, self._runner)
-        self.lease: LeaseStore | None = PostgresLease(heads, writer)
+        self.lease: LeaseStore | None = PostgresLease(heads.read_lease, writer)
         self.decisions = PostgresDecisions(pools.writer)
 
         self.head = heads.read

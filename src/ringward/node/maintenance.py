@@ -55,17 +55,13 @@ def repair_of(settings: DatabaseSettings, *, batch_size: int, retries: int) -> R
 async def opened_lease(settings: DatabaseSettings) -> AsyncIterator[LeaseStore | None]:
     """Yield the read lease of a PostgreSQL database, without migrating it; None if its tables are too old for one."""
     from ringward.storage.postgres.admin.readiness import predates_lease
-    from ringward.storage.postgres.store import PostgresStorage
+    from ringward.storage.postgres.write.lease import lease_without_store
 
     if await predates_lease(postgres_of(settings)):
         yield None
         return
-    storage = await PostgresStorage.open(postgres_of(settings))
-    try:
-        assert storage.lease is not None, "only SQLite has no lease"
-        yield storage.lease
-    finally:
-        await storage.close()
+    async with lease_without_store(postgres_of(settings)) as lease:
+        yield lease
 
 
 def name_of(settings: DatabaseSettings) -> str:

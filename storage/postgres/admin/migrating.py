@@ -43,7 +43,6 @@ Connect = Callable[[], Awaitable[asyncpg.Connection]]
 LATEST = 0
 
 _SCHEDULE_STEP = 5
-_LEASE_STEP = 12
 _SEPARATE_STEPS = (11, 12, 13)
 
 _LOCK = 0x72696E6777617264  # "ringward" in bytes; the key space of advisory locks is shared by the whole database
@@ -295,7 +294,7 @@ def _ensure_revertible(connection: Connection, *, before: int, goal: int) -> Non
     # Reverting all steps deletes the relationships too, so none can lose its times.
     if 0 < goal < _SCHEDULE_STEP <= before:
         _ensure_no_times(connection)
-    if 0 < goal < _LEASE_STEP <= before:
+    if 0 < goal < readiness.LEASE_STEP <= before:
         _ensure_no_lease(connection)
 
 

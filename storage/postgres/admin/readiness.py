@@ -26,6 +26,9 @@ from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 OLDEST_SERVER = 13
 
+LEASE_STEP = 12
+"""The migration that adds the read lease."""
+
 COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8, 9, 10, 11, 12, 13})
 """The migrations that earlier releases can run on without knowing them.
 
@@ -70,15 +73,19 @@ _RISKS = {
 }
 
 
-async def ensure_ready(fetch: Fetch) -> None:
-    """Raise StorageFailed, saying what to do, for a database that would give wrong answers or none."""
+async def ensure_ready(fetch: Fetch, *, min_step: int | None = None) -> None:
+    """Raise StorageFailed, saying what to do, for a database that would give wrong answers or none.
+
+    Args:
+        min_step: The migration that the caller needs, if not the newest.
+    """
     ((server, encoding),) = await fetch(
         "SELECT current_setting('server_version_num'), current_setting('server_encoding')"
     )
     ensure_server_supported(int(server))
     if encoding not in ("UTF8", "SQL_ASCII"):  # both keep the bytes of UTF-8, and so their order
         log.warning("ids beyond ASCII need a database with the encoding UTF8", encoding=encoding)
-    await _ensure_tables(fetch)
+    await _ensure_tables(fetch, min_step)
     (unsafe,) = await fetch(_UNSAFE_SETTINGS)
     for setting, risk in _RISKS.items():
         if unsafe[setting]:
@@ -146,10 +153,10 @@ def migration_advice(current: int) -> str:
     return f"the database is at migration {current} of {max(step_files())}; run `ringward migrate up`"
 
 
-async def _ensure_tables(fetch: Fetch) -> None:
+async def _ensure_tables(fetch: Fetch, min_step: int | None) -> None:
     current = await current_step(fetch)
     known = max(step_files())
-    if current < known:
+    if current < (min_step or known):
         raise StorageFailed(f"{migration_advice(current)}, or start with database.auto_migrate")
     if current > known:
         raise StorageFailed(NEWER_TABLES.format(found=current, known=known))

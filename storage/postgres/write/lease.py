@@ -3,14 +3,26 @@
 
 from __future__ import annotations
 
-import asyncpg
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 
-from ringward.model.errors import ErrorCode, FailedPrecondition, Unavailable
+import asyncpg
+import structlog
+
+from ringward.model.errors import ErrorCode, FailedPrecondition, StorageFailed, Unavailable
 from ringward.storage.lease import LeaseChange, ReadLease
+from ringward.storage.postgres.admin.readiness import LEASE_STEP, ensure_ready
+from ringward.storage.postgres.errors import writer_read_only
 from ringward.storage.postgres.horizon import TIMELINE
 from ringward.storage.postgres.lease_fence import FENCE_MISSING, HAS_FENCE, LOCK_KEYS
-from ringward.storage.postgres.read.heads import HeadReader
+from ringward.storage.postgres.pool.connection import IS_WRITABLE
+from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.read.lease import LEASE, parse_lease
+from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.write.writer import PostgresWriter
+
+log = structlog.get_logger(__name__)
 
 _MAX_LOCK_WAIT_MS = 3000  # the writes of earlier releases are refused meanwhile
 
@@ -27,16 +39,19 @@ WHERE lease_ms = $1 AND lease_changes = $2 AND {TIMELINE} = $3 RETURNING true
 class PostgresLease:
     """Implements ``LeaseStore``.
 
-    Raises as ``HeadReader.read`` and ``PostgresWriter.run``.
+    Raises as ``read`` and ``PostgresWriter.run``.
+
+    Args:
+        read: Returns the lease from the writer, and raises if that server cannot be used.
     """
 
-    def __init__(self, heads: HeadReader, writer: PostgresWriter) -> None:
-        self._heads = heads
+    def __init__(self, read: Callable[[], Awaitable[ReadLease]], writer: PostgresWriter) -> None:
+        self._read = read
         self._writer = writer
 
     async def read(self) -> ReadLease:
         """See LeaseStore. As in a head, ``lease_ms`` is 0 while the lease fence is missing."""
-        return await self._heads.read_lease()
+        return await self._read()
 
     async def begin_change(self, lease_ms: int) -> LeaseChange:
         """See LeaseStore.
@@ -51,7 +66,7 @@ class PostgresLease:
             ((*stored, timeline),) = await connection.fetch(_BEGIN_CHANGE, lease_ms)
             return LeaseChange(ReadLease(*stored), timeline)
 
-        await self._heads.read("")
+        await self._read()
         return await self._writer.run(work)
 
     async def finish_change(self, change: LeaseChange) -> bool:
@@ -62,6 +77,33 @@ class PostgresLease:
             return bool(await connection.fetchval(_FINISH_CHANGE, stored.lease_ms, stored.changes, timeline))
 
         return await self._writer.run(work)
+
+
+@asynccontextmanager
+async def lease_without_store(settings: PostgresSettings) -> AsyncIterator[PostgresLease]:
+    """Yield the lease of a database that may lack the migrations after the lease's own, which a store needs.
+
+    Raises as ``Pool.open`` and ``ensure_ready``.
+    """
+    async with AsyncExitStack() as stack:
+        pool = await Pool.open(settings.writer_uri, place="PostgreSQL", settings=settings)
+        stack.push_async_callback(pool.close)
+        await ensure_ready(pool.fetch, min_step=LEASE_STEP)
+        writer = PostgresWriter(pool, settings, announce=lambda _: None)
+        stack.push_async_callback(writer.turns.close)
+        yield PostgresLease(partial(_read_without_head, pool), writer)
+
+
+async def _read_without_head(pool: Pool) -> ReadLease:
+    ((is_writable, text),) = await pool.fetch(f"SELECT {IS_WRITABLE}, {LEASE}")
+    if not is_writable:
+        raise writer_read_only()
+    if text is None:
+        raise StorageFailed("the database has lost its horizon; restore it from a backup", ErrorCode.DATASTORE)
+    reading = parse_lease(text)
+    if reading.is_suspended:
+        log.warning("the read lease is not used", reason=FENCE_MISSING)
+    return reading.lease
 
 
 async def _lock_out_earlier_releases(connection: asyncpg.Connection) -> None:

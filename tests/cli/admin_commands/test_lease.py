@@ -82,6 +82,25 @@ def test_a_refused_migration_reverts_nothing_so_that_its_remedy_works(run, datab
 
 
 @pytest.mark.slow
+def test_the_lease_is_removed_after_the_later_migrations_were_reverted(run, database):
+    asyncio.run(interrupt_lowering(database))
+    migrations = migrations_of(settings_of(database))
+    asyncio.run(migrations.down(12))
+    with pytest.raises(StorageFailed, match="ringward lease set 0"):
+        asyncio.run(migrations.down())
+    assert "The read lease is 10 ms." in run("lease", "show", "--database-uri", database).stdout
+    assert run("lease", "set", "0", "--database-uri", database).stdout == "The read lease is off.\n"
+    assert [step.number for step in asyncio.run(migrations.down())] == [12]
+
+
+@pytest.mark.slow
+def test_the_lease_of_a_read_only_server_is_not_shown(run, database):
+    result = run("lease", "show", "--database-uri", f"{database}?default_transaction_read_only=on")
+    assert result.exit_code == 2
+    assert "read-only" in result.stderr
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [["show"], ["set", "0"]])
 def test_the_lease_is_off_in_tables_of_an_earlier_release_but_unknown_without_tables(run, database, words):
     migrations = migrations_of(settings_of(database))
