@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from math import inf
 from typing import Self
 
 from ringward.model.attributes import Attribute
@@ -15,11 +16,16 @@ from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
+from ringward.model.undo import Undo
 from ringward.storage.base import (
+    AppliedChange,
+    AppliedUndo,
+    AtomicChange,
     BundleStore,
     ChangeFeed,
     CollectionReport,
     HistoryStore,
+    RequiredSchema,
     ScheduleStore,
     SchemaStore,
     TenantStore,
@@ -51,6 +57,7 @@ from ringward.storage.postgres.snapshots import raised
 from ringward.storage.postgres.write.catalog import PostgresBundles, PostgresSchemas, PostgresTenants
 from ringward.storage.postgres.write.collection import Collector
 from ringward.storage.postgres.write.decisions import PostgresDecisions
+from ringward.storage.postgres.write.fence import FenceRetrier
 from ringward.storage.postgres.write.groups import GroupCommitter
 from ringward.storage.postgres.write.history import PostgresHistory
 from ringward.storage.postgres.write.lease import PostgresLease
@@ -100,7 +107,8 @@ class PostgresStorage:
         self._heads = heads = HeadReader(pools.writer)
         self._notifier = PostgresCommitNotifier(pools.writer, connect=partial(open_connection, settings))
         self._writer = writer = PostgresWriter(pools.writer, settings, announce=self._notifier.announce)
-        committer = GroupCommitter(writer, settings)
+        self._committer = committer = GroupCommitter(writer, settings)
+        self._fence = FenceRetrier(pools.writer, patience_s=settings.statement_timeout_s)
         self.write_queue = committer.queue
         self._runner = PostgresRunner(pools.writer, writer)
         self._collector = Collector(writer)
@@ -130,9 +138,7 @@ class PostgresStorage:
         self.read_versions = versions.read
         self.read_changes = versions.read_changes
         self.count_changes = versions.count_changes
-        self.apply = committer.queue.apply
         self.apply_due = committer.apply_due
-        self.undo = committer.undo
         self.has_times = schedule.has_times
         self.measure_tables = partial(measure_tables, pools.writer)
 
@@ -160,6 +166,23 @@ class PostgresStorage:
             await pools.close()
             raise
         return store
+
+    async def apply(
+        self,
+        tenant: str,
+        change: AtomicChange,
+        *,
+        schema: RequiredSchema | None = None,
+        author: Author = UNKNOWN_AUTHOR,
+        not_after: float = inf,
+    ) -> AppliedChange:
+        """See DataWriter."""
+        write = partial(self.write_queue.apply, tenant, change, schema=schema, author=author, not_after=not_after)
+        return await self._fence.run(write, not_after=not_after)
+
+    async def undo(self, tenant: str, undo: Undo, *, schema: RequiredSchema, author: Author) -> AppliedUndo:
+        """See Storage."""
+        return await self._fence.run(partial(self._committer.undo, tenant, undo, schema=schema, author=author))
 
     async def read_tuples(
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest

@@ -10,6 +10,7 @@ conflicting writes, so that the later one always has the higher transaction id.
     changes.py, filters.py, schedule.py    the statements that change data and test preconditions
     catalog.py, history.py, decisions.py   the other tables, which are also read here
     collection.py, scans.py                garbage collection, and the statements of erasure and retention
+    fence.py                               retries the first timed write once its table is free
     lease.py                               changes of the read lease
 
 Start at groups.py.
