@@ -78,14 +78,22 @@ groups:
   - name: ringward-availability-steps
     interval: 15s
     rules:
-      # Begins when a node is first ready, so an installation is no outage. If all series vanish, it stays 0 for a day.
+      # The job may have other programs' targets too. This remembers which are nodes, for as long as their scrapes fail.
+      - record: namespace_job_instance:ringward_node:group
+        expr: |
+          group by (namespace, job, instance) (ringward_ready)
+          or
+          group by (namespace, job, instance) (up == 0) and last_over_time(namespace_job_instance:ringward_node:group[1d])
+
+      # Begins when a node is first ready, so an installation is no outage. It ends a day after the last node's target is
+      # removed, unless all other targets are down: those may be new nodes that never start.
       # After downtime of Prometheus itself, it resumes with the first scrape.
       - record: namespace_job:ringward_ready:max
         expr: |
           max by (namespace, job) (ringward_ready) == 1
           or
           0 * (namespace_job:ringward_ready:max or group by (namespace, job) (up) and last_over_time(namespace_job:ringward_ready:max[1d]))
-          and on (namespace, job) (up or last_over_time(ringward_ready[1d]))
+          and on (namespace, job) (last_over_time(namespace_job_instance:ringward_node:group[1d]) or max by (namespace, job) (up) == 0)
 
       # Nodes of 0.5.0 and earlier have only statuses, and no series for one until it occurs.
       - record: namespace_job_instance_outcome:ringward_calls:total

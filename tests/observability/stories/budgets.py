@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from tests.observability.stories.story import CALLS, Story, nodes
 
 FAILED = CALLS % "UNAVAILABLE"
@@ -28,7 +30,19 @@ def _readiness(title: str, values: str, at: str, *, fires: bool) -> Story:
     return Story("RingwardErrorBudgetFast", title, nodes("ringward_ready", values), at, ("",) * fires, "15s")
 
 
+def _days_later(title: str, *up: str, fires: bool) -> Iterator[Story]:
+    """The node a exports its last metrics after an hour. up: of a, and of the job's other targets."""
+    series = nodes("ringward_ready", "1x2 stale") | nodes("up", *up)
+    for alert in ("RingwardErrorBudgetFast", "RingwardErrorBudgetSlow"):
+        yield Story(alert, title, series, "34h", ("",) * fires, "30m")
+
+
 BUDGETS = (
+    *_days_later("removed from a shared job", "1x2 stale", "1x70", fires=False),
+    *_days_later("removed, and another program is down", "1x2 stale", "1x70", "0x70", fires=False),
+    *_days_later("removed, and another program has its address", "1x70", fires=False),
+    *_days_later("down in a shared job", "1x2 0x70", "1x70", fires=True),
+    *_days_later("replaced by a node that never starts", "1x2 stale", "_x3 0x70", fires=True),
     _readiness("no node is ready, and no call arrives", "1x20 0x20", "8m", fires=True),
     _readiness("all series vanish", "1x20 stale", "12m", fires=True),
     _readiness("the outage is over", "1 0x9 1x130", "34m", fires=False),
