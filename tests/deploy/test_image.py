@@ -59,7 +59,12 @@ def engine():
 def test_the_image_serves_confined_and_keeps_its_data_over_a_restart(engine):
     """One test, so that parallel workers don't each build the image."""
     build(engine)
-    engine.podman("create", "--name", NODE, *CONFINED, "--env", "RINGWARD_GRPC_TRANSPORT=native", IMAGE)
+    # The health check passes only if it and the node agree on this port.
+    config = engine.folder / "config.yml"
+    config.write_text("server: {grpc: {port: 4000}}", encoding="utf-8")
+    config.chmod(0o644)
+    configured = ("--volume", f"{config}:/config/config.yml:ro", "--env", "RINGWARD_ADDRESS=localhost:4000")
+    engine.podman("create", "--name", NODE, *CONFINED, *configured, "--env", "RINGWARD_GRPC_TRANSPORT=native", IMAGE)
 
     start(engine)
     assert engine.in_node("ringward", "version") == f"v{installed_version()}"
