@@ -117,9 +117,9 @@ def test_an_endless_response_is_aborted(page: str, web: str, monkeypatch: pytest
 def test_the_size_limit_applies_to_every_source(web: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(documents, "MAX_DOCUMENT_BYTES", 16)
     (tmp_path / "big").write_bytes(b"x" * 17)
-    (tmp_path / "just").write_bytes(b"x" * 16)
+    (tmp_path / "just").write_bytes(b"#" * 16)
 
-    assert read_document(str(tmp_path / "just")).text == "x" * 16
+    assert read_document(str(tmp_path / "just")).text == "#" * 16
     for source in (f"{tmp_path}/big", f"{web}/a/file.yaml", f"{web}/trickle"):
         with pytest.raises(UnusableFile, match="larger than"):
             read_document(source)

@@ -247,7 +247,7 @@ def test_no_call_fails_when_connections_reach_their_age(tmp_path, transport):
 @pytest.mark.parametrize("form", ["dns:///{0}", "dns:{0}", "ipv4:{0}", "ipv4:{0},{0}"])
 def test_it_takes_the_addresses_that_check_takes(node, form):
     address = form.format(node.grpc)
-    assert run("check", QUESTIONS.split()[0], f"--address={address}", f"--token={KEY}").exit_code == 0
+    assert run("check", QUESTIONS.split(maxsplit=1)[0], f"--address={address}", f"--token={KEY}").exit_code == 0
     for nodes in ([f"--address={address}"], [f"--address={node.grpc}", f"--node={address}"]):
         result = checks(*nodes)
         assert result.exit_code == 0, result.output

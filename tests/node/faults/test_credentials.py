@@ -83,8 +83,8 @@ async def test_a_broken_key_file_is_degraded_and_a_scoped_key_gets_no_cause(tmp_
         node, admin, scoped, _ = await opened_with_keys(stack, tmp_path)
         write_keys(tmp_path, key("broken", "a secret tenant"))
         await shows(node, admin, "key_file_invalid", "degraded")
-        assert "secret tenant" in (await described(admin)).verdict.findings[0].cause
-        assert "secret tenant" not in str(await described(scoped))
+        assert "tenants[0]" in (await described(admin)).verdict.findings[0].cause
+        assert "tenants[0]" not in str(await described(scoped))
         write_keys(tmp_path)
         await shows(node, admin, "key_file_invalid", None)
 
