@@ -39,7 +39,7 @@ _GRPC_COMPRESSIONS = {
 _OTLP_EXPORTERS = {
     Signal.TRACES: ("trace_exporter", "OTLPSpanExporter"),
     Signal.METRICS: ("metric_exporter", "OTLPMetricExporter"),
-    Signal.LOGS: ("_log_exporter", "OTLPLogExporter"),
+    Signal.LOGS: ("log_exporter", "OTLPLogExporter"),
 }
 
 
