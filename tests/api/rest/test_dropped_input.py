@@ -4,6 +4,7 @@ import json
 import re
 
 import pytest
+from google.protobuf.descriptor_pool import Default
 from structlog.testing import capture_logs
 
 from ringward.api import ignored_input
@@ -355,3 +356,9 @@ def test_warnings_are_limited_for_an_hour_and_show_no_values(monkeypatch):
     with capture_logs() as logs:
         parse("Schema/List", {"pageSize": 1})
     assert [each["hint"] for each in logs] == ["did you mean page_size?"]
+
+
+def test_the_refusal_of_a_delete_names_the_key_of_its_metadata_that_is_the_cause():
+    rpc = Rpc.of(Default().FindMethodByName("base.v1.Data.Delete"))
+    with pytest.raises(InvalidRequest, match="has no field 'metadata', and its 'dry_run' cannot be ignored"):
+        parse_request(rpc, {}, b'{"metadata": {"snap_token": "", "dry_run": true}}')

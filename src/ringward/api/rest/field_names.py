@@ -68,8 +68,10 @@ def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *
     for name in names:
         if name in known:
             continue
-        if may_drop and not may_drop(DroppedField(f"{place}.{name}".partition(".")[2], names[name], message)):
-            raise InvalidRequest(f"{place} has no field {name[:100]!r}{_suggestion(name, message)}")
+        field = DroppedField(f"{place}.{name}".partition(".")[2], names[name], message)
+        if may_drop and not may_drop(field):
+            cause = _refused_member(field, may_drop)
+            raise InvalidRequest(f"{place} has no field {name[:100]!r}{cause}{_suggestion(name, message)}")
         meant = misspelt_field(name, names, message)
         # Refuse only if the member is inside a context or stands for one. A subject or a value may be elsewhere too.
         if meant and "context" in place + meant.field:
@@ -124,6 +126,15 @@ def _names(message: Descriptor) -> frozenset[str]:
 @cache
 def _camel_case_names(message: Descriptor) -> Mapping[str, str]:
     return {re.sub("_(.)", lambda found: found[1].upper(), name): name for name in _fields(message)}
+
+
+def _refused_member(field: DroppedField, may_drop: DropRule) -> str:
+    """Name the member of an unknown ``metadata`` that keeps it from being dropped; empty if none is the cause."""
+    if isinstance(field.value, dict) and field.path == "metadata" and may_drop(field._replace(value={})):
+        for name, value in field.value.items():
+            if not may_drop(field._replace(value={name: value})):
+                return f", and its {name[:100]!r} cannot be ignored"
+    return ""
 
 
 def _suggestion(name: str, message: Descriptor) -> str:
