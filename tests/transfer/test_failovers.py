@@ -67,10 +67,10 @@ def table(tmp_path, monkeypatch):
     return file
 
 
-def imported(site, place, actions=None, *, code=0):
+def imported(site, place, actions=None, *, options=(), code=0):
     """Import with one call at a time; return the ids that were sent, and the messages."""
     with after_calls(WRITE, actions or {}) as requests:
-        result = command(site.node, "import", place, "--calls", "1", code=code)
+        result = command(site.node, "import", place, "--calls", "1", *options, code=code)
     return "".join(row.entity.id for each in requests for row in each.tuples), " ".join(result.stderr.split())
 
 
@@ -93,7 +93,8 @@ def test_a_resumed_import_writes_lost_rows_and_leaves_revoked_ones(site, table):
     imported(site, table, {1: site.lag, 4: interrupt}, code=130)
     site.fail_over()
     command(site.node, "data", "delete", ROWS[0])
-    assert "10 read, 10 written" in imported(site, table)[1]
+    assert f"they are gone: {ROWS[0]}." in imported(site, table, code=2)[1]
+    assert "10 read, 10 written" in imported(site, table, options=["--keep-deletions"])[1]
     assert rows_of(site.node) == ROWS[1:]
 
 
@@ -154,8 +155,9 @@ def test_a_lost_token_that_has_expired_too_is_not_taken_for_kept(start, table, r
     imported(site, table, {1: site.lag, 3: interrupt}, code=130)
     site.fail_over()
     expire_tokens(site, run)
+    assert f"they are gone: {ROWS[2]}, {ROWS[3]}." in imported(site, table, code=2)[1]
     for rest in ("456789", ""):
-        sent, messages = imported(site, table, code=2)
+        sent, messages = imported(site, table, options=["--keep-deletions"], code=2)
         assert (sent, "--from-start" in messages) == (rest, True)
     command(site.node, "import", table, "--from-start")
 

@@ -259,3 +259,17 @@ def test_the_plan_keeps_text_as_text_and_says_what_it_omits(run, fake):
     plan = run(*fake.undo, "--request-id", "r", "--dry-run").stdout
     assert "by job\\x1b[2J: x\\nPlan for 0 calls\n  and 2 later calls" in plan
     assert "are not undone: 2." in plan
+
+
+def test_a_wildcard_without_its_erased_ban_needs_the_option(ringward, monkeypatch):
+    monkeypatch.setattr("ringward.insight.erasure.SETTLE_S", 0)
+    everyone = "document:plan#owner@user:*"
+    ringward("schema", "write", "-", stdin=BANS.replace("owner @user", "owner @user:*"))
+    ringward("data", "write", everyone, "document:plan#blocked@user:ann")
+    undo = undo_of(ringward("data", "delete", "document:plan"))
+    ringward("erase", "user:ann", "--keep-bans", "--yes")
+    assert "may grant document.view" in ringward(*undo, "--dry-run").stdout
+    assert "--allow-missing-bans" in ringward(*undo, "--yes", code=2).stderr
+    assert stored(ringward) == set()
+    ringward(*undo, "--yes", "--allow-missing-bans")
+    assert stored(ringward) == {everyone}
