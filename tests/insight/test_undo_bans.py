@@ -254,3 +254,14 @@ async def test_a_reset_hides_the_truncated_changes_unless_it_has_removed_all_row
     await write(client, GRANT)
     await delete(client, GRANT)
     assert (await undo(client)).summary.restored == 1
+
+
+async def test_an_erasure_does_not_hide_the_truncated_changes_before_it(any_node):
+    client = any_node.client
+    await client.write_schema(SCHEMA)
+    await write(client, GRANT, BAN, "doc:2#viewer@user:ben")
+    await delete(client, BAN)
+    await erase(client, "user:ben")
+    await truncate(any_node.database)
+    await delete(client, GRANT)
+    await assert_refused(client)

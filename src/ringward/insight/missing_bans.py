@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence, Set
 from contextlib import aclosing
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 from ringward.engine.plan import Plan
@@ -34,7 +34,7 @@ from ringward.storage.reads import PageRequest, TupleFilter
 _MAX_UNRECORDED_CHANGES = 20_000  # that are read; if there are more, any ban may be among them
 _COMMITS_AT_ONCE = 100
 _INSTANT = timedelta(microseconds=1)
-_ERASED = "an erasure has removed the ban from the history"
+_ERASED = "an erasure may have removed such a ban from the history"
 
 
 class MissingRows(NamedTuple):
@@ -116,10 +116,9 @@ async def truncated_rows(
     if await storage.history.last_reset():
         has_older_rows = since is None and await _had_relationships(storage, tenant, cut_at - _INSTANT)
         return unknown if has_older_rows else MissingRows(cause, frozenset())
-    oldest_state = await storage.times.oldest_time(tenant)
-    if oldest_state and oldest_state >= (since or first_change):
+    start = since - _INSTANT if since else await _start_of_kept_changes(storage, tenant)
+    if start >= first_change:
         return unknown
-    start = since - _INSTANT if since else oldest_state or datetime.fromtimestamp(0, cut_at.tzinfo)
     deleted = set()
     written = set()
     count = 0
@@ -237,6 +236,15 @@ def _held_without_rows(plan: Plan, subject_type: str) -> Iterator[MemberKind]:
             if any(isinstance(leaf, RuleCall) for leaf, _ in negated_leaves(rewrite)):
                 names.append(name)
         yield from ((entity.name, name) for name in names)
+
+
+async def _start_of_kept_changes(storage: Storage, tenant: str) -> datetime:
+    """Return when the tenant got its first schema, or else since when garbage collection has kept all changes."""
+    versions = await storage.schemas.stored_times(tenant)
+    # Not the tenant's own oldest time: an erasure moves that up at any moment, also in the middle of a job.
+    horizon = await storage.times.oldest_time(tenant="")
+    times = [version.time for version in versions[:1]]
+    return max(filter(None, (*times, horizon)), default=datetime.fromtimestamp(0, UTC))
 
 
 async def _had_relationships(storage: Storage, tenant: str, time: datetime) -> bool:
