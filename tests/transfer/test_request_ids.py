@@ -166,3 +166,20 @@ def test_a_repair_prints_its_id_only_if_it_writes(run, ringward, tmp_path):
     [command] = undo_commands(ringward(*repair).stderr)
     assert changes_under(run, command) == 2
     assert "to undo" not in ringward(*repair).stderr
+
+
+@pytest.mark.slow
+def test_from_start_also_holds_for_the_tenants_that_an_interrupted_run_has_not_reached(run, tmp_path):
+    folder = str(tmp_path / "backup")
+    with node(tmp_path) as (_, address):
+        for tenant in "abc":
+            run("schema", "write", "-", "--address", address, "--tenant", tenant, stdin=SCHEMA)
+            run("data", "write", *ROWS, "--address", address, "--tenant", tenant)
+        assert run("export", folder, "--all-tenants", "--address", address).exit_code == 0
+        with interrupted(after=3):
+            run("import", folder, "--address", address)
+        run("data", "delete", ROWS[0], "--address", address, "--tenant", "b")
+        with interrupted(after=1):
+            run("import", folder, "--address", address, "--from-start")
+        assert run("import", folder, "--address", address).exit_code == 0
+        assert sorted(run("data", "read", "--address", address, "--tenant", "b").stdout.split()) == ROWS

@@ -240,9 +240,17 @@ def forget_import(request_id: str, tenant: str) -> None:
         with suppress(OSError, ValueError, KeyError, TypeError):
             saved = parse_json(file.read_text("utf-8"))
             if saved["request_id"] == request_id and saved["tenant"] in (tenant, ""):
-                file.with_suffix(".json").unlink(missing_ok=True)
-                file.with_suffix(JOURNAL_SUFFIX).unlink(missing_ok=True)
-                file.unlink()
+                _discard(file)
+
+
+def forget_files(tenants_by_place: Mapping[str, str], address: str) -> None:
+    """Discard the unfinished imports of some files, by absolute path, into their tenants at an address."""
+    for file in _state_folder().glob("*.id"):
+        with suppress(OSError, ValueError, KeyError, TypeError):
+            saved = parse_json(file.read_text("utf-8"))
+            place, saved_address = saved["route"]
+            if tenants_by_place.get(place) == saved["tenant"] and saved_address == address:
+                _discard(file)
 
 
 def state_file(subject: Sequence[object]) -> Path:
@@ -258,6 +266,12 @@ def save_state(file: Path, state: Mapping[str, object]) -> None:
         written = file.with_suffix(".new")
         written.write_text(json.dumps(state), "utf-8")
         written.replace(file)
+
+
+def _discard(id_file: Path) -> None:
+    id_file.with_suffix(".json").unlink(missing_ok=True)
+    id_file.with_suffix(JOURNAL_SUFFIX).unlink(missing_ok=True)
+    id_file.unlink()
 
 
 def _state_folder() -> Path:

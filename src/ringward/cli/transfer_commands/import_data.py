@@ -36,14 +36,14 @@ from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.text_file import TextFile
 from ringward.transfer.backup.catalog import read_latest_version, read_versions, write_version
 from ringward.transfer.backup.export_file import ExportFile, is_export
-from ringward.transfer.backup.folder import read_folder
+from ringward.transfer.backup.folder import ExportFolder, read_folder
 from ringward.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.files.columns import KindOf
 from ringward.transfer.files.reading import FileOptions, RowFilter
 from ringward.transfer.files.time_columns import parse_date_format, parse_zone
-from ringward.transfer.import_log import SavedRequestId, unfinished_addresses
+from ringward.transfer.import_log import SavedRequestId, forget_files, unfinished_addresses
 from ringward.transfer.importing import import_rows
 from ringward.transfer.ledger import WrittenDefinitions
 from ringward.transfer.opening import open_source
@@ -212,7 +212,7 @@ def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
         folder = read_folder(place, only=tenant_in_folder(node))
         version = [_size_and_mtime(TextFile(file)) for file in folder.files.values()]
         if not given["dry_run"]:
-            remove_example_tenant(node, folder)
+            _prepare_restore(node, folder, from_start=given["from_start"])
     except UnusableFile as error:
         give_up(*error.problems, code=FAILED)
     # A resumed run passes over the finished tenants too, so ids and progress are kept until all are finished.
@@ -240,6 +240,13 @@ def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
         saved_id.finish()
     if codes:
         give_up(f"not completely restored: {', '.join(sorted(codes))}", code=max(codes.values()))
+
+
+def _prepare_restore(node: NodeClient, folder: ExportFolder, *, from_start: bool) -> None:
+    remove_example_tenant(node, folder)
+    if from_start:
+        # If this run is interrupted, the next must not resume the later tenants from an older one.
+        forget_files({_absolute_place(file): tenant for tenant, file in folder.files.items()}, node.address)
 
 
 @contextmanager
