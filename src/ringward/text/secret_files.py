@@ -15,11 +15,17 @@ _FIRST_FIELD = re.compile(r"""\s*[-\[][\s{"']*(?:name|key|sha256|roles|tenants)[
 _FIELD = re.compile(r"""\b(key|sha256|roles|tenants)["']? *:""")
 
 
+def has_only_bare_keys(text: str) -> bool:
+    """Return whether every word in the beginning of a file has the form of a key."""
+    words = text[:_HEAD_CHARACTERS].split()
+    return bool(words) and all(map(_BARE_KEY.fullmatch, words))
+
+
 def secret_problem(text: str) -> str:
     """Return an error message if a file with this beginning holds keys, else an empty string."""
     head = text[:_HEAD_CHARACTERS].strip()
-    if _BARE_KEY.fullmatch(head):
-        return "wrong kind of file: it holds only one long word, such as a key"
+    if has_only_bare_keys(head):
+        return "wrong kind of file: it holds only long words, such as keys"
     if head.startswith(("-----BEGIN ", "Bag Attributes\n")):  # the second is what `openssl pkcs12` writes
         return "wrong kind of file: it holds a key or certificate in PEM form"
     entries = _COMMENT_OR_MARKER.sub("", head)

@@ -15,6 +15,7 @@ from ringward.schema.faults import schema_problems
 from ringward.schema.source import with_line_feeds
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, refuse_secrets
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
+from ringward.text.secret_files import has_only_bare_keys
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.files.columns import KindOf
@@ -90,9 +91,9 @@ def store_of_schema(document: SourceDocument, key: str) -> YamlMap:
 def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) -> FileReader:
     file = TextFile(place, encoding) if isinstance(place, str) else place
     head = with_line_feeds(file.head())
-    # With --row or --columns, one word or any JSON can be data. TableFile refuses a word that does not fit them.
+    # With --row or --columns, long words or any JSON can be data. TableFile refuses words that do not fit them.
     is_described = context.options.templates or context.options.columns
-    if not (is_described and (len(head.split()) == 1 or _JSON.match(head))):
+    if not (is_described and (has_only_bare_keys(head) or _JSON.match(head))):
         refuse_secrets(head, place=file.place)
     # A store file names other files, which are opened here too. The same file twice could be a cycle.
     if file.path and any(other.path and file.path.samefile(other.path) for other in context.files):

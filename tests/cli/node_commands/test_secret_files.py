@@ -9,6 +9,7 @@ SECRET = "hush0hush1hush2hush3hush4hush5hush6hush7hus"
 ENTRY = {"key": SECRET, "name": "shop", "roles": ["check"], "tenants": ["*"]}
 FILES = {
     "shop.key": f"rw_{SECRET}\n",
+    "two.key": f"rw_{SECRET}\nrw_{SECRET.upper()}\n",
     "gossip.key": f"7{SECRET[:20]}+/{SECRET[20:]}=\n",
     "node.pem": f"-----BEGIN PRIVATE KEY-----\n{SECRET}\n{SECRET}==\n-----END PRIVATE KEY-----\n",
     "keys.yaml": f"- key: {SECRET}\n  name: shop\n  roles: [check]\n  tenants: ['*']\n",
@@ -62,3 +63,8 @@ def test_a_key_is_not_named_as_a_column(ringward, name):
 def test_a_table_of_one_long_id_is_still_imported(ringward):
     ringward("import", "-", "--columns=id", "--row=document:{id}#owner@user:ann", stdin=SECRET)
     ringward("check", f"document:{SECRET}#owner@user:ann")
+
+
+def test_a_table_of_several_long_ids_is_still_imported(ringward):
+    ringward("import", "-", "--columns=id", "--row=document:{id}#owner@user:ann", stdin=f"{SECRET}\n{SECRET}2")
+    ringward("check", f"document:{SECRET}2#owner@user:ann")
