@@ -362,3 +362,11 @@ def test_the_refusal_of_a_delete_names_the_key_of_its_metadata_that_is_the_cause
     rpc = Rpc.of(Default().FindMethodByName("base.v1.Data.Delete"))
     with pytest.raises(InvalidRequest, match="has no field 'metadata', and its 'dry_run' cannot be ignored"):
         parse_request(rpc, {}, b'{"metadata": {"snap_token": "", "dry_run": true}}')
+
+
+def test_a_delete_does_not_succeed_without_its_filter_in_camel_case():
+    rpc = Rpc.of(Default().FindMethodByName("base.v1.Data.Delete"))
+    body = b'{"tuple_filter": {}, "attribute_filter": {"entity": {"type": "doc"}}, "tupleFilter": %b}'
+    assert parse_request(rpc, {}, body % b"{}").attribute_filter.entity.type == "doc"
+    with pytest.raises(InvalidRequest, match=r"tupleFilter.*tuple_filter"):
+        parse_request(rpc, {}, body % b'{"entity": {"type": "doc"}}')

@@ -3,7 +3,8 @@
 A dropped filter makes a call return or change too much. So a dropped part is refused if it stands for a restriction in
 ``filter_names``, and the request does not set that restriction too. Inside ``filter``, every dropped value but a
 comment is refused. So is a field in camel case that can select data, at any depth. All this holds for ``ringward.v1``
-only. A write also refuses every unknown field that is not known to be harmless. Any other dropped part is logged.
+only, and the last for deletes too. A write also refuses every unknown field that is not known to be harmless.
+Any other dropped part is logged.
 """
 
 from __future__ import annotations
@@ -64,6 +65,9 @@ def refuse_dropped_filters(rpc: str, dropped: Sequence[DroppedField], request: M
     if rpc.startswith("/ringward.v1."):
         _refuse_camel_case(dropped, request)
         _refuse_keys_in_filter(rpc, dropped, request)
+    elif rpc == "/base.v1.Data/Delete" and request.HasField("tuple_filter") and request.HasField("attribute_filter"):
+        # The request is valid, so the call would report success without the revocation.
+        _refuse_camel_case(dropped, request)
 
 
 def refuse_filters_in_query(rpc: str, query: bytes, request: Message) -> None:
