@@ -1,4 +1,4 @@
-"""Chooses the ports of the demo cluster and writes its configuration files."""
+"""Chooses the ports of the demo cluster and writes the configuration files of its nodes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ringward.local.ports import free_port, free_ports, is_port_free
 
-_HOST = "127.0.0.1"
+HOST = "127.0.0.1"
 _ZONES = ("east", "east", "west")
 USUAL_PORTS = (3478, 3476, 3480)  # gRPC, REST, the balancer's page
 
@@ -47,7 +47,7 @@ class NodeLayout:
     @property
     def address(self) -> str:
         """Its name in the cluster."""
-        return f"{_HOST}:{self.ports.peer}"
+        return f"{HOST}:{self.ports.peer}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,88 +81,44 @@ class ClusterLayout:
         """Return the path of a node's configuration file."""
         return self.folder / f"{node.name}.yaml"
 
-    @property
-    def balancer_file(self) -> Path:
-        """The configuration of the balancer."""
-        return self.folder / "haproxy.cfg"
-
     def write(self, serf: str) -> None:
-        """Write the configuration files of the nodes and the load balancer.
+        """Write the configuration files of the nodes.
 
         Args:
-            serf: The path of the serf program.
+            serf: The path of the serf program. If it is empty, the nodes find each other through Redis.
         """
         key = secrets.token_hex(16)
         for node in self.nodes:
             file = self.file_of(node)
             file.touch(mode=0o600)  # it has the cluster's key
             file.write_text(json.dumps(self._node(node, serf, key), indent=2), encoding="utf-8")  # JSON is YAML
-        self.balancer_file.write_text(self._balancer(), encoding="ascii")
+
+    def _membership(self, ports: NodePorts, serf: str) -> str:
+        if not serf:
+            return f"redis://{HOST}:{self.redis}/0"
+        others = ",".join(f"{HOST}:{other.ports.gossip}" for other in self.nodes)
+        agent = f"agent=start&binary={serf}&bind={HOST}:{ports.gossip}&join={others}&profile=local"
+        return f"serf://{HOST}:{ports.rpc}?{agent}"
 
     def _node(self, node: NodeLayout, serf: str, key: str) -> dict[str, object]:
         ports = node.ports
-        others = ",".join(f"{_HOST}:{other.ports.gossip}" for other in self.nodes)
-        agent = f"agent=start&binary={serf}&bind={_HOST}:{ports.gossip}&join={others}&profile=local"
         return {
             "server": {
-                "host": _HOST,
+                "host": HOST,
                 "drain_delay": "2s",
                 "rate_limit": 100_000,
-                "rate_limit_redis": f"redis://{_HOST}:{self.redis}/0",
+                "rate_limit_redis": f"redis://{HOST}:{self.redis}/0",
                 "grpc": {"port": ports.grpc},
                 "http": {"enabled": True, "port": ports.rest, "console": True},
             },
-            "database": {"engine": "postgres", "uri": f"postgres://postgres@{_HOST}:{self.postgres}/postgres"},
+            "database": {"engine": "postgres", "uri": f"postgres://postgres@{HOST}:{self.postgres}/postgres"},
             "service": {"watch": {"enabled": True}},
             "distributed": {
                 "enabled": True,
-                "address": f"serf://{_HOST}:{ports.rpc}?{agent}",
+                "address": self._membership(ports, serf),
                 "port": ports.peer,
                 "advertise": node.address,
                 "zone": node.zone,
                 "cluster_key": key,
             },
         }
-
-    def _balancer(self) -> str:
-        """Return HAProxy's configuration, which balances single calls over the nodes whose /healthz reports ready."""
-        checks = "check check-proto h1 inter 500ms fall 1 rise 1"
-        by_grpc = "\n".join(
-            f"  server {node.name} {_HOST}:{node.ports.grpc} proto h2 port {node.ports.rest} {checks}"
-            for node in self.nodes
-        )
-        by_rest = "\n".join(f"  server {node.name} {_HOST}:{node.ports.rest} {checks}" for node in self.nodes)
-        return f"""\
-global
-  maxconn 1000
-
-defaults
-  mode http
-  timeout connect 2s
-  timeout client 1h
-  timeout server 1h
-  option httpchk GET /healthz
-  option redispatch 1
-  retries 2
-  balance roundrobin
-
-frontend grpc
-  bind {_HOST}:{self.grpc} proto h2
-  default_backend grpc
-
-backend grpc
-{by_grpc}
-
-frontend rest
-  bind {_HOST}:{self.rest}
-  default_backend rest
-
-backend rest
-{by_rest}
-
-frontend page
-  bind {_HOST}:{self.page}
-  stats enable
-  stats uri /
-  stats refresh 1s
-"""

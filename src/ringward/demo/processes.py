@@ -134,13 +134,14 @@ _ALSO_IN = "/usr/sbin:/usr/local/sbin:/sbin"  # not every user has these on the 
 
 @dataclass(frozen=True, slots=True)
 class Programs:
-    """The path of each program."""
+    """The path of each program. That of serf, and that of one of the two load balancers, may be empty."""
 
     initdb: str
     postgres: str
     redis: str
     serf: str
     haproxy: str
+    traefik: str
 
     @classmethod
     def found(cls) -> Programs:
@@ -154,16 +155,18 @@ class Programs:
             "initdb": _place_of("initdb", newest),
             "postgres": _place_of("postgres", newest),
             "redis-server": _place_of("redis-server"),
-            "serf": _place_of("serf"),
-            "haproxy": _place_of("haproxy"),
         }
+        haproxy = _place_of("haproxy")
+        traefik = _place_of("traefik")
         missing = [name for name, place in places.items() if not place]
+        if not haproxy and not traefik:
+            missing.append("haproxy or traefik")
         if missing:
             raise Misconfigured(
                 f"not installed here: {', '.join(missing)}; on Debian and Ubuntu:"
                 " apt-get install postgresql redis-server serf haproxy"
             )
-        return cls(*places.values())
+        return cls(places["initdb"], places["postgres"], places["redis-server"], _place_of("serf"), haproxy, traefik)
 
 
 def as_plain_user() -> Sequence[str]:

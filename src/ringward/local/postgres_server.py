@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 
 from ringward.local.ports import free_port
+from ringward.local.processes import process_tree
 from ringward.storage.postgres.admin.migrating import Migrations
 from ringward.storage.postgres.admin.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
@@ -122,15 +123,11 @@ class PostgresServer:
     @contextmanager
     def frozen(self) -> Iterator[None]:
         """Pause its processes: the kernel still accepts connections, but nothing is answered."""
-        found = subprocess.run(  # noqa: S603 - a fixed command
-            ["pgrep", "-P", str(self.pid)],  # noqa: S607 - wherever it is
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        processes = [self.pid, *map(int, found.stdout.split())]
+        os.kill(self.pid, signal.SIGSTOP)  # first, so that it starts no further process
+        processes = process_tree(self.pid)
         for process in processes:
-            os.kill(process, signal.SIGSTOP)
+            with suppress(ProcessLookupError):
+                os.kill(process, signal.SIGSTOP)
         try:
             yield
         finally:
@@ -231,7 +228,4 @@ def programs_folder() -> Path:
         return found[-1].parent
     if on_path := shutil.which("initdb"):
         return Path(on_path).resolve().parent
-    raise PostgresMissing(
-        "PostgreSQL 13 or newer is needed: make test and make bench install it where they may, else do it by hand:"
-        " apt-get install postgresql pgbouncer"
-    )
+    raise PostgresMissing("PostgreSQL 13 or newer is not installed (apt-get install postgresql)")

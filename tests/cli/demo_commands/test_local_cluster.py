@@ -100,7 +100,7 @@ def test_all_programs_that_are_missing_are_named_at_once(monkeypatch: pytest.Mon
     monkeypatch.setattr("ringward.demo.processes._ALSO_IN", "/nowhere")
     monkeypatch.setattr("ringward.demo.processes._POSTGRES_FOLDERS", Path("/nowhere"))
     monkeypatch.setenv("PATH", "/nowhere")
-    with pytest.raises(Misconfigured, match=r"initdb, postgres, redis-server, serf, haproxy; .*apt-get install"):
+    with pytest.raises(Misconfigured, match=r"initdb, postgres, redis-server, haproxy or traefik; .*apt-get install"):
         Programs.found()
 
 

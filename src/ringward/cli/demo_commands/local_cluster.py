@@ -7,7 +7,7 @@ import signal
 import sys
 import tempfile
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -45,7 +45,10 @@ _RINGWARD = (sys.executable, "-c", "from ringward.cli.main import main; main()")
 @click.command("local-cluster", hidden=True)
 @click.option("--once", is_flag=True, help="Stop after the first answers instead of serving on.")
 def local_cluster(once: bool) -> None:
-    """Run three nodes in two zones on loopback, with PostgreSQL, Redis, serf agents and a load balancer.
+    """Run three nodes in two zones on loopback, with PostgreSQL, Redis and a load balancer.
+
+    The nodes find each other with serf if it is installed, or else through Redis. The load balancer is HAProxy if it is
+    installed, or else Traefik.
 
     Exit code: 0 after an orderly stop, also by Ctrl-C or SIGTERM; 1 on error.
     """
@@ -79,10 +82,14 @@ async def _run_until_stopped(
 
 
 async def _run_cluster(file: ValidationFile, programs: Programs, layout: ClusterLayout, once: bool) -> None:
+    from ringward.demo.balancers import configure_balancer  # noqa: PLC0415 - needs Unix, like the layout
+
     # A temporary folder is private, but under root PostgreSQL runs as nobody and must reach its subfolder.
     layout.folder.chmod(0o755)
     layout.write(programs.serf)
-    say("starting PostgreSQL, Redis, three nodes with a serf agent each, and HAProxy")
+    balancer = configure_balancer(programs, layout)
+    membership = "with a serf agent each" if programs.serf else "that find each other through Redis"
+    say(f"starting PostgreSQL, Redis, three nodes {membership}, and {balancer.name}")
     async with AsyncExitStack() as stack:
         await _start_servers(stack, programs, layout)
         nodes = [await stack.enter_async_context(_node(layout, node)) for node in layout.nodes]
@@ -91,12 +98,11 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Cluster
         for node, started in zip(layout.nodes, nodes, strict=True):
             await started.wait_until_listening(node.ports.grpc, within_s=_NODE_S)
         await _wait_for_ring(layout)
-        balancer = await stack.enter_async_context(
-            running("haproxy", [programs.haproxy, "-db", "-f", str(layout.balancer_file)], layout.folder)
-        )
-        await balancer.wait_until_listening(layout.grpc, within_s=_SERVER_S)
+        balancing = await stack.enter_async_context(running(balancer.name.lower(), balancer.command, layout.folder))
+        await balancing.wait_until_listening(layout.grpc, within_s=_SERVER_S)
         address = f"127.0.0.1:{layout.grpc}"
         async with grpc.aio.insecure_channel(address) as channel:
+            await _wait_for_routes(channel, balancing)
             await demonstrate(GrpcClient(channel), file, address=address)
         found = await _describe_cluster(layout, layout.nodes[0])
         options = f"-c {layout.file_of(layout.nodes[0])}"
@@ -159,6 +165,23 @@ async def _wait_for_ring(layout: ClusterLayout) -> None:
                     await asyncio.sleep(_POLL_INTERVAL_S)
     except TimeoutError:
         raise Unavailable(f"the nodes have not found each other within {_RING_S:g} s") from None
+
+
+async def _wait_for_routes(channel: grpc.aio.Channel, balancer: ChildProcess) -> None:
+    """Wait until a call through the load balancer reaches a node. Traefik listens before it has read its routes.
+
+    Raises:
+        Unavailable: That takes too long.
+    """
+    try:
+        async with asyncio.timeout(_SERVER_S):
+            while True:
+                with suppress(grpc.aio.AioRpcError):
+                    await channel.unary_unary("/grpc.health.v1.Health/Check")(b"")
+                    return
+                await asyncio.sleep(_POLL_INTERVAL_S)
+    except TimeoutError:
+        raise Unavailable(f"{balancer.name} reaches no node after {_SERVER_S:g} s: {balancer.last_lines()}") from None
 
 
 async def _sees_all(layout: ClusterLayout, node: NodeLayout) -> bool:
