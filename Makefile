@@ -13,19 +13,23 @@ BIN := .venv/bin
 UV := $(BIN)/uv
 TOOLS := .venv/.tools
 RUNNING := .venv/.running
-SET_UP := .venv/.set-up
+LIBRARIES := .venv/.libraries
+NATIVE := .venv/.native
+FETCH := $(BIN)/python .ci/fetch_programs.py
+
+# Fetched programs come first, since they may replace an installed one that is too old.
+export PATH := $(CURDIR)/.venv/programs/bin:$(PATH):$(HOME)/.cargo/bin:/usr/sbin
 
 # A uv that knows the registry by its own settings alone may not reach it, where pip does.
 INSTALL = { $(UV) pip install --quiet --python $(or $(2),$(BIN))/python --no-deps --require-hashes -r $(1) \
 	|| $(or $(2),$(BIN))/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
-PACKAGE = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 
-.PHONY: clients check-clients help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check docs check-docs fmt proto console vscode lock clean always
+.PHONY: clients check-clients help setup run cluster servers rust extended-programs rust-tests ready ready-all test test-all bench check docs check-docs fmt proto console vscode lock lock-programs clean always
 
 help: ## list the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: $(SET_UP) ## create .venv with everything that is needed; .venv/bin/ringward is the program
+setup: $(LIBRARIES) $(NATIVE) ## create .venv with everything that is needed; .venv/bin/ringward is the program
 
 # The file changes only if everything has to be installed again.
 .venv/pyvenv.cfg: always
@@ -36,37 +40,37 @@ $(TOOLS): .venv/pyvenv.cfg requirements-dev.txt
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $@.new
 	@mv $@.new $@
 
-# What running needs, installed in seconds; the native transport takes a minute to build and comes with setup.
+# What running needs, installed in seconds.
 $(RUNNING): $(TOOLS) requirements.txt pyproject.toml setup.py
 	@$(call INSTALL,requirements.txt)
-	@test -x $(BIN)/ringward || RINGWARD_NATIVE=0 $(PACKAGE)
+	@RINGWARD_NATIVE=0 $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 	@touch $@
 
-# The libraries, which include those for running, are downloaded while Rust compiles.
-$(SET_UP): $(TOOLS) requirements-dev.txt pyproject.toml setup.py native/Cargo.toml native/Cargo.lock \
-		$(wildcard native/src/*.rs native/src/*/*.rs)
-	@echo "installing libraries and building the native transport" >&2
-	@$(call INSTALL,requirements-dev.txt) & PATH="$$PATH:$$HOME/.cargo/bin" $(PACKAGE) || { wait; exit 1; }; wait $$!
-	@$(BIN)/python -c 'import ringward._native' 2>/dev/null \
-		|| echo "It was not built, so gRPC is served by grpcio, which is slower. It needs Rust 1.85 or newer (https://rustup.rs)." >&2
-	@touch $(RUNNING) $@
+$(LIBRARIES): $(RUNNING) requirements-dev.txt
+	@echo "installing libraries" >&2
+	@$(call INSTALL,requirements-dev.txt)
+	@touch $@
 
-# `make setup` retries a missing native transport, since Rust may have been installed meanwhile. Other tasks don't.
-ifeq ($(wildcard src/ringward/_native.*.so)$(filter 0,$(RINGWARD_NATIVE)),)
-$(SET_UP): $(if $(filter setup,$(MAKECMDGOALS)),always)
-endif
+# A link to the extension. It stays missing if it can't be built, so a later run notices that Rust has been installed.
+$(NATIVE): native/Cargo.toml native/Cargo.lock $(wildcard native/src/*.rs native/src/*/*.rs) | $(RUNNING)
+	@bash .ci/build-native $@ $(if $(filter run cluster,$(MAKECMDGOALS)),--no-retry)
 
-run: $(RUNNING) ## start a node with sample data and ask it something; RUN_ONCE=1 stops after the first answers
+run: $(RUNNING) $(NATIVE) ## start a node with sample data and ask it something; RUN_ONCE=1 stops after the first answers
 	@$(BIN)/ringward quickstart $(if $(RUN_ONCE),--once)
 
-cluster: setup ## start a cluster to play with: three nodes, PostgreSQL, Redis, HAProxy; RUN_ONCE=1 as above
-	@.ci/install-servers postgresql redis-server serf haproxy
+cluster: setup ## start a cluster to play with: three nodes, PostgreSQL, Redis, a load balancer; RUN_ONCE=1 as above
+	@bash .ci/install-servers --if-possible postgresql redis-server serf haproxy
+	@$(FETCH) postgresql redis traefik
 	@$(BIN)/ringward local-cluster $(if $(RUN_ONCE),--once)
 
-servers:
-	@.ci/install-servers
+servers: $(LIBRARIES)
+	@bash .ci/install-servers --if-possible
+	@$(FETCH) postgresql redis
 
-# With -j 2 the prerequisites of these two run side by side.
+rust: $(LIBRARIES)
+	@$(if $(filter 0,$(RINGWARD_NATIVE)),:,$(FETCH) rust)
+
+# With -j 2 the prerequisites of `ready` and `ready-all` run side by side.
 ready: setup servers
 	@:
 
@@ -101,16 +105,17 @@ clients: sdk/typescript/build/test/driver.js build/go-driver
 # plugin of schemathesis, which is slow to import.
 PYTEST = $(BIN)/python -m pytest -n 4 --dist worksteal
 
-test: ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some; SLOW=1 adds the slow tests
+test: rust ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some; SLOW=1 adds the slow tests
 	@$(MAKE) --no-print-directory -j 2 ready $(if $(SLOW),clients)
 	@$(PYTEST) --quick $(if $(SLOW),--slow) -p no:schemathesis $(ARGS)
 
-test-all: ## the same with the slow and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
+test-all: rust ## the same with the slow and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
 	@$(MAKE) --no-print-directory -j 2 ready-all
 	@$(PYTEST) --examples 0.4 $(ARGS)
 
 bench: setup ## measure how fast it is, in about 40 minutes; ARGS="--openfga PATH --check" measures more
 	@.ci/install-servers postgresql nghttp2-client
+	@$(FETCH) postgresql
 	@$(BIN)/ringward bench --output build/bench $(ARGS)
 
 check: setup ## format, lint, style, types, layers, generated code: all without changing anything
@@ -175,6 +180,9 @@ lock: ## pin what pyproject.toml and the requirements.in files name; needs uv
 	$(LOCK) pyproject.toml --extra dev -o requirements-dev.txt
 	for folder in deploy/image docs/site tests/clients/node tests/clients/python; do \
 		$(LOCK) $$folder/requirements.in -o $$folder/requirements.txt; done
+
+lock-programs: $(LIBRARIES)
+	$(FETCH) lock
 
 clean: ## remove caches and built packages, not .venv
 	rm -rf build dist ./*.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

@@ -30,9 +30,9 @@ from ringward.model.snapshot import Snapshot
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.base.v1.base_pb2 import Entity, Subject
 from ringward.transport.calls import Transport
-from ringward.transport.native import NativeTransport
 from tests.support import http2
 from tests.support.http2 import Wire, connected
+from tests.support.needs import native_transport
 from tests.support.patience import PATIENCE_S
 from tests.support.rest import check_by
 
@@ -172,7 +172,7 @@ async def serving(
     async def ping() -> None: ...
 
     edge = ApiContext(Services({CHECK: pipeline.endpoint}), Health(ping), admission, Observation(onlooker))
-    host = GrpcHost(edge, transport or NativeTransport(), host="127.0.0.1", port=0, bounds=client_bounds(2**20))
+    host = GrpcHost(edge, transport or native_transport(), host="127.0.0.1", port=0, bounds=client_bounds(2**20))
     await host.start()
     try:
         async with asyncio.timeout(PATIENCE_S), connected(host.address) as wire:

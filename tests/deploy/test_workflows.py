@@ -16,6 +16,7 @@ import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from tests.support.needs import require_program
 from tests.support.programs import ROOT
 
 WORKFLOWS = sorted((ROOT / ".github" / "workflows").glob("*.yml"))
@@ -154,10 +155,10 @@ def test_shell_scripts_pass_shellcheck() -> None:
         ROOT / "deploy/image/build",
         ROOT / "deploy/release",
         ROOT / "helm/package",
-        *(ROOT / ".ci").iterdir(),
+        *(file for file in (ROOT / ".ci").iterdir() if file.is_file() and not file.suffix),
         *(ACTION.parent / n for n in ("install", "validate")),
     ]
-    subprocess.run(["shellcheck", *scripts], check=True)
+    subprocess.run([require_program("shellcheck"), *scripts], check=True)
 
 
 def test_the_image_has_all_that_is_packaged_and_nothing_else_of_the_repository() -> None:

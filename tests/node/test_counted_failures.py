@@ -13,6 +13,7 @@ from ringward.model import turns
 from ringward.telemetry import call_outcomes
 from tests.node.reporting import opened
 from tests.support.eventually import eventually
+from tests.support.needs import require_native
 from tests.support.patience import PATIENCE_S
 
 CHECK = "base.v1.Permission/Check"
@@ -43,7 +44,7 @@ async def test_the_series_of_single_checks_begin_at_zero():
     ],
 )
 async def test_a_call_that_expires_while_the_event_loop_stalls_counts(rpc, kind, timeout_s, outcome):
-    pytest.importorskip("ringward._native")
+    require_native()
 
     async def is_counted():
         # Both calls block the node's event loop.
@@ -59,11 +60,11 @@ async def test_a_call_that_expires_while_the_event_loop_stalls_counts(rpc, kind,
 
 
 async def test_a_check_whose_caller_leaves_the_transports_queue_counts(monkeypatch):
-    native = pytest.importorskip("ringward.transport.native", exc_type=ImportError)
+    require_native()
     is_queued = asyncio.Event()
     monkeypatch.setattr(call_outcomes, "MIN_WAIT_S", 0)
     monkeypatch.setattr(turns, "BEGINNING_S", -1)
-    monkeypatch.setattr(native.NativeTransport, "_begin_some", lambda _: is_queued.set())
+    monkeypatch.setattr("ringward.transport.native.NativeTransport._begin_some", lambda _: is_queued.set())
     async with AsyncExitStack() as stack:
         node, client = await opened(stack, metrics=True)
         call = asyncio.create_task(client.can("doc:a#viewer@user:ann"))

@@ -19,6 +19,7 @@ from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
 from ringward_client import Client
 from tests.sdk.failovers import deployment
 from tests.sdk.languages.proxies import Faults, grpc_proxy
+from tests.support.needs import require_program
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import OwnProcess, free_port
 from tests.support.programs import node, read_until, started
@@ -55,7 +56,9 @@ def test_data_watch_leaves_a_stopped_node_behind_haproxy(database, tmp_path, rin
         stopped, first = stack.enter_context(node(tmp_path, *options))
         _, second = stack.enter_context(node(tmp_path, *options))
         (tmp_path / "haproxy.cfg").write_text(HAPROXY.format(port=port, first=first, second=second))
-        proxy = OwnProcess(["haproxy", "-db", "-f", str(tmp_path / "haproxy.cfg")], tmp_path / "haproxy.log")
+        proxy = OwnProcess(
+            [require_program("haproxy"), "-db", "-f", str(tmp_path / "haproxy.cfg")], tmp_path / "haproxy.log"
+        )
         proxy.start()
         stack.callback(proxy.stop)
         proxy.wait_until_listening(port)

@@ -35,7 +35,7 @@ rule small(size integer) {
 }
 """
 ON_BOTH = [
-    pytest.param(GrpcTransport.NATIVE, id="native"),
+    pytest.param(GrpcTransport.NATIVE, id="native", marks=pytest.mark.native),
     pytest.param(GrpcTransport.GRPCIO, id="grpcio"),
 ]
 # UTF-16 would sort the last two the other way round, and a locale most of the others.

@@ -9,13 +9,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.needs import NotOnThisMachine
+
 _LIBRARIES = Path("/usr/lib")
 # libfaketime 0.9.10 shifts a deadline on the monotonic clock too, so that ``time.sleep`` fails with EINVAL.
 _WORKING_SLEEP = "import select, time\ntime.sleep = lambda seconds: select.select((), (), (), seconds)\n"
-
-
-class FaketimeMissing(Exception):
-    """libfaketime is not installed; the text says how to get it."""
 
 
 @contextmanager
@@ -44,7 +42,7 @@ class SetClock:
 
     @property
     def environment(self) -> Mapping[str, str]:
-        """What a process is started with to live by the clock. Raises FaketimeMissing."""
+        """What a process is started with to live by the clock."""
         return {
             "LD_PRELOAD": str(_library()),
             "PYTHONPATH": str(self.file.parent),  # for its sitecustomize.py
@@ -66,8 +64,5 @@ class SetClock:
 def _library() -> Path:
     found = sorted(_LIBRARIES.glob("*/faketime/libfaketimeMT.so.1"))
     if not found:
-        raise FaketimeMissing(
-            "libfaketime is needed for tests: make test installs it where it may, else do it by hand:"
-            " apt-get install faketime"
-        )
+        raise NotOnThisMachine("libfaketime is not installed (apt-get install faketime)")
     return found[0]

@@ -29,8 +29,8 @@ from ringward.cluster.peers.stream import Ask
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import GrpcListener, Transport, TransportClient
 from ringward.transport.grpcio import GrpcioClient, GrpcioTransport
-from ringward.transport.native import NativeTransport
 from tests.support.certificates import chain_of
+from tests.support.needs import native_transport
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.proxy import Proxy
@@ -45,7 +45,7 @@ class Carrier(Enum):
     @property
     def transport(self) -> Transport:
         """A new transport of this kind."""
-        return NativeTransport() if self is Carrier.NATIVE else GrpcioTransport()
+        return native_transport() if self is Carrier.NATIVE else GrpcioTransport()
 
 
 @dataclass

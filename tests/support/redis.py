@@ -10,12 +10,9 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from tests.support.needs import require_program
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import OwnProcess, free_port, free_ports
-
-
-class RedisMissing(Exception):
-    """No Redis is installed; the text says how to get it."""
 
 
 class OwnRedis(OwnProcess):
@@ -73,10 +70,4 @@ def redis_cluster() -> Iterator[tuple[OwnRedis, OwnRedis]]:
 
 
 def _program(name: str) -> str:
-    found = shutil.which(name)
-    if found is None:
-        raise RedisMissing(
-            f"{name} is needed for tests: make test installs it where it may, else do it by hand:"
-            " apt-get install redis-server"
-        )
-    return found
+    return require_program(name, package="redis-server")

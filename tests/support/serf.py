@@ -10,12 +10,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from tests.support.needs import require_program
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import OwnProcess, free_port
-
-
-class SerfMissing(Exception):
-    """No serf is installed; the text says how to get it."""
 
 
 class OwnAgent(OwnProcess):
@@ -101,10 +98,4 @@ def serf_agents() -> Iterator[OwnAgents]:
 
 
 def serf_program() -> str:
-    """Where serf is. Raises SerfMissing."""
-    found = shutil.which("serf")
-    if found is None:
-        raise SerfMissing(
-            "serf is needed for tests: make test installs it where it may, else do it by hand: apt-get install serf"
-        )
-    return found
+    return require_program("serf")

@@ -9,9 +9,9 @@ from grpc import StatusCode
 
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.transport.calls import StatusError
-from ringward.transport.native import NativeTransport
 from tests.support import http2
 from tests.support.http2 import Kind, Wire
+from tests.support.needs import native_transport
 from tests.support.patience import PATIENCE_S
 
 NO_ERROR, INTERNAL_ERROR, REFUSED_STREAM = 0, 2, 7
@@ -43,7 +43,7 @@ async def outcome_after(failures, *, hangs_up=False):
                         wire.answers = False
                         writer.write_eof()
 
-    client = NativeTransport().client(PeerSettings().bounds)
+    client = native_transport().client(PeerSettings().bounds)
     async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as tasks:
         server = await asyncio.start_server(lambda *ends: tasks.create_task(serve(*ends)), "127.0.0.1", 0)
         address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"

@@ -12,15 +12,20 @@ from itertools import count
 import pytest
 from grpc import StatusCode
 
-from ringward import _native as native
 from ringward.model.errors import Unavailable
 from ringward.transport.calls import Handle, Method, MethodKind, ServerCall, StatusError, TransportLimits
-from ringward.transport.native import NativeListener, NativeTransport
 from ringward.transport.native_calls import NativeCall
 from tests.support import http2
 from tests.support.eventually import eventually
 from tests.support.http2 import Kind, Wire, connected
+from tests.support.needs import HAS_NATIVE
 from tests.support.patience import PATIENCE_S
+
+if HAS_NATIVE:
+    from ringward import _native as native
+    from ringward.transport.native import NativeListener, NativeTransport
+
+pytestmark = pytest.mark.native
 
 Answer = tuple[list[bytes], int, str]
 

@@ -12,7 +12,6 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from ringward import _native as native
 from ringward.api.auth.authenticator import Authenticator
 from ringward.api.auth.keys import Keys
 from ringward.api.checks.batched_call import CheckRoute
@@ -25,7 +24,6 @@ from ringward.api.settings import LimitSettings
 from ringward.model.caller import ANONYMOUS
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import Unavailable
-from ringward.transport.native import NativeTransport
 from tests.api.fake_pipeline import (
     CHECK,
     DEADLINE,
@@ -49,6 +47,10 @@ from tests.api.fake_pipeline import (
 )
 from tests.support import http2
 from tests.support.eventually import eventually
+from tests.support.needs import HAS_NATIVE, native_transport
+
+if HAS_NATIVE:
+    from ringward import _native as native
 
 
 @pytest.mark.parametrize("bound", [EXACT, StalenessBound(outage_s=60)])
@@ -285,7 +287,7 @@ async def test_calls_that_wait_in_the_transport_and_in_backlogs_get_their_own_an
 
 @pytest.mark.usefixtures("short_slices")
 async def test_a_tenant_overtakes_the_burst_of_another_in_the_transport():
-    begun, transport = [], NativeTransport()
+    begun, transport = [], native_transport()
     transport._batched[0] = SimpleNamespace(handle=lambda call, _: begun.append(call.id))
     events = [
         (native.BEGAN, SimpleNamespace(id=n, method=0), message_of("new", tenant=tenant, entity=n).SerializeToString())
@@ -318,7 +320,7 @@ async def test_calls_are_submitted_after_a_failed_head_read() -> None:
 async def test_cancelling_a_call_before_its_task_starts_cleans_up() -> None:
     pipeline, onlooker, admission = FakePipeline(), Onlooker(), AdmissionControl(limits=NO_LIMITS)
     route = CheckRoute(CHECK, pipeline.handler, admission, Observation(onlooker).records_of(EdgeTransport.GRPC, CHECK))
-    transport = NativeTransport()
+    transport = native_transport()
 
     class Call:
         id = 1
