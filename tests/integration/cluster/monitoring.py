@@ -9,6 +9,7 @@ import json
 import re
 import time
 from contextlib import asynccontextmanager, suppress
+from functools import cache
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -31,6 +32,7 @@ FORKED[WITH_SHORT_MEMORY] = ""
 _RULES = ROOT / "helm/ringward/files/alerts.yaml"
 _OF_A_BUSY_MACHINE = {"checks_slow", "cpu_high", "owner_silent"}
 _OF_THE_LOAD = re.compile(r'ringward_ready|ringward_call_outcomes_total.*kind="(check|write)"')  # it tallies no Watch
+_NAME = re.compile(r"\w*")
 _PAUSE_S = 0.5
 _SCRAPE_TIMEOUT_S = 2.0
 _MINUTES_BEFORE, _MINUTES_OF_FAULT, _MINUTES_AFTER = 10, 15, 40
@@ -223,11 +225,17 @@ def _moment(node, scrapes):
     return found
 
 
+@cache
+def _is_in_rules(name):
+    return bool(name) and name in _RULES.read_text("utf-8")
+
+
 def _samples(node, page):
     """Return the samples that the rules may read."""
-    rules, found = _RULES.read_text("utf-8"), {}
-    for family in text_string_to_metric_families(page):
-        for sample in (each for each in family.samples if each.name in rules):
+    found = {}
+    lines = [line for line in page.splitlines() if line.startswith("# TYPE") or _is_in_rules(_NAME.match(line)[0])]
+    for family in text_string_to_metric_families("\n".join(lines)):  # the parser is slow, so it gets only these
+        for sample in family.samples:
             labels = {"job": "ringward", "instance": node, **sample.labels}
             text = ", ".join(f"{name}={json.dumps(value)}" for name, value in labels.items())
             found[f"{sample.name}{{{text}}}"] = family.type in ("counter", "histogram"), sample.value

@@ -31,6 +31,7 @@ from tests.integration.cluster.monitoring import (
 )
 from tests.integration.cluster.steady_load import TIMEOUT_S, SteadyLoad, steady_load
 from tests.support.database_proxy import DatabaseProxy, database_proxy
+from tests.support.extended import if_extended
 from tests.support.fleet import ClusterNode, Fleet, addresses, fleet_of
 from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
@@ -323,34 +324,33 @@ def failures_to_see(fault, load, *, since):
     return [index for index, failure in failures if fault.sign or failure.text]
 
 
+def pytest_generate_tests(metafunc):
+    """Only the extended tier has promtool. There, the one run of each fault shows its alerts too."""
+    if metafunc.config.getoption("quick"):
+        metafunc.parametrize("has_promtool", [False], ids=["verdict"])
+    else:
+        metafunc.parametrize("has_promtool", if_extended(True), ids=["verdict and alerts"])
+
+
 @pytest.mark.parametrize("fault", FAULTS)
-async def test_answers_stay_exact_and_the_service_recovers(tmp_path, fault):
+async def test_answers_stay_exact_the_fault_shows_and_the_service_recovers(tmp_path, fault, has_promtool):
     async with scene_of(fault, tmp_path) as scene:
         verdicts = Verdicts(scene.load.clients)
-        await verdicts.wait_until_healthy()
-        earlier = len(scene.load.failures)
-        async with following(verdicts):
-            await fault.cause(scene)
-            await scene.recovers()
-            failures = failures_to_see(fault, scene.load, since=earlier)
-            findings = await verdicts.wait_until_healthy()
-    if fault.sign or failures:
-        assert findings & (fault.sign or ANY_CALLS).findings, findings
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("fault", FAULTS)
-async def test_an_alert_fires_while_calls_fail_and_clears_afterwards(tmp_path, fault):
-    async with scene_of(fault, tmp_path) as scene:
         scraper = Scraper(scene.metrics_ports, scene.load)
-        async with following(scraper):
+        await verdicts.wait_until_healthy()
+        async with following(verdicts, scraper) if has_promtool else following(verdicts):
             before = await scraper.quiet_moment()
             await fault.cause(scene)
             await scene.recovers()
             failures = failures_to_see(fault, scene.load, since=before[-1].failures)
-            await Verdicts(scene.load.clients).wait_until_healthy()
-            after = await scraper.quiet_moment()
+            findings = await verdicts.wait_until_healthy()
+            after = await scraper.quiet_moment() if has_promtool else None
     assert failures or not fault.sign
+    if failures:
+        assert findings & (fault.sign or ANY_CALLS).findings, findings
+    if not has_promtool:
+        return
+
     if not failures:
         during = before
     elif fault.hits:
