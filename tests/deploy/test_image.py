@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from ringward.version import installed_version
+from tests.deploy.debian import bootstrap_debian
 from tests.support.programs import ROOT
 from tests.support.root import as_root, command_of_root
 
-(SUITE,) = re.findall(r"^FROM debian:(\w+)-slim", (ROOT / "deploy/Dockerfile").read_text("utf-8"), re.MULTILINE)
 BASE, IMAGE, NODE = "localhost/base", "localhost/ringward", "node"
 MEMORY_LIMIT = 512 * 2**20
 # By default podman raises the limits on files and processes, which it may not do inside another container.
@@ -83,9 +83,7 @@ def test_the_image_serves_confined_and_keeps_its_data_over_a_restart(engine):
 
 def build(engine):
     base = engine.folder / "base"
-    as_root("debootstrap", "--variant=minbase", SUITE, base)
-    if Path("/usr/local/share/ca-certificates").is_dir():  # for a host behind a proxy that inspects TLS
-        as_root("cp", "-r", "/usr/local/share/ca-certificates", base / "usr/local/share")
+    bootstrap_debian(base)
     as_root("tar", "-C", base, "-cf", f"{base}.tar", ".")
     engine.podman("import", f"{base}.tar", BASE)
     # Only Docker's format has a health check.

@@ -1,0 +1,106 @@
+"""``.ci/fetch_programs.py``, against a channel on loopback. test_bare_machine.py uses the real channel."""
+
+import hashlib
+import json
+import re
+import subprocess
+import sys
+import tarfile
+from functools import partial
+from http.server import HTTPServer, SimpleHTTPRequestHandler
+from threading import Thread
+
+import pytest
+
+from tests.support.patience import PATIENCE_S
+from tests.support.programs import ROOT
+
+pytestmark = pytest.mark.slow
+
+FETCH = """
+import pathlib, sys
+sys.prefix = {folder!r}
+import fetch_programs
+fetch_programs.CHANNEL = {channel!r}
+fetch_programs.LOCK = pathlib.Path(sys.prefix, "lock")
+fetch_programs.LOCKED_PLATFORM = fetch_programs.rattler.Subdir.current()
+fetch_programs.main()
+"""
+
+
+def write_program(file, output):
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(f"#!/bin/sh\necho {output}\n")
+    file.chmod(0o755)
+
+
+class Machine:
+    """A machine without Rust. The package in its channel has a cargo that prints the package's version."""
+
+    def __init__(self, folder, channel):
+        self.folder = folder
+        self.fetched_cargo = folder / "programs/bin/cargo"
+        self._channel = channel
+
+    def lock(self, version, *, checksum=None):
+        contents = self.folder / "contents"
+        write_program(contents / "bin/cargo", version)
+        (contents / "info").mkdir(exist_ok=True)
+        (contents / "info/files").write_text("bin/cargo\n")
+        index = {"name": "rust", "version": version, "build": "0", "build_number": 0}
+        (contents / "info/index.json").write_text(json.dumps(index))
+        path = f"noarch/rust-{version}-0.tar.bz2"
+        (self.folder / "noarch").mkdir(exist_ok=True)
+        with tarfile.open(self.folder / path, "w:bz2") as archive:
+            for name in ("info", "bin"):
+                archive.add(contents / name, name)
+        checksum = checksum or hashlib.sha256((self.folder / path).read_bytes()).hexdigest()
+        (self.folder / "lock").write_text(json.dumps({"rust": {path: checksum}}))
+
+    def fetch(self):
+        """Return the standard error."""
+        command = [sys.executable, "-Bc", FETCH.format(folder=str(self.folder), channel=self._channel), "rust"]
+        variables = {"PATH": f"{self.fetched_cargo.parent}:{self.folder}/installed", "HOME": str(self.folder)}
+        options = {"cwd": ROOT / ".ci", "env": variables, "timeout": PATIENCE_S}
+        return subprocess.run(command, capture_output=True, text=True, check=True, **options).stderr
+
+
+@pytest.fixture
+def machine(tmp_path):
+    with HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path)) as server:
+        Thread(target=server.serve_forever, args=[0.01]).start()
+        yield Machine(tmp_path, f"http://127.0.0.1:{server.server_port}")
+        server.shutdown()
+
+
+def test_a_program_is_fetched_once_for_each_lock(machine):
+    for version in ("1.90", "1.91"):
+        machine.lock(version)
+        assert "fetching rust" in machine.fetch()
+        assert machine.fetch() == ""
+        assert f"echo {version}" in machine.fetched_cargo.read_text()
+
+
+def test_a_package_with_another_checksum_is_refused_and_the_next_run_recovers(machine):
+    machine.lock("1.90", checksum="0" * 64)
+    assert "warning: rust is not installed, and can't be fetched" in machine.fetch()
+    assert not machine.fetched_cargo.is_symlink()
+    machine.lock("1.90")
+    machine.fetch()
+    assert machine.fetched_cargo.exists()
+
+
+def test_an_installed_rust_is_used_only_if_it_is_new_enough_and_has_a_linker(machine):
+    machine.lock("1.90")
+    for version, linker, is_used in (("1.85.0", "none", False), ("1.63.0", "cc", False), ("1.85.0", "cc", True)):
+        write_program(machine.folder / "installed/cargo", f"cargo {version}")
+        write_program(machine.folder / "installed" / linker, "")
+        machine.fetch()
+        assert machine.fetched_cargo.exists() is not is_used
+
+
+def test_the_lock_has_the_versions_that_the_script_names():
+    pins = re.findall(r'"([\w-]+)==([\d.]+)"', (ROOT / ".ci/fetch_programs.py").read_text("utf-8"))
+    lock = (ROOT / ".ci/programs.lock").read_text("utf-8")
+    assert pins
+    assert [name for name, version in pins if f"/{name}-{version}-" not in lock] == []
