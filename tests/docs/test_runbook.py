@@ -4,18 +4,19 @@ Each line of a ``text`` block is a message. Its parts between ``…`` must occur
 """
 
 import ast
-import os
 import re
 import subprocess
 from collections.abc import Iterator
 
 import pytest
 
+from tests.support.needs import NotOnThisMachine
 from tests.support.programs import ROOT
+from tests.support.releases import NO_HISTORY, RELEASES
 
 PACKAGES = ["src/ringward", "cluster", "engine", "storage", "sdk/python/ringward_client"]
 OTHER_SOURCES = [".ci/ensure-venv", "helm/ringward/templates/_checks.tpl"]
-RELEASES = re.findall(r"^\|.* `([0-9a-f]{7,40})` \|", (ROOT / "CHANGELOG.md").read_text("utf-8"), re.MULTILINE)
+LISTED = re.findall(r"^\|.* `([0-9a-f]{7,40})` \|", (ROOT / "CHANGELOG.md").read_text("utf-8"), re.MULTILINE)
 
 
 def strings_in(node: ast.AST) -> Iterator[str]:
@@ -57,11 +58,15 @@ def test_a_message_may_be_split_across_lines_but_not_across_strings():
     assert not occurs("no such key", source)
 
 
+def test_the_tests_know_each_release_that_the_changelog_lists():
+    assert {commit[:7] for commit in LISTED} == {commit[:7] for commit in RELEASES.values()}
+
+
 def runbook_urls(commit: str) -> set[str]:
     command = ["git", "show", f"{commit}:helm/ringward/files/alerts.yaml"]
     shown = subprocess.run(command, cwd=ROOT, capture_output=True, encoding="utf-8", check=False)
-    if shown.returncode and not os.environ.get("CI"):
-        pytest.skip(f"this checkout lacks commit {commit}; run git fetch --unshallow")
+    if shown.returncode:
+        raise NotOnThisMachine(NO_HISTORY)
     urls = set(re.findall(r"runbook_url: (\S+)", shown.stdout))
     assert urls, f"no alerts in {commit}: {shown.stderr}"
     return urls
@@ -69,8 +74,7 @@ def runbook_urls(commit: str) -> set[str]:
 
 @pytest.mark.slow
 def test_the_alerts_of_every_release_link_to_existing_headings():
-    assert RELEASES
-    for url in sorted(set().union(*map(runbook_urls, RELEASES))):
+    for url in sorted(set().union(*map(runbook_urls, RELEASES.values()))):
         path, anchor = url.split("#")
         headings = re.findall(r"^#+ (\w+)$", (ROOT / path).read_text("utf-8").lower(), re.MULTILINE)
         assert anchor in headings, url

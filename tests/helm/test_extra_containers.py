@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.chart import CHART, Object, Refused, application_chart, container, copied, helm, rendered
-from tests.support.releases import RELEASE_0_3, source_of
+from tests.support.releases import source_of
 
 pytestmark = pytest.mark.extended
 
@@ -117,5 +117,5 @@ def test_a_subchart_refuses_sidecars_on_an_old_kubernetes(tmp_path: Path) -> Non
 def test_the_defaults_of_0_3_render_like_the_current_ones(file: str, tmp_path: Path) -> None:
     """``helm upgrade --reuse-values`` keeps the old chart's defaults, which lack the newer values."""
     chart = copied(CHART, tmp_path / "ringward")
-    (chart / "values.yaml").write_bytes((source_of(RELEASE_0_3) / "helm" / "ringward" / "values.yaml").read_bytes())
+    (chart / "values.yaml").write_bytes((source_of("0.3.0") / "helm" / "ringward" / "values.yaml").read_bytes())
     assert rendered(file, chart=chart).text == rendered(file).text

@@ -12,7 +12,7 @@ from tests.helm.nodes import arguments_of, variables_of, written
 from tests.support.chart import CHART, Object, copied, notes_of, rendered, values_file
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import started
-from tests.support.releases import RELEASE_0_5, RELEASE_0_6, source_of
+from tests.support.releases import source_of
 
 pytestmark = pytest.mark.extended
 
@@ -33,7 +33,7 @@ def test_retention_adds_a_window_of_30_days_and_nothing_else(file: str) -> None:
 
 
 @pytest.mark.parametrize("file", ["aurora", "cloud-sql", "gossip", "one-node", "sidecar", "three-az"])
-@pytest.mark.parametrize("release", [RELEASE_0_5, RELEASE_0_6], ids=["0.5.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.5.0", "0.6.0"])
 def test_a_released_example_renders_what_it_did(release: str, file: str, tmp_path: Path) -> None:
     old = copied(source_of(release) / "helm" / "ringward", tmp_path / "ringward")
     assert yaml.safe_load(values_file(file).read_text()) == yaml.safe_load((old / f"values/{file}.yaml").read_text())

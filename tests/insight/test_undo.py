@@ -21,7 +21,7 @@ from tests.insight.undo_calls import ALL_DOCS, BAN, as_call, call, outcomes, run
 from tests.support.client import tuple_message
 from tests.support.eventually import eventually
 from tests.support.insight_calls import history
-from tests.support.releases import RELEASE_0_5, node_running, program_of
+from tests.support.releases import node_running, program_of
 
 ERASE_ANN = {"tenant_id": "t1", "subject": {"type": "user", "id": "ann"}}
 
@@ -169,7 +169,7 @@ async def test_new_times_of_a_row_that_is_older_than_the_history_need_the_earlie
 
 @pytest.mark.slow
 async def test_a_ban_that_an_earlier_release_has_kept_is_not_removed(database, tmp_path):
-    async with node_running(program_of(RELEASE_0_5), tmp_path, "postgres", database) as old:
+    async with node_running(program_of("0.5.0"), tmp_path, "postgres", database) as old:
         await old.write_schema(SCHEMA)
         await write_until(old, BAN, 2**32)
         await old.call("Erasure.Erase", erasure_pb2.EraseSubjectRequest(**ERASE_ANN, keep_bans=True))

@@ -36,7 +36,7 @@ from tests.support.root import as_root, command_of_root
 
 T = TypeVar("T")
 
-FIRST_CHART = "920f6341d13e778da374cb5522840f4fe60001e4"
+FIRST_CHART = "0.1.0-2"
 ZONE = "topology.kubernetes.io/zone"
 MARKS = [pytest.mark.extended, pytest.mark.timeout(900)]
 

@@ -15,7 +15,7 @@ from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import Load
 from tests.kubernetes.release import Release
 from tests.support.chart import CHART, EXAMPLES, application_chart, nested, values_file
-from tests.support.releases import RELEASE_0_5, source_of
+from tests.support.releases import source_of
 
 pytestmark = MARKS
 
@@ -131,7 +131,7 @@ def test_decisions_reach_a_collector(release: Release, tmp_path: Path) -> None:
 
 def test_the_restrictions_stop_a_node_of_chart_0_5_that_logs_decisions(release: Release) -> None:
     version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
-    old = source_of(RELEASE_0_5) / "helm" / "ringward"
+    old = source_of("0.5.0") / "helm" / "ringward"
     values = POSTGRES | {"config__decisions__enabled": True, "image__tag": version}
     release.deploy(chart=old, **values)
     (pod,) = until(release.pods, "there is a pod")

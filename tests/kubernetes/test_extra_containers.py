@@ -14,7 +14,7 @@ from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import Load
 from tests.kubernetes.release import Release
 from tests.support.chart import CHART, application_chart, values_file
-from tests.support.releases import RELEASE_0_3, source_of
+from tests.support.releases import source_of
 
 pytestmark = MARKS
 
@@ -74,7 +74,7 @@ def test_containers_share_a_volume_and_wait_for_a_late_secret(release: Release) 
 def test_a_release_of_0_3_gains_the_proxy_with_reused_values(release: Release) -> None:
     values = example(release) | {"autoscaling": {"enabled": True, "minReplicas": 1}}
     sidecars = values.pop("extraSidecars")
-    release.deploy(chart=source_of(RELEASE_0_3) / "helm" / "ringward", **values)  # its image is missing here
+    release.deploy(chart=source_of("0.3.0") / "helm" / "ringward", **values)  # its image is missing here
     release.deploy("--reuse-values", "--wait", "--wait-for-jobs")
     Load(release).write_data()
     connect_through_the_proxy(release)

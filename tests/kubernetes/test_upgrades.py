@@ -11,7 +11,7 @@ from tests.kubernetes.cluster import MARKS, PATIENCE_S, until
 from tests.kubernetes.load import Load
 from tests.kubernetes.release import Release
 from tests.support.chart import CHART, RELEASE, rendered_with
-from tests.support.releases import RELEASE_0_4, source_of
+from tests.support.releases import source_of
 
 pytestmark = MARKS
 
@@ -112,7 +112,7 @@ def test_an_upgrade_may_reuse_the_values_of_the_first_chart(release: Release) ->
 
 
 def test_an_upgrade_from_0_4_keeps_the_pod_template_and_may_add_labels(release: Release) -> None:
-    old = source_of(RELEASE_0_4) / "helm" / "ringward"
+    old = source_of("0.4.0") / "helm" / "ringward"
     release.deploy(chart=old, **UNSCHEDULED, migrations__by="job", podLabels={"team": "a"}, image__tag="first")
     before = release.get("deployments")[0]["spec"]
     release.deploy("--reuse-values")

@@ -11,7 +11,7 @@ from tests.support.client import TENANT, tuple_message
 from tests.support.eventually import wait_until
 from tests.support.insight_calls import explain
 from tests.support.programs import RINGWARD
-from tests.support.releases import RELEASE_0_5, node_running, program_of
+from tests.support.releases import node_running, program_of
 
 SCHEMA = "entity user {}\nentity doc { relation viewer @user }"
 
@@ -19,7 +19,7 @@ SCHEMA = "entity user {}\nentity doc { relation viewer @user }"
 @pytest.mark.slow
 async def test_explain_counts_starts_and_ends_that_no_node_had_applied(tmp_path):
     database = (tmp_path, "sqlite", tmp_path / "ringward.db")
-    async with node_running(program_of(RELEASE_0_5), *database) as old:
+    async with node_running(program_of("0.5.0"), *database) as old:
         await old.write_schema(SCHEMA)
         handover = int(time.time()) + 2
         request = ApplyRequest(tenant_id=TENANT)

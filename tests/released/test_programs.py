@@ -1,4 +1,6 @@
-"""Runs the example programs of each release on that release, which proves them correct, and on the current code.
+"""Runs the example programs of each release on the current code.
+
+A new program also runs on its own release, which proves it correct. Neither changes later, so that is not repeated.
 
 A program is a Bash or Python file that exits with 0 if all is well. It starts in an empty folder, with a new node at
 ``$GRPC``, ``$REST`` and ``$METRICS``, which is also the current context of ``ringward``. In Bash, any failing command
@@ -12,7 +14,6 @@ unused ports.
 
 import json
 import os
-import shlex
 import shutil
 import subprocess
 import sys
@@ -23,23 +24,13 @@ import pytest
 
 from ringward.local.postgres_server import programs_folder
 from tests.support import releases, toolchains
+from tests.support.forked_command import forked_ringward
 from tests.support.forking import ROOT
 from tests.support.processes import free_ports
 from tests.support.programs import RINGWARD, read_until, started
 from tests.support.typescript_projects import TOOLS, pack
 
 HERE = Path(__file__).parent
-COMMITS = {
-    "0.1.0-1": releases.FIRST_RELEASE,
-    "0.1.0-2": releases.PREVIOUS_RELEASE,
-    "0.1.0-3": releases.LAST_RELEASE,
-    "0.2.0": releases.RELEASE_0_2,
-    "0.3.0": releases.RELEASE_0_3,
-    "0.4.0": releases.RELEASE_0_4,
-    "0.5.0": releases.RELEASE_0_5,
-    "0.6.0": releases.RELEASE_0_6,
-    "0.7.0": releases.RELEASE_0_7,
-}
 PROGRAMS = sorted(str(path.relative_to(HERE)) for path in HERE.glob("[0-9]*/*") if path.is_file())
 CURRENT = ""
 KNOWN_BREAKS = {  # the one failure that a program reports on the current code; each is in docs/reference/upgrades.md
@@ -52,17 +43,17 @@ prints() { local output; output=$("${@:2}"); grep -Eq -- "$1" <<<"$output"; }
 """
 
 
-def code_of(commit):
-    return releases.program_of(commit) if commit else RINGWARD
+def code_of(release):
+    return releases.program_of(release) if release else RINGWARD
 
 
 @contextmanager
-def node_of(commit, home):
+def node_of(release, home):
     """Yield the variables with the addresses of a new node."""
     grpc, rest, metrics = free_ports(3)
     ports = (f"--grpc-port={grpc}", f"--http-port={rest}", "--metrics-enabled", f"--metrics-port={metrics}")
     options = ("--server-host=127.0.0.1", "--database-engine=memory", "--log-level=error")
-    with started("serve", *ports, *options, home=home, code=code_of(commit)) as process:
+    with started("serve", *ports, *options, home=home, code=code_of(release)) as process:
         read_until(process, "gRPC")
         yield {
             "GRPC": f"127.0.0.1:{grpc}",
@@ -90,16 +81,12 @@ def client_variables(program, sdk, home):
     return {}
 
 
-def run(program, *, commit, home, addresses):
-    """Run a program with the command and the client of a commit."""
-    ringward = home / ".bin" / "ringward"
-    ringward.parent.mkdir(exist_ok=True)
-    ringward.write_text(f'#!/bin/sh\nexec python -c {shlex.quote(code_of(commit))} "$@"\n')
-    ringward.chmod(0o755)
-    sdk = (releases.source_of(commit) if commit else ROOT) / "sdk"
-    path = (ringward.parent, Path(sys.executable).parent, os.environ["PATH"], programs_folder())
+def run(program, *, release, home, addresses):
+    """Run a program with the command and the client of a release."""
+    sdk = (releases.source_of(release) if release else ROOT) / "sdk"
+    path = (home / ".bin", Path(sys.executable).parent, os.environ["PATH"], programs_folder())
     script = ASSERTIONS
-    if program.endswith(".sh") and commit != releases.FIRST_RELEASE:  # which has no client commands
+    if program.endswith(".sh") and release != "0.1.0-1":  # which has no client commands
         script += 'ringward context set test --address "$GRPC"; ringward context use test\n'
     script += 'set -x; source "$0"' if program.endswith(".sh") else 'exec python "$0"'
     variables = {
@@ -109,10 +96,11 @@ def run(program, *, commit, home, addresses):
         **client_variables(program, sdk, home),
     }
     command = ["bash", "-euo", "pipefail", "-c", script, HERE / program]
-    done = subprocess.run(
-        command, cwd=home, env=variables | addresses, input="", capture_output=True, text=True, check=False
-    )
-    if commit == CURRENT and program in KNOWN_BREAKS:
+    with forked_ringward(home / ".bin", code_of(release)):
+        done = subprocess.run(
+            command, cwd=home, env=variables | addresses, input="", capture_output=True, text=True, check=False
+        )
+    if release == CURRENT and program in KNOWN_BREAKS:
         assert [line for line in done.stderr.splitlines() if ", expected " in line] == [KNOWN_BREAKS[program]]
     elif done.returncode:
         pytest.fail(f"{done.stdout[-4000:]}\n{done.stderr[-4000:]}", pytrace=False)
@@ -124,11 +112,20 @@ def case(program, on):
     return pytest.param(program, on, marks=pytest.mark.extended if is_extended else pytest.mark.slow)
 
 
-@pytest.mark.parametrize(
-    ("program", "on"), [case(program, on) for program in PROGRAMS for on in ("own-release", "new-server", "current")]
-)
+def unproven_programs():
+    """Return those of the newest release, and those that aren't committed yet."""
+    listing = ["git", "ls-tree", "-r", "--name-only", "HEAD"]
+    committed = subprocess.run(listing, cwd=HERE, capture_output=True, text=True, check=False).stdout.split()
+    return [each for each in PROGRAMS if Path(each).parent.name == releases.NEWEST or each not in committed]
+
+
+CASES = [case(program, on) for program in PROGRAMS for on in ("new-server", "current")]
+CASES += [case(program, "own-release") for program in unproven_programs()]
+
+
+@pytest.mark.parametrize(("program", "on"), CASES)
 def test_a_released_program_works(program, on, tmp_path, request):
-    release = COMMITS[Path(program).parent.name]
+    release = Path(program).parent.name
     with node_of(release if on == "own-release" else CURRENT, tmp_path) as addresses:
         if needs(program, "DATABASE"):
             uri = addresses["DATABASE"] = request.getfixturevalue("database")
@@ -136,8 +133,8 @@ def test_a_released_program_works(program, on, tmp_path, request):
         if needs(program, "PORTS"):
             addresses["PORTS"] = " ".join(map(str, free_ports(4)))
         if Path(program).name.startswith("upgraded_"):
-            run(program, commit=release, home=tmp_path, addresses=addresses)
-        run(program, commit=CURRENT if on == "current" else release, home=tmp_path, addresses=addresses)
+            run(program, release=release, home=tmp_path, addresses=addresses)
+        run(program, release=CURRENT if on == "current" else release, home=tmp_path, addresses=addresses)
 
 
 @pytest.mark.slow

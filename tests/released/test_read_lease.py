@@ -14,22 +14,21 @@ from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.lease import change_lease
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from tests.support import releases
 from tests.support.client import TENANT
 from tests.support.eventually import wait_until
 from tests.support.extended import if_extended, if_slow
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import migrate
 from tests.support.programs import read_until, started
-from tests.support.releases import RELEASE_0_6, node_running, program_of
+from tests.support.releases import node_running, program_of
 from tests.support.store_examples import tuples
 from tests.support.writes import write_to
 
 SCHEMA = "entity user {}\nentity doc { relation viewer @user }"
 ANN, BEN = (f"doc:1#viewer@user:{name}" for name in ("ann", "ben"))
 REMEDY = "upgrade the node, or run `ringward lease set 0`"
-BUILDS_OF_0_1 = (releases.PREVIOUS_RELEASE, releases.LAST_RELEASE)
-BEFORE_0_6 = (*BUILDS_OF_0_1, releases.RELEASE_0_2, releases.RELEASE_0_3, releases.RELEASE_0_4, releases.RELEASE_0_5)
+BUILDS_OF_0_1 = ("0.1.0-2", "0.1.0-3")
+BEFORE_0_6 = (*BUILDS_OF_0_1, "0.2.0", "0.3.0", "0.4.0", "0.5.0")
 
 
 @pytest.fixture
@@ -41,7 +40,7 @@ async def store(database):
 
 def run_0_6(*arguments, home):
     """Return the exit code and all output of a command."""
-    with started(*arguments, home=home, code=program_of(RELEASE_0_6)) as command:
+    with started(*arguments, home=home, code=program_of("0.6.0")) as command:
         output = " ".join(part or "" for part in command.communicate(timeout=PATIENCE_S))
     return command.returncode, " ".join(output.split())
 
@@ -58,7 +57,7 @@ def writes_of(old):
     yield old.call("Tenancy.Delete", pb.TenantDeleteRequest(id=TENANT))
 
 
-@pytest.mark.parametrize("release", [*if_slow(RELEASE_0_6), *if_extended(*BEFORE_0_6)], ids=lambda commit: commit[:7])
+@pytest.mark.parametrize("release", [*if_slow("0.6.0"), *if_extended(*BEFORE_0_6)])
 async def test_an_old_node_answers_checks_and_writes_again_once_the_lease_is_0(store, database, tmp_path, release):
     await store.schemas.write(TENANT, SCHEMA)
     await change_lease(store.lease, 5)
@@ -81,7 +80,7 @@ async def test_an_old_node_answers_checks_and_writes_again_once_the_lease_is_0(s
 async def test_0_6_counts_starts_and_ends_that_it_cannot_apply(store, database, tmp_path):
     await store.schemas.write(TENANT, SCHEMA)
     await change_lease(store.lease, 5)
-    async with node_running(program_of(RELEASE_0_6), tmp_path, "postgres", database) as old:
+    async with node_running(program_of("0.6.0"), tmp_path, "postgres", database) as old:
         handover = int(time.time()) + 2
         ann, ben = tuples(ANN, BEN)
         periods = {ann: Period(None, handover), ben: Period(handover, None)}
@@ -100,7 +99,7 @@ async def test_commands_of_0_6_fail_and_its_node_logs_the_remedy(store, database
     await change_lease(store.lease, 5)
     listeners = ("--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1", "--log-level=error")
     at = ("--database-engine=postgres", f"--database-uri={database}")
-    with started("serve", *listeners, *at, home=tmp_path, code=program_of(RELEASE_0_6)) as node:
+    with started("serve", *listeners, *at, home=tmp_path, code=program_of("0.6.0")) as node:
         address = read_until(node, "gRPC").split()[1]
         for command in (
             f"data apply --forbid {BEN} --write {BEN}",

@@ -16,11 +16,10 @@ import pytest
 from click.testing import CliRunner
 
 from ringward.cli.main import main
-from tests.support.extended import if_extended
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.programs import RINGWARD, read_until, started
-from tests.support.releases import RELEASE_0_3, RELEASE_0_4, RELEASE_0_6, RELEASE_0_7, program_of, since_0_2
+from tests.support.releases import program_of, since
 
 SCHEMA = """
 entity user {}
@@ -145,7 +144,7 @@ def verify_access():
         ringward(f"check room:lab#reach@user:ann --data '{json.dumps({'floor': floor, 'ip': 'masked'})}'", code=code)
 
 
-@since_0_2
+@since("0.2.0")
 def test_an_installation_survives_an_upgrade_and_a_rollback(old, release):
     keys = [old("key create door --role check --tenant acme --file keys.yaml"), old("key rotate door --file keys.yaml")]
     with serving(release):
@@ -194,7 +193,7 @@ def test_an_installation_survives_an_upgrade_and_a_rollback(old, release):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", [RELEASE_0_3, RELEASE_0_4], ids=["0.3.0", "0.4.0"])  # 0.2.0 refuses conditions
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])  # 0.2.0 refuses conditions
 def test_a_translated_grant_holds_and_a_new_import_replaces_it(old, release):
     Path("vans.zed").write_text(CAVEATS)
     for most in (1, 9):
@@ -226,7 +225,7 @@ def begin_tenant():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", [RELEASE_0_6, *if_extended(RELEASE_0_7)], ids=["0.6.0", "0.7.0"])
+@since("0.6.0")
 def test_each_release_undoes_the_undo_of_the_other_and_answers_for_its_past(old, release):
     with serving(release):
         begin_tenant()
@@ -249,7 +248,7 @@ def test_each_release_undoes_the_undo_of_the_other_and_answers_for_its_past(old,
 
 @pytest.mark.extended
 @pytest.mark.parametrize("old", ["postgres"], indirect=True)
-@pytest.mark.parametrize("release", [RELEASE_0_6, RELEASE_0_7], ids=["0.6.0", "0.7.0"])
+@since("0.6.0")
 def test_a_reset_still_ends_the_past_after_an_upgrade_and_a_rollback(old, release, databases, database):
     reset = "DELETE FROM ringward.tuples; INSERT INTO ringward.transactions (tenant) VALUES ('')"
     with serving(release):
@@ -270,7 +269,7 @@ def test_a_reset_still_ends_the_past_after_an_upgrade_and_a_rollback(old, releas
 
 @pytest.mark.extended
 @pytest.mark.parametrize("old", ["postgres"], indirect=True)
-@pytest.mark.parametrize("release", [RELEASE_0_7], ids=["0.7.0"])
+@since("0.7.0")
 def test_each_release_writes_under_the_read_lease_of_the_other(old, release, database):
     with serving(release):
         begin_tenant()

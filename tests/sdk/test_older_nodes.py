@@ -7,7 +7,7 @@ from ringward_client import CallFailed, Client
 from tests.support.commands import run
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until, started
-from tests.support.releases import RELEASE_0_4, program_of
+from tests.support.releases import program_of
 
 __all__ = ("run",)
 
@@ -19,7 +19,7 @@ OWNER = "document:plan#owner@user:ann"
 def test_an_older_node_answers_bulk_checks_and_widens_nothing(tmp_path, ringward_schema, run):
     options = ("--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1", "--service-watch-enabled")
     with (
-        started("serve", "--database-engine=memory", *options, home=tmp_path, code=program_of(RELEASE_0_4)) as node,
+        started("serve", "--database-engine=memory", *options, home=tmp_path, code=program_of("0.4.0")) as node,
         Client(address := read_until(node, "gRPC").split()[1], timeout=PATIENCE_S) as client,
     ):
         client.write_schema(ringward_schema)

@@ -20,7 +20,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.extended import if_slow
-from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, node_running, program_of
+from tests.support.releases import node_running, program_of
 from tests.support.store_examples import attributes_at, head_of, tuples, tuples_at
 from tests.support.store_reads import changes, entries
 from tests.support.writes import write_to
@@ -31,7 +31,7 @@ PUBLIC = "doc:old$public|boolean:true"
 ANN = Author("ann", "request", "reason")
 
 
-@pytest.fixture(scope="module", params=[*if_slow(FIRST_RELEASE), PREVIOUS_RELEASE], ids=lambda commit: commit[:7])
+@pytest.fixture(scope="module", params=[*if_slow("0.1.0-1"), "0.1.0-2"])
 def release(request):
     return program_of(request.param)
 
@@ -98,7 +98,7 @@ async def test_postgres_is_upgraded_under_a_running_node(release, tmp_path, data
         await verify_and_write(store, token)
         await verify_history(store, await change_everything(old))
         await store.close()
-    if release == program_of(PREVIOUS_RELEASE):  # it also starts again, as in a rollback
+    if release == program_of("0.1.0-2"):  # it also starts again, as in a rollback
         async with node_running(release, tmp_path, "postgres", settings.writer_uri) as old:
             await old.write(OLD)
             assert not await migrations.up()

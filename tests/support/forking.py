@@ -35,7 +35,7 @@ _PRELOADED_IF_CURRENT = (
     "tests.support.peers",
 )
 _READ_AT_START = ("GRPC_", "LANG", "LC_", "LD_", "PYTHON", "TZ")  # prefixes of variables
-_MAX_REQUEST_BYTES = 1 << 17
+MAX_REQUEST_BYTES = 1 << 17
 _PR_SET_CHILD_SUBREAPER = 36
 _forking = threading.Lock()
 
@@ -109,7 +109,7 @@ def _serve(connection: socket.socket) -> tuple[bytes, Sequence[int]]:
     while True:
         connection.send(b".")
         try:
-            request, streams, _, _ = socket.recv_fds(connection, _MAX_REQUEST_BYTES, 3)
+            request, streams, _, _ = socket.recv_fds(connection, MAX_REQUEST_BYTES, 3)
         except ConnectionResetError:
             request = b""
         if not request:

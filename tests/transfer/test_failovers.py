@@ -18,7 +18,7 @@ from tests.support.eventually import wait_until
 from tests.support.extended import if_extended, if_slow
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until, started
-from tests.support.releases import RELEASE_0_4, RELEASE_0_6, program_of
+from tests.support.releases import program_of
 from tests.transfer.failovers import WRITE, PromotedStandby, RestoredFile, after_calls, interrupt
 from tests.transfer.nodes import NEW, OLD, command, create, rows_of, serving, write_bundle
 from tests.transfer.paced_calls import READ, STARTS_AGAIN, answered_calls
@@ -163,7 +163,7 @@ def test_a_lost_token_that_has_expired_too_is_not_taken_for_kept(start, table, r
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("release", [RELEASE_0_4, RELEASE_0_6], ids=["0.4.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.6.0"])
 def test_nodes_of_earlier_releases_show_the_loss(stack, tmp_path, table, release):
     site = RestoredFile(stack, tmp_path, code=program_of(release))
     write_version(site.node, OLD)

@@ -16,7 +16,7 @@ from ringward.transfer.writing import DELETION_BUNDLE
 from tests.support.commands import SCHEMA, Run
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import started
-from tests.support.releases import RELEASE_0_5, program_of
+from tests.support.releases import program_of
 
 TABLE = """entity,relation,subject
 document:1,owner,user:ann
@@ -133,7 +133,7 @@ def test_an_import_that_release_0_5_left_unfinished_is_resumed(run: Run, address
     assert run("schema", "write", "-", *at, stdin=SCHEMA).exit_code == 0
     # The release keeps its progress, as if it were interrupted after the last row.
     interrupt = "from ringward.transfer.import_log import ImportLog; ImportLog.finish = ImportLog.save"
-    release = f"{program_of(RELEASE_0_5).removesuffix('main()')}{interrupt}; main()"
+    release = f"{program_of('0.5.0').removesuffix('main()')}{interrupt}; main()"
     with started("import", str(table), *at, home=Path.home(), code=release) as process:
         _, errors = process.communicate(timeout=PATIENCE_S)
     assert process.returncode == 1, errors  # one row is rejected

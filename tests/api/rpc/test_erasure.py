@@ -199,7 +199,7 @@ async def test_the_wildcard_and_an_unknown_tenant_are_refused(client, id_, tenan
 async def test_a_node_of_the_last_release_follows_an_erasure(database, tmp_path):
     async with (
         node_with(on_postgres(database)) as (new, _),
-        node_running(program_of("e3069bc"), tmp_path, "postgres", database) as old,
+        node_running(program_of("0.1.0-3"), tmp_path, "postgres", database) as old,
     ):
         await new.write_schema(SCHEMA)
         token = await new.write(f"doc:1#viewer@user:{ZOE}", "doc:1#viewer@user:ann")

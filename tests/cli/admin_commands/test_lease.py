@@ -13,7 +13,7 @@ from tests.support.commands import _no_contexts, address, run
 from tests.support.fleet import KEY, ClusterNode, fleet_of
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import started
-from tests.support.releases import RELEASE_0_6, program_of
+from tests.support.releases import program_of
 
 __all__ = ["_no_contexts", "address", "run"]
 
@@ -124,7 +124,7 @@ def test_a_lease_that_outlived_the_record_of_its_migration_is_not_called_off(run
 @pytest.mark.extended
 def test_a_node_of_0_6_prevents_a_lease_and_is_named_if_it_joins_later(run, database, tmp_path):
     new = ClusterNode("a", tmp_path, f"--database-uri={database}")
-    old = ClusterNode("b", tmp_path, f"--database-uri={database}", program=program_of(RELEASE_0_6))
+    old = ClusterNode("b", tmp_path, f"--database-uri={database}", program=program_of("0.6.0"))
 
     def status(*more):
         peer_port = f"--address=127.0.0.1:{new.peer_port}"

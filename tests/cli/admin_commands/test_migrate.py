@@ -21,7 +21,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.processes import free_port
 from tests.support.programs import RINGWARD, ROOT, finished, started
-from tests.support.releases import RELEASE_0_6, program_of
+from tests.support.releases import program_of
 
 NAMES = itertools.count(1)
 STEPS = (
@@ -111,7 +111,7 @@ def test_down_warns_only_of_what_its_steps_lose(uri: str) -> None:
 def test_steps_above_one_that_an_earlier_release_has_reverted_are_pending(uri: str, tmp_path: Path) -> None:
     at = f"--database-uri={uri}"
     assert run("migrate", "up", at).exit_code == 0
-    with started("migrate", "down", at, "--target=4", home=tmp_path, code=program_of(RELEASE_0_6)) as old:
+    with started("migrate", "down", at, "--target=4", home=tmp_path, code=program_of("0.6.0")) as old:
         assert old.wait(timeout=PATIENCE_S) == 0
     assert pending(at) == list(STEPS[4:])
     assert "The history of all tenants is deleted." in run("migrate", "down", at).stderr

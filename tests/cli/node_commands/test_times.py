@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from ringward.model.periods import parse_relationship
-from tests.support.releases import PREVIOUS_RELEASE, program_of
+from tests.support.releases import program_of
 
 ANN, BOB, EVE = (f"document:1#owner@user:{name}" for name in ("ann", "bob", "eve"))
 START, END = "2098-01-01T00:00:00Z", "2099-01-01T00:00:00Z"
@@ -79,7 +79,7 @@ def test_compare_sees_times_and_the_previous_release_rejects_the_export(ringward
     ringward("compare", str(path))
     ringward("data", "write", ANN)
     assert f"missing {ROWS[0]}" in ringward("compare", str(path), code=1).stdout
-    program = program_of(PREVIOUS_RELEASE)
+    program = program_of("0.1.0-2")
     words = ("import", str(path), "--address", address, "--tenant", "restored")
     refused = subprocess.run(
         [sys.executable, "-c", program, *words], capture_output=True, text=True, check=False, cwd=tmp_path

@@ -13,7 +13,7 @@ from ringward.node_access.data_text import DataPattern, parse_item
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.cluster_load import SCHEMA, client_of
 from tests.support.fleet import ClusterNode, fleet_of
-from tests.support.releases import PREVIOUS_RELEASE, program_of
+from tests.support.releases import program_of
 
 PAGES = """
 entity shelf { relation reader @user }
@@ -28,7 +28,7 @@ async def clients(databases, tmp_path):
     database = databases.new()
     uri = f"--database-uri={databases.server.uri(database)}"
     nodes = [ClusterNode(name, tmp_path, uri) for name in "ab"]
-    nodes.append(ClusterNode("o", tmp_path, uri, program=program_of(PREVIOUS_RELEASE)))
+    nodes.append(ClusterNode("o", tmp_path, uri, program=program_of("0.1.0-2")))
     with fleet_of(nodes) as fleet:
         await fleet.begins_anew("abo")
         async with AsyncExitStack() as stack:

@@ -9,7 +9,7 @@ from tests.integration.cluster.monitoring import WITH_SHORT_MEMORY
 from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.programs import FORKED
-from tests.support.releases import RELEASE_0_6, program_of
+from tests.support.releases import program_of
 
 pytestmark = pytest.mark.extended
 
@@ -59,7 +59,7 @@ async def test_the_last_node_can_drain_its_only_peer(tmp_path, database):
 async def test_a_drain_fails_if_a_member_cannot_be_told(tmp_path, database):
     async with deployed(tmp_path, database, ring="ab", spare="c", program=IMPATIENT) as site:
         await site.list_in_dns("abc")
-        await site.start("c", program_of(RELEASE_0_6))
+        await site.start("c", program_of("0.6.0"))
         await site.ring_is_whole()
         await site.kill("b")
         await site.finds("node_unreachable", "failing", on="a")

@@ -15,16 +15,7 @@ from tests.support.client import context
 from tests.support.cluster_load import BALANCED, SCHEMA, client_of, load_on
 from tests.support.fleet import ClusterNode, Fleet, addresses, fleet_of
 from tests.support.postgres import Databases
-from tests.support.releases import (
-    LAST_RELEASE,
-    PREVIOUS_RELEASE,
-    RELEASE_0_2,
-    RELEASE_0_4,
-    RELEASE_0_5,
-    RELEASE_0_6,
-    RELEASE_0_7,
-    program_of,
-)
+from tests.support.releases import program_of, since
 
 USERS = [f"user:m{number}" for number in range(60)]  # enough for each node to own some
 PAGES = "// é }\r\nentity page { relation viewer @user /* { */ relation editor @user; action view = (%s) }"
@@ -35,7 +26,7 @@ async def mixed(databases: Databases, tmp_path: Path) -> AsyncIterator[Fleet]:
     """Nodes a and b are current, o and p are old; a and o are running."""
     database = databases.new()
     uri = f"--database-uri={databases.server.uri(database)}"
-    old = program_of(PREVIOUS_RELEASE)
+    old = program_of("0.1.0-2")
     nodes = [ClusterNode(name, tmp_path, uri) for name in "ab"]
     nodes += [ClusterNode(name, tmp_path, uri, program=old) for name in "op"]
     with fleet_of(nodes) as fleet:
@@ -126,11 +117,7 @@ async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(
-    "release",
-    [LAST_RELEASE, RELEASE_0_2, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, RELEASE_0_7],
-    ids=lambda commit: commit[:7],
-)
+@since("0.1.0-3")
 async def test_a_rolling_upgrade_fails_no_call(databases: Databases, tmp_path: Path, release: str) -> None:
     database = databases.new()
     options = (f"--database-uri={databases.server.uri(database)}", "--server-drain-delay=2s")

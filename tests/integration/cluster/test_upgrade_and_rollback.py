@@ -1,6 +1,6 @@
 """Three nodes go from a release to the current code and back, one at a time and under load, and lose nothing.
 
-The steps are those of docs/reference/upgrades.md. In between, the read lease is turned on and off.
+The steps are those of docs/reference/upgrades.md. The read lease is on wherever the releases allow it.
 """
 
 import asyncio
@@ -23,13 +23,14 @@ from tests.support.eventually import eventually, wait_until
 from tests.support.fleet import ClusterNode, addresses, fleet_of
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import RINGWARD, started
-from tests.support.releases import RELEASE_0_5, RELEASE_0_6, program_of
+from tests.support.releases import program_of, since, source_of
 
 BEFORE = "opq"
 UPGRADED = "abc"
 ROLLED_BACK = "xyz"
 CALLERS = ("first", "second", "third")  # each has one writer and three askers
 LEASE = "200ms"  # long enough for nodes on a busy machine to renew it in time
+WITHOUT_LEASE = ("0.5.0", "0.6.0")
 LARGE_IMPORT = 10_000  # enough rows for the import to group them, and to write its batches side by side
 
 
@@ -82,6 +83,13 @@ class Rollout:
         await eventually(all_use_it)
         await load.goes_on(*CALLERS, more=200)
 
+    async def try_lease_beside_old_node(self, name, load):
+        if self._release in WITHOUT_LEASE:
+            _, refusal = await self.run(name, "lease", "set", LEASE, exit_code=2)
+            assert "0.6.0 or earlier" in refusal
+        else:
+            await self.turn_lease_on(name, load)
+
     async def import_rows(self, name, rows):
         """Return the import's standard error, which has the command that undoes it."""
         (self._home / "rows.txt").write_text("\n".join(rows))
@@ -131,7 +139,7 @@ def changes_of(load):
 
 
 @asynccontextmanager
-async def watching(target, since):
+async def watching(target, beginning):
     """Yield the changes of each row as Watch sends them. If its node stops, the watch resumes on another."""
     changes = defaultdict(str)
 
@@ -151,7 +159,7 @@ async def watching(target, since):
         watch = channel.unary_stream(
             "/base.v1.Watch/Watch", pb.WatchRequest.SerializeToString, pb.WatchResponse.FromString
         )
-        follower = group.create_task(follow(watch, since))
+        follower = group.create_task(follow(watch, beginning))
         yield changes
         follower.cancel()
 
@@ -175,9 +183,10 @@ async def ensure_stored(rollout, expected):
         assert sorted(stored.split()) == sorted(row for row, signs in expected.items() if signs.endswith("+"))
 
 
-@pytest.mark.extended  # starts nine nodes
-@pytest.mark.parametrize(("release", "migration"), [(RELEASE_0_5, 8), (RELEASE_0_6, 9)], ids=["0.5.0", "0.6.0"])
-async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_path, release, migration):
+@pytest.mark.slow
+@since("0.5.0")
+async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_path, release):
+    migration = len(list(source_of(release).glob("storage/postgres/migrations/versions/[0-9]*.py")))
     database = f"upgrade_from_{migration}"
     databases.server.execute(f"CREATE DATABASE {database}")  # those of new() have all migrations already
     uri = databases.server.uri(database)
@@ -212,8 +221,7 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
                 await rollout.expect("+", old_rows)
                 await rollout.import_rows("a", viewers("large", LARGE_IMPORT))
                 await rollout.replace("p", "b", load)
-                _, refusal = await rollout.run("a", "lease", "set", LEASE, exit_code=2)
-                assert "0.6.0 or earlier" in refusal
+                await rollout.try_lease_beside_old_node("a", load)
                 await rollout.replace("q", "c", load)
 
                 await rollout.turn_lease_on("a", load)
@@ -222,8 +230,9 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
                 await rollout.undo("c", re.search(r"undo --request-id (\S+)", hint)[1])
                 await rollout.expect("-", wrong_rows)
 
-                # Going back needs no migration, but the database refuses the old nodes' writes under a lease.
-                await rollout.run("b", "lease", "set", "0")
+                # Going back needs no migration, but the database refuses writes of nodes that don't know the lease.
+                if release in WITHOUT_LEASE:
+                    await rollout.run("b", "lease", "set", "0")
                 for leaving, joining in zip(UPGRADED, ROLLED_BACK, strict=True):
                     await rollout.replace(leaving, joining, load)
                 await rollout.import_rows("x", wrong_rows[:100])

@@ -24,7 +24,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.pipeline import Pipeline, write
 from tests.support.postgres import migrate
 from tests.support.programs import started
-from tests.support.releases import RELEASE_0_5, RELEASE_0_6, node_running, program_of
+from tests.support.releases import node_running, program_of
 from tests.support.store_examples import head_of, tuples, tuples_at
 from tests.support.writes import write_to
 
@@ -287,7 +287,7 @@ async def test_a_truncated_temporary_grant_does_not_return_while_another_is_due(
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("release", "change"),
-    [(RELEASE_0_5, TRUNCATE), (RELEASE_0_6, f"{AS_REPLICA}; {DELETE}; {RESET}")],
+    [("0.5.0", TRUNCATE), ("0.6.0", f"{AS_REPLICA}; {DELETE}; {RESET}")],
     ids=["0.5.0", "0.6.0"],
 )
 async def test_an_earlier_node_notices_a_reset_once_the_database_is_migrated(server, tmp_path, release, change):
@@ -309,7 +309,7 @@ async def test_an_earlier_node_notices_a_reset_once_the_database_is_migrated(ser
 @pytest.mark.parametrize("is_upgraded_again", [False, True])
 async def test_the_reset_works_after_0_6_has_redone_its_last_migration(site, tmp_path, is_upgraded_again):
     for way in ("down", "up"):
-        with started("migrate", way, f"--database-uri={site.uri}", home=tmp_path, code=program_of(RELEASE_0_6)) as old:
+        with started("migrate", way, f"--database-uri={site.uri}", home=tmp_path, code=program_of("0.6.0")) as old:
             assert "0009_truncation.py" in old.communicate(timeout=PATIENCE_S)[0]
     if is_upgraded_again:
         await asyncio.to_thread(migrate, site.uri)

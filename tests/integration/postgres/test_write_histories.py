@@ -22,7 +22,7 @@ from tests.support.eventually import eventually, wait_until
 from tests.support.extended import if_extended
 from tests.support.postgres import postgres_server
 from tests.support.programs import RINGWARD, read_until, started
-from tests.support.releases import RELEASE_0_3, program_of
+from tests.support.releases import program_of
 from tests.support.seeds import seeded
 from tests.support.store_examples import head_of
 from tests.support.store_model import State
@@ -47,7 +47,7 @@ class Race:
     async def start(self, name):
         options = ("--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1", "--log-level=error")
         database = ("--database-engine=postgres", f"--database-uri={self._uri}")
-        code = program_of(RELEASE_0_3) if name == "old" else RINGWARD
+        code = program_of("0.3.0") if name == "old" else RINGWARD
         process = self._stack.enter_context(started("serve", *options, *database, home=self._home, code=code))
         address = (await asyncio.to_thread(read_until, process, "gRPC")).split()[1]
         self.nodes[name] = process, await self._stack.enter_async_context(grpc.aio.insecure_channel(address))

@@ -19,7 +19,7 @@ from tests.integration.timed.grants import ANN, BAN, BEN, SCHEMA, apply, grant, 
 from tests.support.patience import PATIENCE_S
 from tests.support.pipeline import Pipeline
 from tests.support.programs import RINGWARD, started
-from tests.support.releases import FIRST_RELEASE, LAST_RELEASE, PREVIOUS_RELEASE, node_running, program_of
+from tests.support.releases import node_running, program_of
 from tests.support.writes import delete_from
 
 VIEW = "doc:1#view@user:ann"
@@ -27,7 +27,7 @@ VIEW = "doc:1#view@user:ann"
 
 @pytest.fixture(scope="module")
 def previous():
-    return program_of(PREVIOUS_RELEASE)
+    return program_of("0.1.0-2")
 
 
 def refusal(release, home, engine, uri):
@@ -82,7 +82,7 @@ async def test_postgres_shuts_out_a_running_node_of_the_first_release(tmp_path, 
     name = databases.new()
     databases.server.execute("DROP SCHEMA ringward CASCADE", name)
     settings = PostgresSettings(databases.server.uri(name))
-    async with node_running(program_of(FIRST_RELEASE), tmp_path, "postgres", settings.writer_uri) as old:
+    async with node_running(program_of("0.1.0-1"), tmp_path, "postgres", settings.writer_uri) as old:
         await Migrations(partial(open_connection, settings)).up()
         store = await PostgresStorage.open(settings)
         await ensure_shut_out(old, store)
@@ -102,7 +102,7 @@ async def contents(node, token=""):
 async def test_times_and_history_survive_an_upgrade_and_a_rollback(engine, tmp_path, databases, database):
     databases.server.execute("DROP SCHEMA ringward CASCADE", database.rpartition("/")[2])
     place = (tmp_path, engine, database if engine == "postgres" else tmp_path / "store.db")
-    async with node_running(program_of(LAST_RELEASE), *place) as old:
+    async with node_running(program_of("0.1.0-3"), *place) as old:
         await old.write_schema(SCHEMA)
         token = await apply(old, timed(ANN, end=10), timed(BAN, start=5))
         rows, history = await contents(old)
@@ -115,21 +115,21 @@ async def test_times_and_history_survive_an_upgrade_and_a_rollback(engine, tmp_p
         token = await apply(new, timed(BAN, end=5), timed(BEN, end=10))
         upgraded = await contents(new)
 
-    async with node_running(program_of(LAST_RELEASE), *place) as old:
+    async with node_running(program_of("0.1.0-3"), *place) as old:
         assert await contents(old, token) == upgraded
         assert not await old.can(VIEW)
 
 
 @pytest.mark.slow
 async def test_the_release_that_knows_times_runs_on_the_newer_tables(tmp_path, database):
-    async with node_running(program_of(LAST_RELEASE), tmp_path, "postgres", database) as old:
+    async with node_running(program_of("0.1.0-3"), tmp_path, "postgres", database) as old:
         await old.write_schema(SCHEMA)
         await apply(old, timed(ANN, end=10))
     store = await PostgresStorage.open(PostgresSettings(database))
     assert await Pipeline(store).can("ann") == [True]
     await grant(store, BAN, end=10)
     await store.close()
-    async with node_running(program_of(LAST_RELEASE), tmp_path, "postgres", database) as old:
+    async with node_running(program_of("0.1.0-3"), tmp_path, "postgres", database) as old:
         assert not await old.can(VIEW)
 
 

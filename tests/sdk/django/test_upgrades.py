@@ -7,7 +7,7 @@ from tests.sdk.drive import stored
 from tests.sdk.project import Project
 from tests.support.extended import if_extended
 from tests.support.programs import ROOT
-from tests.support.releases import RELEASE_0_2, RELEASE_0_3, source_of
+from tests.support.releases import source_of
 
 pytestmark = [
     pytest.mark.slow,
@@ -53,7 +53,7 @@ SAFE = {*SHOWN, "ban@user:hidden"}
 ALL = {*SAFE, "guest@user:hidden"}
 
 each_release = pytest.mark.parametrize(
-    ("release", "kept"), [(RELEASE_0_2, ALL), (RELEASE_0_3, SHOWN), (None, SAFE)], ids=["0.2", "0.3", "new"]
+    ("release", "kept"), [("0.2.0", ALL), ("0.3.0", SHOWN), (None, SAFE)], ids=["0.2", "0.3", "new"]
 )
 
 
@@ -120,14 +120,14 @@ def test_list_filters_follow_the_meaning(project, release, kept):
 
 
 def test_0_3_without_triggers_is_not_taken_for_0_2(project, ringward_client):
-    steps(project, "migrate", "add(1)", "ringward uninstall", release=RELEASE_0_3)
+    steps(project, "migrate", "add(1)", "ringward uninstall", release="0.3.0")
     steps(project, "Role.objects.update(hidden=True)")
     assert stored(ringward_client) == notes({"ban@user:shown", "ban@user:hidden"}, 1)
 
 
 @pytest.mark.parametrize("before", ["check", "migrate"])
 def test_a_new_declaration_inherits_no_meaning(project, ringward_client, before):
-    steps(project, "migrate", "add(1)", release=RELEASE_0_2)
+    steps(project, "migrate", "add(1)", release="0.2.0")
     steps(project, before)
     edit(project, *LATE)
     steps(project, "migrate", "ringward reconcile --repair")
@@ -135,7 +135,7 @@ def test_a_new_declaration_inherits_no_meaning(project, ringward_client, before)
 
 
 def test_the_option_overrides_the_stored_meaning(project, ringward_client):
-    steps(project, "migrate", "add(1)", release=RELEASE_0_2)
+    steps(project, "migrate", "add(1)", release="0.2.0")
     steps(project, "migrate", "ringward deliver --once")
     edit(project, "where=", "all_rows=each == 'ban', where=")
     assert "all_rows" not in steps(project, "migrate", "ringward reconcile --repair --allow-mass-deletion")
@@ -147,7 +147,7 @@ def test_the_option_overrides_the_stored_meaning(project, ringward_client):
 def test_a_manager_that_shows_nothing_outside_of_requests_is_still_ignored(project, ringward_client):
     edit(project, *NONE)
     assert "all_rows=True" in project.manage("migrate", code=1)  # a new installation
-    steps(project, "migrate", "add(1)", release=RELEASE_0_2)
+    steps(project, "migrate", "add(1)", release="0.2.0")
     steps(project, "check", "add(2)", "migrate", "ringward deliver --once", "ringward reconcile")
     assert stored(ringward_client) == notes(ALL, 1, 2)
     edit(project, *LATE)
@@ -156,30 +156,30 @@ def test_a_manager_that_shows_nothing_outside_of_requests_is_still_ignored(proje
 
 def test_an_outbox_that_delivered_nothing_has_no_meaning(project):
     edit(project, *NONE)
-    steps(project, "migrate", release=RELEASE_0_2)
+    steps(project, "migrate", release="0.2.0")
     assert "E002" in project.manage("check", code=1)
 
 
 def test_each_database_has_its_own_meaning(project, ringward_client):
     project.databases["old"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": "old.db"}
-    steps(project, "migrate --database=old", "add(1, 'old')", release=RELEASE_0_2)
+    steps(project, "migrate --database=old", "add(1, 'old')", release="0.2.0")
     steps(project, "migrate", "migrate --database=old", "add(2)", "add(3, 'old')")
     assert stored(ringward_client) == notes(ALL, 1, 3) | notes(SAFE, 2)
 
 
 def test_a_row_that_0_2_missed_does_not_stop_the_application(project, ringward_client):
     edit(project, *NONE)
-    steps(project, "migrate", "add(1)", release=RELEASE_0_2)
+    steps(project, "migrate", "add(1)", release="0.2.0")
     ringward_client.delete("note:1#guest@user:shown")
     steps(project, "check", "migrate", "ringward reconcile --repair")
     assert stored(ringward_client) == notes(ALL, 1)
 
 
 def test_a_revocation_that_waits_in_the_outbox_is_no_sign_of_0_2(project, ringward_client):
-    steps(project, "migrate", "add(1)", "Role._base_manager.filter(hidden=True).delete()", release=RELEASE_0_3)
+    steps(project, "migrate", "add(1)", "Role._base_manager.filter(hidden=True).delete()", release="0.3.0")
     access = project.settings["RINGWARD"]
     project.settings["RINGWARD"] = {"address": f"127.0.0.1:{free_port()}", "timeout": 0.2}
-    steps(project, "Role.objects.update(hidden=True)", "ringward uninstall", release=RELEASE_0_3)
+    steps(project, "Role.objects.update(hidden=True)", "ringward uninstall", release="0.3.0")
     project.settings["RINGWARD"] = access
     steps(project, "migrate", "ringward reconcile --repair")
     assert stored(ringward_client) == notes({"ban@user:shown"}, 1)

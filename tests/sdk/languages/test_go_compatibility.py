@@ -8,7 +8,7 @@ import yaml
 
 from tests.sdk.languages.player import Player
 from tests.sdk.languages.proxies import Faults, grpc_proxy
-from tests.support.releases import RELEASE_0_4, source_of
+from tests.support.releases import source_of
 from tests.support.toolchains import GO, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -34,7 +34,7 @@ var _ = []any{map[rw.Match]rw.Result{{}: {"", 0}}, map[rw.Result]bool{}, map[rw.
 @pytest.fixture(scope="module")
 def old_driver(tmp_path_factory):
     folder = tmp_path_factory.mktemp("go") / "integration"
-    shutil.copytree(source_of(RELEASE_0_4) / "sdk" / "go" / "integration", folder)
+    shutil.copytree(source_of("0.4.0") / "sdk" / "go" / "integration", folder)
     (folder / "driver" / "strict.go").write_text(STRICT_USES)
     run("go", "mod", "edit", f"-replace=ringward={GO}", cwd=folder)
     run("go", "build", "./schema", cwd=folder)
@@ -50,7 +50,7 @@ def old_driver(tmp_path_factory):
     ],
 )
 def test_the_driver_of_0_4_0_passes_its_scenarios(old_driver, secured_node, names):
-    file = source_of(RELEASE_0_4) / "tests" / "sdk" / "languages" / "scenarios.yaml"
+    file = source_of("0.4.0") / "tests" / "sdk" / "languages" / "scenarios.yaml"
     scenarios = yaml.safe_load(file.read_text("utf-8"))["scenarios"]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with (

@@ -16,7 +16,7 @@ from tests.support.eventually import wait_until
 from tests.support.extended import if_extended
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import RINGWARD, read_until
-from tests.support.releases import RELEASE_0_5, program_of
+from tests.support.releases import program_of
 from tests.support.toolchains import GO, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -198,7 +198,7 @@ def test_a_missing_program_is_reported(machine, tests, variables):
 
 
 def test_an_old_node_is_reported(machine, tests):
-    machine.install(program_of(RELEASE_0_5))
+    machine.install(program_of("0.5.0"))
     assert "ringward is too old: install Ringward 0.6.0" in machine.run(tests, "-test.run=TestStart", check=False)
 
 

@@ -18,7 +18,7 @@ from tests.sdk.languages.proxies import Faults, rest_proxy
 from tests.support.certificates import Files, issue
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until
-from tests.support.releases import RELEASE_0_4, source_of
+from tests.support.releases import source_of
 from tests.support.running_node import running_node
 from tests.support.toolchains import TYPESCRIPT, TYPESCRIPT_DRIVER, built, run
 from tests.support.typescript_projects import TOOLS, TSC, application, copy_of_the_package, pack
@@ -145,7 +145,7 @@ def test_private_ca_and_client_certificate(project):
 
 @pytest.mark.extended
 def test_the_programs_of_0_4_compile_and_pass(packed, node, secured_node, database, tmp_path):
-    released = source_of(RELEASE_0_4) / "sdk" / "typescript"
+    released = source_of("0.4.0") / "sdk" / "typescript"
     project = application(tmp_path, packed=packed, tests=released / "test")
     generate_prisma(project, "postgresql")
     generate_prisma(project, "sqlite")
@@ -158,7 +158,7 @@ def test_the_programs_of_0_4_compile_and_pass(packed, node, secured_node, databa
     run(*TSC, "--exactOptionalPropertyTypes", "--noUncheckedIndexedAccess", *project.glob("test/*.ts"), cwd=project)
     for name in "arguments", "transport":
         assert_file_passes(project / "test" / f"{name}.test.js")
-    file = yaml.safe_load((source_of(RELEASE_0_4) / "tests/sdk/languages/scenarios.yaml").read_text("utf-8"))
+    file = yaml.safe_load((source_of("0.4.0") / "tests/sdk/languages/scenarios.yaml").read_text("utf-8"))
     for steps in file["scenarios"].values():
         play(steps, driver=project / "test" / "driver.js", node=secured_node)
 

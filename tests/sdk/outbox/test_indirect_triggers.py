@@ -14,7 +14,7 @@ from tests.sdk.drive.tables import engine_for
 from tests.sdk.outboxes import ANN, BEN, TWO_FOLDERS, engine, folders, on_postgres, on_sqlite, run, stack, start
 from tests.support.postgres import postgres_version
 from tests.support.programs import ROOT
-from tests.support.releases import RELEASE_0_3, source_of
+from tests.support.releases import source_of
 
 __all__ = ("engine", "stack", "start")
 
@@ -204,7 +204,7 @@ def install_0_3(ringward_address, ringward_tenant):
     def install(engine, columns="owner"):
         command = [sys.executable, "-c", OLD_APPLICATION, str(engine.url), ringward_address, ringward_tenant, columns]
         command.append(ROOT / "tests/sdk/outboxes.py")
-        subprocess.run(command, cwd=source_of(RELEASE_0_3), env={"PYTHONPATH": "sdk/python"}, check=True)
+        subprocess.run(command, cwd=source_of("0.3.0"), env={"PYTHONPATH": "sdk/python"}, check=True)
 
     return install
 

@@ -38,7 +38,7 @@ from tests.sdk.outboxes import (
     start,
 )
 from tests.support.programs import ROOT
-from tests.support.releases import since_0_2, source_of
+from tests.support.releases import since, source_of
 
 __all__ = ("engine", "restricted", "ringward_schema", "stack", "start")
 
@@ -409,7 +409,7 @@ with engine.begin() as connection:
 
 
 @pytest.mark.slow
-@since_0_2
+@since("0.2.0")
 def test_an_earlier_release_and_this_one_deliver_the_marks_of_each_other(
     release, engine, start, ringward_client, ringward_address, ringward_tenant
 ):

@@ -29,7 +29,7 @@ from ringward.transfer.writing import BatchWriter
 from tests.support.commands import Run
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import started
-from tests.support.releases import PREVIOUS_RELEASE, program_of
+from tests.support.releases import program_of
 from tests.transfer.nodes import NEW, OLD, ROWS, command, create, delete, fill, rows_of, serving, write_bundle
 
 TIME = datetime(2020, 1, 1, tzinfo=UTC)
@@ -212,7 +212,7 @@ def test_compare_checks_order_time_and_text_of_versions(source: NodeClient, targ
 
 @pytest.mark.slow
 def test_the_previous_release_is_a_source_and_a_target(source: NodeClient, target: NodeClient, tmp_path: Path) -> None:
-    release = program_of(PREVIOUS_RELEASE)
+    release = program_of("0.1.0-2")
     file, folder = tmp_path / "old.jsonl", tmp_path / "all"
     with serving(tmp_path, code=release) as old:
         pinned = fill(old)

@@ -23,7 +23,7 @@ from tests.support.extended import if_extended
 from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify
 from tests.support.programs import read_until, started
-from tests.support.releases import RELEASE_0_5, program_of
+from tests.support.releases import program_of
 from tests.transfer.nodes import NEW, OLD, command, create, delete, fill, rows_of, serving, write_bundle
 
 pytestmark = pytest.mark.slow
@@ -96,7 +96,7 @@ def _other_side(case, postgres, home):
     if case.endswith("PostgreSQL"):
         yield postgres
         return
-    with serving(home, *WATCHED, code=program_of(RELEASE_0_5)) as node:
+    with serving(home, *WATCHED, code=program_of("0.5.0")) as node:
         yield node
 
 
