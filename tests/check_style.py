@@ -79,3 +79,13 @@ def test_only_a_swap_assigns_several_values_at_once(modules):
                     if sorted(map(ast.unparse, targets)) != sorted(map(ast.unparse, values)):
                         packed.append(f"{path}:{node.lineno}")
     assert packed == []
+
+
+def test_a_group_with_a_possessive_quantifier_is_atomic(modules):
+    """Write ``(?>a|b)*+``. In Python 3.11.2, ``(?:a|b)*+`` can keep what a failed repetition has matched."""
+    wrong = []
+    for path in modules:
+        for line in path.read_text("utf-8").splitlines():
+            if len(re.findall(r"(?<!\()\)[*+?]\+", line)) > line.count("(?>"):
+                wrong.append(f"{path}: {line}")
+    assert wrong == []

@@ -22,7 +22,7 @@ Code that walks them may use two of Python's 1000 frames for each level.
 TOO_DEEP = f"nested deeper than {MAX_DEPTH} levels"
 
 _MAX_BRACKETS = 8_000_000  # each list or object takes about 80 bytes, even an empty one
-_STRING_OR_BRACKET = re.compile(r'"(?:[^"\\]++|\\.)*+"?|([\[{])|([\]}])')
+_STRING_OR_BRACKET = re.compile(r'"(?>[^"\\]++|\\.)*+"?|([\[{])|([\]}])')
 
 
 def read_limited(path: Path) -> bytes:

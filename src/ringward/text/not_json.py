@@ -8,7 +8,7 @@ _FENCES = ("```", "~~~")
 _COMMENTS = ("//", "/*", "#", "--", "<!--")
 # Comments, fences and blanks, followed by the start of a JSON object, or of a list of objects or strings.
 _WRAPPED_JSON = re.compile(
-    r"""(?:\s|(?://|\#|--|```|~~~)[^\r\n]*|/\*.*?\*/|<!--.*?-->)++(?:\{\s*"|\[\s*[{"])""", re.DOTALL
+    r"""(?>\s|(?://|\#|--|```|~~~)[^\r\n]*|/\*.*?\*/|<!--.*?-->)++(?:\{\s*"|\[\s*[{"])""", re.DOTALL
 )
 
 

@@ -34,13 +34,13 @@ _YAML = re.compile(
 )
 _JSON = re.compile(r'\s*(\{|\[\s*($|[\[\]{"])|"[^"]*[#$][^"]*"\s*$)', re.MULTILINE)
 _SCHEMA_KEYS = {".fga": "model", ".openfga": "model", ".mod": "model_file", ".zed": "schemaFile"}
-_COMMENTS = r"(?:\s|#[^\n]*|//[^\n]*|/\*.*?\*/)*+"
+_COMMENTS = r"(?>\s|#[^\n]*|//[^\n]*|/\*.*?\*/)*+"
 _ONLY_COMMENTS = re.compile(_COMMENTS, re.DOTALL).fullmatch
 _DEFINITION = r"(?:extend\s+)?entity[ \t]+\w+\s*\{|rule[ \t]+\w+\s*\([^()]*\)\s*\{"
 _OWN_SCHEMA_START = re.compile(rf"{_COMMENTS}(?:{_DEFINITION})", re.DOTALL)
 _SCHEMA_START = re.compile(
     rf"{_COMMENTS}"
-    r"(?:(?P<model>model(?:\s|#[^\n]*)++schema\s|module[ \t]+[\w-]+\s+(?:type|extend|condition|#)"
+    r"(?:(?P<model>model(?>\s|#[^\n]*)++schema\s|module[ \t]+[\w-]+\s+(?:type|extend|condition|#)"
     r'|\{.*?"type_?[dD]efinitions"\s*:\s*\[)'
     rf"|(?P<schema>{SPICEDB_START}))",
     re.DOTALL,

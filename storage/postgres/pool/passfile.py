@@ -14,7 +14,7 @@ from ringward.text.encoding import LINE_BREAK
 
 # libpq calls a socket "localhost" if it is in the folder that was chosen when libpq was built: one of these.
 _USUAL_SOCKET_FOLDERS = ("/var/run/postgresql", "/run/postgresql", "/tmp")  # noqa: S108 - only compared
-_PASSWORD = r"((?:[^:\\]|\\.?)*+)"  # noqa: S105 - a pattern
+_PASSWORD = r"((?>[^:\\]|\\.?)*+)"  # noqa: S105 - a pattern
 
 
 class PassfileKey(NamedTuple):

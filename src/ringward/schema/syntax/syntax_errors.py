@@ -40,7 +40,7 @@ _LIKELY_MISTAKES = {
     "STRING": "strings may stand only inside rule bodies",
     "NEWLINE": "a line may be broken only once, directly after '=', '(', 'and', 'or' or 'not'",
 }
-_OPERATOR_AFTER_BREAK = re.compile(r"(?:\s|//.*+)++(and|or|not)\b")
+_OPERATOR_AFTER_BREAK = re.compile(r"(?>\s|//.*+)++(and|or|not)\b")
 _MAX_QUOTE_LENGTH = 40
 
 

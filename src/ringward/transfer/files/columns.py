@@ -36,7 +36,7 @@ _SUBJECTS = ("subject", "user")
 _WHOLE = ("relationship", "tuple")
 
 _DECIMAL_COMMA = re.compile(r"[+-]?(?![1-9]\d{0,2},\d{3}$)\d+,\d+")  # not 1,234, which may be a thousand
-_ARRAY_ITEM = re.compile(r'\s*+(?:"((?:[^"\\]|\\.)*+)"\s*|([^",{}]++)),', re.DOTALL)
+_ARRAY_ITEM = re.compile(r'\s*+(?:"((?>[^"\\]|\\.)*+)"\s*|([^",{}]++)),', re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)

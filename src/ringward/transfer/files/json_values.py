@@ -22,7 +22,7 @@ _LINE_BREAK = re.compile(r"[\r\n]\s*")
 _SPANS_LINES = re.compile(r"\s*(\[|[^\n]*[{\[][ \t\r]*\n|[^\n]*[^}\s],\r?\n[ \t]+\")")
 _TRAILING_COMMA = re.compile(r",\s*([}\]])")
 _WRITE_CALL = re.compile(r'"(writes|deletes)"\s*:\s*[{\[]')
-_BROKEN_SCHEMA = re.compile(r'\s*\{\s*"schema"\s*:\s*"(?:[^"\\\n]|\\.)*+\n')
+_BROKEN_SCHEMA = re.compile(r'\s*\{\s*"schema"\s*:\s*"(?>[^"\\\n]|\\.)*+\n')
 _DELETION = re.compile(
     r'"(deletes|(?:tuple|attribute)(?:_f|F)ilter|(?:relationships|attributes)_delete)"|^\{?\s*"(filter)"\s*:'
 )

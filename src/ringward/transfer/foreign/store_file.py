@@ -30,7 +30,7 @@ _Expiring = Mapping[tuple[str, str], Set[ForeignTarget]]
 
 _SPICEDB_SCHEMA = re.compile(
     r"^\s*(/\*.*\*/\s*)?(definition|caveat|use)\s+[\w/]+"
-    rf"|\A(?s:\s|//[^\n]*|/\*.*?\*/)*+(?:{SPICEDB_START})",
+    rf"|\A(?>\s|//[^\n]*|/\*(?s:.*?)\*/)*+(?:{SPICEDB_START})",
     re.MULTILINE,
 )
 _SPICEDB_KEYS = ("schema", "schemaFile", "relationships", "attributes")

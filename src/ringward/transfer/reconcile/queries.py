@@ -15,8 +15,8 @@ _SWITCHES = ("skip_unmatched", "allow_empty")
 _YAML_LINE_BREAK = re.compile("\r\n|[\r\n\x85\u2028\u2029]")
 
 # Each pattern matches a line comment or, as its first group, quoted text or a block comment, in which -- is no comment.
-_QUOTED = r"""\b[eE]'(?:[^'\\]|\\.|'')*+'|'[^']*'|"[^"]*"|`[^`]*`|(?<![\w$])(?P<tag>\$\w*\$).*?(?P=tag)"""
-_POSTGRES_COMMENT = re.compile(rf"({_QUOTED}|/\*(?:/\*.*?\*/|(?!\*/).)*+\*/)|--[^\r\n]*", re.DOTALL)
+_QUOTED = r"""\b[eE]'(?>[^'\\]|\\.|'')*+'|'[^']*'|"[^"]*"|`[^`]*`|(?<![\w$])(?P<tag>\$\w*\$).*?(?P=tag)"""
+_POSTGRES_COMMENT = re.compile(rf"({_QUOTED}|/\*(?>/\*.*?\*/|(?!\*/).)*+\*/)|--[^\r\n]*", re.DOTALL)
 _SQLITE_COMMENT = re.compile(rf"({_QUOTED}|/\*.*?\*/|\[[^\]]*\])|--[^\n]*", re.DOTALL)
 
 
