@@ -118,6 +118,9 @@ bench: setup ## measure how fast it is, in about 40 minutes; ARGS="--openfga PAT
 	@$(FETCH) postgresql
 	@$(BIN)/ringward bench --output build/bench $(ARGS)
 
+# With the profile and the Python of the build, clippy reuses the macros and build scripts that were compiled for it.
+CLIPPY = PYO3_PYTHON="$(CURDIR)/$(BIN)/python" cargo clippy --quiet --locked --release --features extension-module --all-targets -- -D warnings
+
 check: setup ## format, lint, style, types, layers, generated code: all without changing anything
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
@@ -130,10 +133,10 @@ check: setup ## format, lint, style, types, layers, generated code: all without 
 	$(BIN)/python -m ringward.cli.api_page --check
 	$(BIN)/python -m helm.dashboards.generate --check
 	$(BIN)/python -m helm.generate --check
-	@if command -v cargo >/dev/null; then cd native && cargo fmt --check && cargo clippy --quiet --locked --all-targets -- -D warnings; \
+	@if command -v cargo >/dev/null; then cd native && cargo fmt --check && $(CLIPPY); \
 		else echo "native/ is not checked: there is no Rust here." >&2; fi
 
-check-clients: setup clients ## format, lint and types of the clients in TypeScript and Go; needs Node.js and Go
+check-clients: $(LIBRARIES) clients ## format, lint and types of the clients in TypeScript and Go; needs Node.js and Go
 	cd sdk/typescript && npm run --silent check
 	! gofmt -l sdk/go | grep .
 	go vet -C sdk/go ./...
@@ -151,7 +154,7 @@ docs: .venv/docs/.installed ## build the manual as a site with search, in build/
 	@.venv/docs/bin/sphinx-build --quiet --fail-on-warning --conf-dir docs/site --doctree-dir build/site-cache . build/site
 	@echo "Open build/site/index.html"
 
-check-docs: setup docs ## build the site, and check the types of its configuration
+check-docs: $(LIBRARIES) docs ## build the site, and check the types of its configuration
 	$(BIN)/mypy --python-executable .venv/docs/bin/python --cache-dir .mypy_cache/docs docs/site/conf.py
 
 fmt: setup ## format the code and mend what ruff can mend

@@ -13,7 +13,7 @@ permissions:
 jobs:
   test-all:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 240 # the nightly run has more examples than `make test-all`, and may begin with empty caches
     strategy:
       fail-fast: false
       matrix:

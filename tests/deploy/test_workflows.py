@@ -72,7 +72,7 @@ def test_workflows_are_read_only_and_publishing_jobs_declare_permissions(file: P
     assert yaml.safe_load(file.read_text(encoding="utf-8"))["permissions"] == {"contents": "read"}
     for name, job in jobs_of(file).items():
         assert ("permissions" in job) is (file.stem in {"docs", "release"} and name.startswith("publish-"))
-        assert "uses" in job or job["timeout-minutes"] <= 120
+        assert "uses" in job or job["timeout-minutes"] <= 240
 
 
 def test_only_a_tag_publishes_and_only_after_all_tests_and_builds() -> None:
