@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.patience import PATIENCE_S
-from tests.support.programs import RINGWARD, node, started
+from tests.support.programs import FORKED, RINGWARD, node, started
 
 pytestmark = pytest.mark.extended
 
@@ -19,6 +19,7 @@ LIMITED = (
     "from resource import *; setrlimit(RLIMIT_AS, (2 << 30,) * 2); setrlimit(RLIMIT_CPU, (20, 20));"
     f"setrlimit(RLIMIT_CORE, (0, 0)); {RINGWARD}"
 )
+FORKED[LIMITED] = ""
 FILE = ".config/ringward/contexts.yaml"  # every command can read this one
 DEEP = "[" * 100_000
 TOO_DEEP = "nested deeper than 400 levels"

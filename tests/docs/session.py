@@ -11,8 +11,10 @@ import sys
 from collections import defaultdict
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from ringward.local.ports import free_port
+from tests.support.forked_command import forked_ringward
 from tests.support.page_steps import Command, File, matches
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT, read_until
@@ -31,8 +33,10 @@ class Session(ExitStack):
         self._folder = folder
         self._ports: dict[str, int] = defaultdict(free_port)
         self._nodes: dict[str, ExitStack] = defaultdict(lambda: self.enter_context(ExitStack()))
+        programs = self.enter_context(TemporaryDirectory())
+        self.enter_context(forked_ringward(Path(programs)))
         self._variables = {
-            "PATH": os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]]),
+            "PATH": os.pathsep.join([programs, str(Path(sys.executable).parent), os.environ["PATH"]]),
             "HOME": str(folder),
             "TZ": "UTC",
             "PYTHONUTF8": "1",

@@ -1,11 +1,10 @@
 """A Django project whose commands run as processes."""
 
 import shutil
-import subprocess
-import sys
 
 import sqlalchemy as sa
 
+from tests.support.forking import APPLICATION, run_python
 from tests.support.programs import ROOT
 
 
@@ -31,8 +30,7 @@ class Project:
         variables = {"PYTHONPATH": str(self.source / "sdk/python"), "DJANGO_SETTINGS_MODULE": "settings"}
         for cache in list(self.folder.rglob("__pycache__")):  # Python can miss an edit within the same second
             shutil.rmtree(cache)
-        command = [sys.executable, "-m", "django", *words]
-        done = subprocess.run(command, cwd=self.folder, env=variables, capture_output=True, text=True, check=False)
+        done = run_python("-m", "django", *words, source=APPLICATION, cwd=self.folder, env=variables)
         assert done.returncode == code, done.stdout + done.stderr
         return done.stdout + done.stderr
 

@@ -21,8 +21,8 @@ from tests.support.programs import FORKED, RINGWARD
 _PROGRAM = """#!{python} -IS
 import json, os, signal, socket, sys
 
-# Only the three standard streams are passed on, and not the pipe of Bash's <(command).
-if not {is_forked} or any("/dev/fd/" in word for word in sys.argv):
+# A node must have left its ports as soon as this process is killed. The pipe of Bash's <(command) is not passed on.
+if not {is_forked} or sys.argv[1:2] == ["serve"] or any("/dev/fd/" in word for word in sys.argv):
     os.execv({python!r}, [{python!r}, "-c", {code!r}, *sys.argv[1:]])
 connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
 connection.connect({address!r})

@@ -18,6 +18,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import cache, partial
 from importlib import import_module
 from pathlib import Path
@@ -25,16 +26,36 @@ from typing import Any
 
 ROOT = Path(__file__).parents[2]
 
+APPLICATION = "application"
+"""The ``source`` for a user's application. Its server has imported Django and SQLAlchemy, and nothing of Ringward."""
+
+_PRELOADED_FOR_APPLICATIONS = (
+    "django.contrib.auth",
+    "django.core.management.commands.migrate",
+    "django.db.models",
+    "django.test",
+    "google.protobuf.json_format",
+    "grpc",
+    "psycopg",
+    "sqlalchemy.dialects.postgresql",
+    "sqlalchemy.ext.asyncio",
+)
 _PRELOADED = ("ringward.cli.main", "ringward.storage.postgres.store", "uvloop")
 _PRELOADED_UP_TO_0_5 = ("ringward.cli.serve", "ringward.storage.postgres.migrating")
 _PRELOADED_SINCE_0_6 = ("ringward.cli.serve_commands.serve", "ringward.storage.postgres.admin.migrating")
 _PRELOADED_IF_CURRENT = (
+    "ringward.cli.admin_commands.cluster",
+    "ringward.cli.node_commands.data",
+    "ringward.cli.node_commands.questions",
+    "ringward.cli.schema_commands.schema",
     "ringward.cli.shadow_commands.shadow",
+    "ringward.cli.transfer_commands.import_data",
     "ringward.cluster.membership.redis",
     "ringward.cluster.membership.serf",
     "tests.support.peers",
 )
 _READ_AT_START = ("GRPC_", "LANG", "LC_", "LD_", "PYTHON", "TZ")  # prefixes of variables
+_OF_SERVER = {"PYTHONUTF8": "1", "TZ": "UTC"}
 MAX_REQUEST_BYTES = 1 << 17
 _PR_SET_CHILD_SUBREAPER = 36
 _forking = threading.Lock()
@@ -52,11 +73,22 @@ def python(
     variables = dict(os.environ if env is None else env)
     variables["PYTHONPATH"] = os.pathsep.join(filter(None, (str(ROOT), variables.get("PYTHONPATH"))))
     needs_real_start = any(
-        name.startswith(_READ_AT_START) and name != "PYTHONPATH" and value != os.environ.get(name)
+        name.startswith(_READ_AT_START) and name != "PYTHONPATH" and value != (os.environ | _OF_SERVER).get(name)
         for name, value in variables.items()
     )
     start = subprocess.Popen if needs_real_start or sys.platform != "linux" else partial(_Forked, source)
     return start([sys.executable, *arguments], env=variables, **options)
+
+
+def run_python(*arguments: str, **options: Any) -> subprocess.CompletedProcess[str]:
+    """Run ``python`` to its end, and capture its output."""
+    pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with python(*arguments, text=True, **pipes, **options) as process:
+        try:
+            stdout, stderr = process.communicate()
+        finally:
+            process.kill()
+    return subprocess.CompletedProcess(arguments, process.returncode, stdout, stderr)
 
 
 class _Forked(subprocess.Popen):
@@ -94,7 +126,7 @@ def _server(source: str) -> socket.socket:
     with theirs:
         process = subprocess.Popen(
             [sys.executable, "-m", __name__, str(theirs.fileno()), source],
-            env={"PYTHONPATH": str(ROOT)},
+            env={"PYTHONPATH": str(ROOT), **_OF_SERVER},
             pass_fds=[theirs.fileno()],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
@@ -129,9 +161,8 @@ def _serve(connection: socket.socket) -> tuple[bytes, Sequence[int]]:
         os.close(reading)
 
 
-def _main() -> None:
-    before = set(os.environ)
-    if source := sys.argv[2]:
+def _preload_ringward(source: str) -> None:
+    if source:
         sys.path.insert(0, source)
     is_up_to_0_5 = bool(source) and not Path(source, "ringward/cli/serve_commands").exists()
     moved = _PRELOADED_UP_TO_0_5 if is_up_to_0_5 else _PRELOADED_SINCE_0_6
@@ -139,6 +170,15 @@ def _main() -> None:
         import_module(name)
     parser = import_module("ringward.schema.parser" if is_up_to_0_5 else "ringward.schema.syntax.parser")
     parser.parse_schema("")  # builds the parser's tables
+
+
+def _main() -> None:
+    before = set(os.environ)
+    if sys.argv[2] == APPLICATION:
+        for name in _PRELOADED_FOR_APPLICATIONS:
+            import_module(name)
+    else:
+        _preload_ringward(sys.argv[2])
     set_by_imports = {name: value for name, value in os.environ.items() if name not in before}
     assert len(os.listdir("/proc/self/task")) == 1, "an import started a thread, which a fork would lose"
     gc.collect()
@@ -157,6 +197,7 @@ def _main() -> None:
     os.environ.clear()
     os.environ.update(set_by_imports | variables)
     os.chdir(folder)
+    sys.path[:0] = [folder, *variables["PYTHONPATH"].split(os.pathsep)]
     sys.argv = [kind, *arguments]
     if kind == "-m":
         runpy.run_module(program, run_name="__main__", alter_sys=True)
@@ -164,5 +205,22 @@ def _main() -> None:
         exec(program, {"__name__": "__main__"})
 
 
+def _exit_quickly(code: object) -> None:
+    """End as Python does, but without freeing the modules, which would copy all pages shared with the server."""
+    if not isinstance(code, int):
+        sys.exit(code)
+    threading._shutdown()
+    atexit._run_exitfuncs()
+    with suppress(OSError, ValueError):  # the usual exit reports a broken stream
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(code)
+    sys.exit(code)
+
+
 if __name__ == "__main__":
-    _main()
+    try:
+        _main()
+    except SystemExit as end:
+        _exit_quickly(end.code)
+    _exit_quickly(0)

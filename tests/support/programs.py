@@ -17,7 +17,7 @@ RINGWARD = "from ringward.cli.main import main; main()"
 """Code that runs the program."""
 
 REAL_START = f"{RINGWARD}  # not forked"
-"""The same for tests of the start itself: imports, and signals that come early."""
+"""The same for tests of the start or the exit itself: imports, signals that come early, and finalizers."""
 
 FORKED = {RINGWARD: ""}
 """Code that is forked, with the ``source`` of its release. Any other code gets a new interpreter."""

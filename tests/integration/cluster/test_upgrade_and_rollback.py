@@ -183,7 +183,7 @@ async def ensure_stored(rollout, expected):
         assert sorted(stored.split()) == sorted(row for row, signs in expected.items() if signs.endswith("+"))
 
 
-@pytest.mark.slow
+@pytest.mark.extended  # starts nine nodes
 @since("0.5.0")
 async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_path, release):
     migration = len(list(source_of(release).glob("storage/postgres/migrations/versions/[0-9]*.py")))

@@ -5,13 +5,13 @@ import os
 import subprocess
 import sys
 from contextlib import contextmanager
-from pathlib import Path
 
+from tests.support.forking import APPLICATION, python
 from tests.support.programs import ROOT
 from tests.support.toolchains import GO_DRIVER, TYPESCRIPT_DRIVER, built
 
 COMMANDS = {
-    "python": lambda: [sys.executable, Path(__file__).with_name("driver.py")],
+    "python": lambda: [sys.executable, "-m", "tests.sdk.languages.driver"],
     "typescript": lambda: ["node", built(TYPESCRIPT_DRIVER)],
     "go": lambda: [built(GO_DRIVER)],
 }
@@ -19,9 +19,13 @@ COMMANDS = {
 
 @contextmanager
 def driver_of(language, **variables):
-    environment = os.environ | {"PYTHONPATH": str(ROOT / "sdk" / "python"), **variables}
+    environment = os.environ | {"PYTHONPATH": f"{ROOT}:{ROOT}/sdk/python", **variables}
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    with subprocess.Popen(COMMANDS[language](), env=environment, encoding="utf-8", **pipes) as driver:
+    if language == "python" and not variables:  # some variables are read by imports
+        driver = python(*COMMANDS[language]()[1:], source=APPLICATION, env=environment, text=True, **pipes)
+    else:
+        driver = subprocess.Popen(COMMANDS[language](), env=environment, encoding="utf-8", **pipes)
+    with driver:
         try:
             yield driver
         finally:

@@ -1,7 +1,6 @@
 """The triggers follow changes that name no declared column: generated columns, enum labels and ``REPLACE``."""
 
 import subprocess
-import sys
 
 import pytest
 import sqlalchemy as sa
@@ -12,6 +11,7 @@ from ringward_client import Entity, InvalidDeclaration, Related
 from tests.sdk.drive import stored
 from tests.sdk.drive.tables import engine_for
 from tests.sdk.outboxes import ANN, BEN, TWO_FOLDERS, engine, folders, on_postgres, on_sqlite, run, stack, start
+from tests.support.forking import APPLICATION, run_python
 from tests.support.postgres import postgres_version
 from tests.support.programs import ROOT
 from tests.support.releases import source_of
@@ -202,9 +202,10 @@ def install_0_3(ringward_address, ringward_tenant):
     """Has 0.3.0 verify the triggers, and replace them with its own."""
 
     def install(engine, columns="owner"):
-        command = [sys.executable, "-c", OLD_APPLICATION, str(engine.url), ringward_address, ringward_tenant, columns]
-        command.append(ROOT / "tests/sdk/outboxes.py")
-        subprocess.run(command, cwd=source_of("0.3.0"), env={"PYTHONPATH": "sdk/python"}, check=True)
+        command = ["-c", OLD_APPLICATION, str(engine.url), ringward_address, ringward_tenant, columns]
+        command.append(str(ROOT / "tests/sdk/outboxes.py"))
+        done = run_python(*command, source=APPLICATION, cwd=source_of("0.3.0"), env={"PYTHONPATH": "sdk/python"})
+        assert done.returncode == 0, done.stderr
 
     return install
 

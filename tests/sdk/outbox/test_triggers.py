@@ -37,6 +37,7 @@ from tests.sdk.outboxes import (
     stack,
     start,
 )
+from tests.support.forking import APPLICATION, run_python
 from tests.support.programs import ROOT
 from tests.support.releases import since, source_of
 
@@ -414,8 +415,9 @@ def test_an_earlier_release_and_this_one_deliver_the_marks_of_each_other(
     release, engine, start, ringward_client, ringward_address, ringward_tenant
 ):
     def run_old():
-        command = [sys.executable, "-c", OLD_APPLICATION, str(engine.url), ringward_address, ringward_tenant]
-        subprocess.run(command, cwd=source_of(release), env={"PYTHONPATH": "sdk/python"}, check=True)
+        command = ["-c", OLD_APPLICATION, str(engine.url), ringward_address, ringward_tenant]
+        done = run_python(*command, source=APPLICATION, cwd=source_of(release), env={"PYTHONPATH": "sdk/python"})
+        assert done.returncode == 0, done.stderr
 
     run_old()
     outbox = start()
