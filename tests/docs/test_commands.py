@@ -12,14 +12,13 @@ from tests.support.programs import ROOT
 
 DOCS = ROOT / "docs"
 PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), DOCS / "reference/validation-files.md"]
-MARKS = {"tutorial": (), "tutorial-go": pytest.mark.slow}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "page",
     [
-        pytest.param(page, id=page.stem, marks=MARKS.get(page.stem, pytest.mark.extended))
+        pytest.param(page, id=page.stem, marks=() if page.stem == "tutorial" else pytest.mark.extended)
         for page in PAGES
         if "```" in page.read_text("utf-8") and page.stem != "languages"  # see test_languages.py
     ],

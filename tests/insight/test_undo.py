@@ -167,7 +167,7 @@ async def test_new_times_of_a_row_that_is_older_than_the_history_need_the_earlie
         }
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_ban_that_an_earlier_release_has_kept_is_not_removed(database, tmp_path):
     async with node_running(program_of("0.5.0"), tmp_path, "postgres", database) as old:
         await old.write_schema(SCHEMA)

@@ -115,7 +115,7 @@ async def test_a_collection_leaves_a_tuple_under_construction_alone() -> None:
 MIB = 2**20
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_few_large_objects_in_a_cycle_are_freed_and_counted(monkeypatch) -> None:
     monkeypatch.setattr("ringward.node.memory._POLL_INTERVAL_S", 0.01)
     size = 100 * MIB + resident_bytes() // 2

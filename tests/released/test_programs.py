@@ -107,7 +107,7 @@ def run(program, *, release, home, addresses):
 
 
 def case(program, on):
-    is_extended = on == "own-release" or (on == "new-server" and program.endswith(".sh"))
+    is_extended = on == "own-release" or (on == "new-server" and program.endswith((".sh", "django_views.py")))
     is_extended |= needs(program, "DATABASE", "GO_CLIENT", "TYPESCRIPT_CLIENT")
     return pytest.param(program, on, marks=pytest.mark.extended if is_extended else pytest.mark.slow)
 

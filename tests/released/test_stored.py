@@ -192,7 +192,7 @@ def test_an_installation_survives_an_upgrade_and_a_rollback(old, release):
         verify_access()
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])  # 0.2.0 refuses conditions
 def test_a_translated_grant_holds_and_a_new_import_replaces_it(old, release):
     Path("vans.zed").write_text(CAVEATS)

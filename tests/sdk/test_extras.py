@@ -210,7 +210,7 @@ for ask in (
 """
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_django_models_with_one_type_fail_a_check_and_get_no_answer(
     ringward_client, ringward_address, ringward_tenant, tmp_path
 ):

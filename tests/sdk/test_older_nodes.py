@@ -11,7 +11,7 @@ from tests.support.releases import program_of
 
 __all__ = ("run",)
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.extended
 
 OWNER = "document:plan#owner@user:ann"
 

@@ -55,6 +55,7 @@ async def test_a_killed_run_leaves_no_node_behind(tmp_path):
         await wait_until(lambda: not is_listening(address))
 
 
+@pytest.mark.extended
 def test_a_program_without_stop_with_stdin_still_serves(tmp_path):
     program = tmp_path / "ringward"
     program.write_text(f"#!{sys.executable}\nopen('{tmp_path}/used', 'w').close()\n{program_of('0.1.0-3')}\n")

@@ -286,6 +286,7 @@ async def test_the_example_of_the_guide(collector, ringward_address, ringward_sc
     assert await roots_of_checks(collector, 1) == {"document:plan": "open document"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("source", [DJANGO, FASTAPI], ids=["django", "fastapi"])
 async def test_a_framework_checks_in_the_trace_of_each_request(
     source, collector, ringward_address, ringward_tenant, tmp_path

@@ -94,7 +94,7 @@ def schema(monkeypatch):
     return module
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_mypy_refuses_exactly_the_wrong_lines(tmp_path):
     (tmp_path / "schema.py").write_text(render(compile_schema(SCHEMA)))
     (tmp_path / "bare.py").write_text(render(compile_schema("entity user {}")))

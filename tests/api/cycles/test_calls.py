@@ -103,6 +103,7 @@ async def test_calls_that_succeed(caller):
             await caller.succeed(call)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("setup", _SETUPS)
 async def test_calls_that_are_refused(caller):
     refused = 0

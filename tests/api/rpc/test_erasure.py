@@ -195,7 +195,7 @@ async def test_the_wildcard_and_an_unknown_tenant_are_refused(client, id_, tenan
     assert message in explanation(refusal.value)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_node_of_the_last_release_follows_an_erasure(database, tmp_path):
     async with (
         node_with(on_postgres(database)) as (new, _),

@@ -59,7 +59,7 @@ def _left_over(mark: str) -> list[str]:
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_make_cluster_shows_a_check_and_the_ring_and_leaves_nothing_behind(place: Path) -> None:
     result = subprocess.run(
         ["make", "-s", "cluster", "RUN_ONCE=1"],

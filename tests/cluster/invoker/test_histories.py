@@ -498,7 +498,7 @@ class FolderHistory(History):
         return []
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("seeds", [60, *if_extended(200)])
 def test_answers_are_exact_while_grants_change(runner: asyncio.Runner, seeds: int) -> None:
     seen: Counter[str] = Counter()
@@ -522,7 +522,7 @@ def test_answers_are_exact_while_grants_change(runner: asyncio.Runner, seeds: in
         assert seen[event] > seeds // 10, seen
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_histories_notice_a_merge_that_keeps_deleted_rows(runner: asyncio.Runner, monkeypatch) -> None:
     keep_live = packer._keep_live
     monkeypatch.setattr(packer, "_keep_live", lambda live, expired: keep_live(live, {"item": expired["item"][:0]}))
@@ -672,7 +672,7 @@ class GroupHistory(FolderHistory):
         self.changing, self.asked = self.items[-5:], self.asked[:2]
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_answers_are_exact_while_nested_groups_change(runner: asyncio.Runner, rounds) -> None:
     for seed in rounds(600):
         runner.run(GroupHistory(seed).run())

@@ -37,7 +37,7 @@ CASES = {
 CASES_WITH_GAPS = {"entries are removed", "refused as incomplete", "UNKNOWN_TIMES", "earlier times replace others"}
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("store", ["sqlite", "postgres"])
 @pytest.mark.parametrize(
     ("kind", "cases"),

@@ -96,7 +96,7 @@ async def race_plain_writes(clients):
         assert await shelves_of(a, page) == []
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_changes_are_atomic_across_nodes_and_releases(clients):
     await clients[0].write_schema(SCHEMA + PAGES)
     await race_moves(clients)

@@ -13,7 +13,7 @@ from tests.support.cluster_load import BALANCED, Load, client_of, ensure_soon, l
 from tests.support.fleet import Fleet, addresses
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_node_that_joins_has_taken_over_answers_before_it_serves(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load, client_of(fleet["a"].client_address) as client:
         await load.goes_on("a", "b", "c", more=100)
@@ -60,7 +60,7 @@ async def test_a_leaving_node_drains_without_losing_calls(fleet: Fleet) -> None:
     load.ensure_exact()
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_restarting_all_nodes_one_after_the_other_loses_no_call(fleet: Fleet) -> None:
     """Clients call by a list of all nodes; what was sent to one is not sent again to another."""
     everybody = "ipv4:" + ",".join(addresses(fleet).values())

@@ -81,7 +81,7 @@ async def test_nodes_that_find_each_other_by_consul(database_uri: str, tmp_path:
             await loses_one(fleet)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_nodes_that_lose_redis_keep_the_ring_they_have_and_find_each_other_by_it_again(
     database_uri: str, tmp_path: Path
 ) -> None:

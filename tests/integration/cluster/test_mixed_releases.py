@@ -42,7 +42,7 @@ async def ensure_viewers(fleet: Fleet, names: str, page: str, viewers: list[str]
             assert [user for user in USERS if await client.can(f"{page}#view@{user}", **options)] == viewers, name
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_schema_changes_tokens_and_contexts_cross_releases(mixed: Fleet) -> None:
     for writer in "ao":
         page = f"page:{writer}"

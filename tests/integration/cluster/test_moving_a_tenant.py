@@ -202,7 +202,7 @@ SHORT = MoveLoad(writers=2, pause_s=0.02, schema_pause_s=0.5, rows=100, changes=
 HEAVY = MoveLoad(writers=8, pause_s=0, schema_pause_s=2, rows=20_000, changes=1000, kills=3)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("size", [SHORT, *if_extended(HEAVY)], ids=["short", "heavy"])
 async def test_every_acknowledged_write_moves(tmp_path, databases, size):
     operator = Operator(tmp_path)

@@ -16,7 +16,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.postgres import postgres_server
 from tests.support.processes import free_port
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.extended
 
 FAILED = "logging in to the database failed, retrying"
 

@@ -26,7 +26,7 @@ async def loaded_tenants(port: int) -> float:
     return float(line.split()[1])
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_small_tenant_is_loaded_by_its_owners_only(database_uri: str, tmp_path: Path) -> None:
     ports = {name: free_port() for name in "abcd"}
     options = (f"--database-uri={database_uri}", "--metrics-enabled")

@@ -34,7 +34,7 @@ async def lagging(tmp_path):
                 assert not fleet.troubles()
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_node_whose_replica_lags_answers_as_the_others_do(lagging):
     nodes, replica = lagging
     async with load_on(nodes) as load:
@@ -46,7 +46,7 @@ async def test_a_node_whose_replica_lags_answers_as_the_others_do(lagging):
     load.ensure_exact()
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_an_erasure_under_load_fails_no_call_and_holds_where_the_replica_lags(lagging):
     nodes, replica = lagging
     grant = "doc:hers#viewer@user:zoe"

@@ -205,6 +205,6 @@ async def test_an_upgrade_is_never_failing_on_upgraded_nodes_and_fires_no_alert(
     await asyncio.to_thread(site.verify_alerts)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_drain_is_never_failing(tmp_path, database):
     await went_well(drain, tmp_path, database, backend="static")

@@ -74,7 +74,7 @@ async def test_while_a_nodes_clock_jumps_by_hours_it_stays_in_the_ring_and_every
     load.ensure_exact()
 
 
-@pytest.mark.slow  # a cluster of its own for a rare fault
+@pytest.mark.extended  # a cluster of its own for a rare fault
 async def test_a_node_of_another_protocol_is_kept_out_and_asked_nothing(fleet: Fleet) -> None:
     newer = Protocols(3, 4)
     address = fleet["d"].address

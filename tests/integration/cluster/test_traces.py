@@ -127,7 +127,7 @@ def ensure_one_story(spans: Sequence[Placed], fleet: Fleet) -> None:
     assert {placed.instance for placed in done_there} == {answered.instance}
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_check_passed_on_to_its_owner_is_one_trace_of_both_nodes(
     traced_fleet: Fleet, collector: Collector
 ) -> None:

@@ -193,6 +193,7 @@ async def reconnected(client):
     await eventually(reads)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("calls", "outages"),
     [

@@ -7,7 +7,7 @@ from tests.support.client import Client
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.platforms import WITHOUT_CEL
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.extended
 
 PLAIN = "entity user {} entity doc { relation owner @user permission view = owner }"
 WITH_RULE = """

@@ -163,7 +163,7 @@ class History:
             grant.is_held, grant.is_doubtful = not grant.is_held, False
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_no_answer_is_wrong_and_no_write_is_lost_or_repeated(servers: Servers) -> None:
     names = [ServerName(servers.primary.port) for _ in range(2)]
     async with AsyncExitStack() as stack:

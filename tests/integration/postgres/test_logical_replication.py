@@ -54,7 +54,7 @@ async def until_copied(blue, green):
     await eventually(is_equal)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_switch_keeps_times_and_takes_new_schemas_and_writes(tmp_path):
     def repair(*options):
         result = finished("repair", "datastore", f"--database-uri={green.uri()}", *options, home=tmp_path)

@@ -21,7 +21,7 @@ def settings_of(server: PostgresServer) -> PostgresSettings:
     return PostgresSettings(server.uri(), max_connections=6)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_read_only_database_answers_only_checks_that_need_no_head(server: PostgresServer) -> None:
     """Another server may be taking the writes."""
     async with serving(settings_of(server)) as client:

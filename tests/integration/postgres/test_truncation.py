@@ -284,7 +284,7 @@ async def test_a_truncated_temporary_grant_does_not_return_while_another_is_due(
     assert not facts.memberships
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("release", "change"),
     [("0.5.0", TRUNCATE), ("0.6.0", f"{AS_REPLICA}; {DELETE}; {RESET}")],

@@ -48,6 +48,7 @@ async def test_the_token_of_a_lost_revocation_allows_neither_ann_nor_eve(tmp_pat
         await site.check_tokens()
 
 
+@pytest.mark.extended
 @each_kind(PostgresDatabase.kinds, slow=STANDBY)
 async def test_running_nodes_detect_a_lost_revocation_below_a_surviving_write(tmp_path, kind):
     async with deployed_for(kind, tmp_path) as site:
@@ -68,6 +69,7 @@ async def test_restoring_an_abandoned_branch_makes_its_tokens_valid_again(tmp_pa
             await site.check_tokens()
 
 
+@pytest.mark.extended
 async def test_a_read_replica_does_not_answer_from_the_lost_history(tmp_path):
     async with deployed("postgres", tmp_path) as site:
         primary = site.database.server
@@ -97,6 +99,7 @@ async def test_a_repair_that_lowers_ids_keeps_the_histories_apart(tmp_path):
             await site.check_tokens()
 
 
+@pytest.mark.extended
 @each_kind(KINDS, slow=DUMP_ELSEWHERE)
 async def test_writes_of_an_old_node_after_a_restore_do_not_revive_lost_tokens(tmp_path, kind):
     async with deployed_for(kind, tmp_path) as site:

@@ -57,7 +57,7 @@ async def ensure_shut_out(old, store):
             await call()
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_postgres_shuts_out_the_previous_release_until_the_times_are_gone(previous, tmp_path, database):
     settings = PostgresSettings(database)
     migrations = Migrations(partial(open_connection, settings))
@@ -77,7 +77,7 @@ async def test_postgres_shuts_out_the_previous_release_until_the_times_are_gone(
         assert await old.can(VIEW)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_postgres_shuts_out_a_running_node_of_the_first_release(tmp_path, databases):
     name = databases.new()
     databases.server.execute("DROP SCHEMA ringward CASCADE", name)
@@ -120,7 +120,7 @@ async def test_times_and_history_survive_an_upgrade_and_a_rollback(engine, tmp_p
         assert not await old.can(VIEW)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_the_release_that_knows_times_runs_on_the_newer_tables(tmp_path, database):
     async with node_running(program_of("0.1.0-3"), tmp_path, "postgres", database) as old:
         await old.write_schema(SCHEMA)

@@ -119,7 +119,7 @@ def test_a_manager_filters_as_it_does_outside_of_requests(app, declare, reconcil
     assert request.run(reconciled) == loaded(app.Book, "shares.person") != set()
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_a_manager_that_may_vary_is_refused_unless_all_rows_count(app, declare, reconciled, monkeypatch):
     for method in app.REFUSED.values():
         monkeypatch.setattr(app.Alive, "get_queryset", method)

@@ -84,6 +84,7 @@ def test_migrations_install_the_triggers_and_are_recorded(project, ringward_clie
     project.manage("migrate", "notes", "zero")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("step", ["install", *if_extended("uninstall")])
 @each_database
 def test_a_deletion_in_one_database_needs_no_table_of_the_other(project, ringward_client, step):
@@ -99,6 +100,7 @@ def test_a_deletion_in_one_database_needs_no_table_of_the_other(project, ringwar
     assert stored(ringward_client) == OWNERS
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("application_uri", ["postgres"], indirect=True)
 def test_row_level_security_needs_a_connection_that_sees_all(project, ringward_client):
     role = f"r{uuid4().hex}"
@@ -119,6 +121,7 @@ def test_row_level_security_needs_a_connection_that_sees_all(project, ringward_c
     assert stored(ringward_client) == {*OWNERS, "note:1#guest@user:cy"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("application_uri", ["sqlite"], indirect=True)
 def test_a_foreign_key_in_another_case_names_the_row_that_it_refers_to(project, ringward_client):
     models = MODELS.replace("UUIDField(", "TextField(db_collation='NOCASE', ")
@@ -150,6 +153,7 @@ def test_the_worker_reports_drift_until_it_is_repaired(project, ringward_client)
     project.manage("ringward", "status", "--fail-on-drift")
 
 
+@pytest.mark.extended
 @each_database
 def test_deliver_sends_nothing_that_may_still_be_rolled_back(project, ringward_client):
     project.manage("migrate")

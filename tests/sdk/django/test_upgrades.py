@@ -96,6 +96,7 @@ def test_an_installation_keeps_its_meaning(project, ringward_client, release, ke
     assert ("keep that with all_rows=False" in output) == (kept != ALL)
 
 
+@pytest.mark.extended
 @each_release
 def test_migrate_needs_no_node_and_old_processes_go_on(project, ringward_client, release, kept):
     steps(project, "migrate", "add(1)", release=release)
@@ -110,6 +111,7 @@ def test_migrate_needs_no_node_and_old_processes_go_on(project, ringward_client,
     assert stored(ringward_client) == notes(kept, 1, 2, 3, 4)
 
 
+@pytest.mark.extended
 @each_release
 def test_list_filters_follow_the_meaning(project, release, kept):
     guest = "Role.objects.create(note_id=1, kind='guest', name='hidden', hidden=False)"
@@ -119,12 +121,14 @@ def test_list_filters_follow_the_meaning(project, release, kept):
     assert f"notes: {int(kept == SHOWN)}" in steps(project, "migrate", "ringward reconcile --repair", listed)
 
 
+@pytest.mark.extended
 def test_0_3_without_triggers_is_not_taken_for_0_2(project, ringward_client):
     steps(project, "migrate", "add(1)", "ringward uninstall", release="0.3.0")
     steps(project, "Role.objects.update(hidden=True)")
     assert stored(ringward_client) == notes({"ban@user:shown", "ban@user:hidden"}, 1)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("before", ["check", "migrate"])
 def test_a_new_declaration_inherits_no_meaning(project, ringward_client, before):
     steps(project, "migrate", "add(1)", release="0.2.0")
@@ -134,6 +138,7 @@ def test_a_new_declaration_inherits_no_meaning(project, ringward_client, before)
     assert stored(ringward_client) == notes({*ALL, "late@user:shown"}, 1)
 
 
+@pytest.mark.extended
 def test_the_option_overrides_the_stored_meaning(project, ringward_client):
     steps(project, "migrate", "add(1)", release="0.2.0")
     steps(project, "migrate", "ringward deliver --once")
@@ -144,6 +149,7 @@ def test_the_option_overrides_the_stored_meaning(project, ringward_client):
     assert stored(ringward_client) == notes(SAFE, 1, 2)
 
 
+@pytest.mark.extended
 def test_a_manager_that_shows_nothing_outside_of_requests_is_still_ignored(project, ringward_client):
     edit(project, *NONE)
     assert "all_rows=True" in project.manage("migrate", code=1)  # a new installation
@@ -154,12 +160,14 @@ def test_a_manager_that_shows_nothing_outside_of_requests_is_still_ignored(proje
     assert "note.late" in project.manage("check", code=1)
 
 
+@pytest.mark.extended
 def test_an_outbox_that_delivered_nothing_has_no_meaning(project):
     edit(project, *NONE)
     steps(project, "migrate", release="0.2.0")
     assert "E002" in project.manage("check", code=1)
 
 
+@pytest.mark.extended
 def test_each_database_has_its_own_meaning(project, ringward_client):
     project.databases["old"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": "old.db"}
     steps(project, "migrate --database=old", "add(1, 'old')", release="0.2.0")
@@ -167,6 +175,7 @@ def test_each_database_has_its_own_meaning(project, ringward_client):
     assert stored(ringward_client) == notes(ALL, 1, 3) | notes(SAFE, 2)
 
 
+@pytest.mark.extended
 def test_a_row_that_0_2_missed_does_not_stop_the_application(project, ringward_client):
     edit(project, *NONE)
     steps(project, "migrate", "add(1)", release="0.2.0")
@@ -175,6 +184,7 @@ def test_a_row_that_0_2_missed_does_not_stop_the_application(project, ringward_c
     assert stored(ringward_client) == notes(ALL, 1)
 
 
+@pytest.mark.extended
 def test_a_revocation_that_waits_in_the_outbox_is_no_sign_of_0_2(project, ringward_client):
     steps(project, "migrate", "add(1)", "Role._base_manager.filter(hidden=True).delete()", release="0.3.0")
     access = project.settings["RINGWARD"]

@@ -33,7 +33,7 @@ def is_admitted(cases, case, user):
     return True
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("is_strict", [False, True])
 def test_each_view_admits_the_right_users(cases, is_strict):
     from django.test import override_settings

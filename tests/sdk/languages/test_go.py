@@ -108,6 +108,7 @@ def test_typed_calls_and_sql_against_a_node(node, database):
     go_test("TestTyped|TestSQL", TEST_NODE=node.grpc, TEST_DATABASE=database, PGSSLMODE="disable")
 
 
+@pytest.mark.extended
 def test_tls_with_a_private_ca_and_client_certificates(tmp_path):
     ca, files = trustme.CA(), Files(tmp_path)
     files.write(issue(ca))
@@ -118,6 +119,7 @@ def test_tls_with_a_private_ca_and_client_certificates(tmp_path):
         go_test("TestTLS", TEST_NODE=addresses.grpc, TEST_CERTIFICATES=str(tmp_path))
 
 
+@pytest.mark.extended
 def test_a_node_without_watch_ends_a_watch_with_the_reason(tmp_path):
     with running_node("--service-watch-enabled=false", home=tmp_path) as addresses:
         go_test("TestWatchTurnedOff", TEST_NODE=addresses.grpc)
@@ -133,6 +135,7 @@ def test_only_mistakes_fail_to_compile(project):
     assert failed == set(lines[1::2]), output
 
 
+@pytest.mark.extended
 def test_odd_names_compile_and_keep_their_meaning(project):
     members = {
         "relations": "relation {0} @{0} @{0}:* @relations#{0}",
@@ -174,6 +177,7 @@ def test_invalid_module_path_is_refused(module):
         go.render(compile_schema(SCHEMA), package="schema", module=module)
 
 
+@pytest.mark.extended
 def test_a_program_can_register_its_own_copy_of_the_contract(project):
     files = [each for each in descriptors().file if each.package in {"base.v1", "ringward.v1"}]
     (project / "contract.binpb").write_bytes(FileDescriptorSet(file=files).SerializeToString())

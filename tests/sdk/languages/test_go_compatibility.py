@@ -42,6 +42,7 @@ def old_driver(tmp_path_factory):
     return folder / "old-driver"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "names",
     [

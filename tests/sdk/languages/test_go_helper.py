@@ -88,6 +88,7 @@ def tests(tmp_path_factory):
     return program
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("race", ["-race=false", *if_extended("-race")])
 async def test_go_test_starts_one_node_for_each_package_and_leaves_nothing(machine, race):
     for name in ("go.mod", "go.sum"):
@@ -197,6 +198,7 @@ def test_a_missing_program_is_reported(machine, tests, variables):
     assert "install the Ringward server" in machine.run(tests, "-test.run=TestStart", check=False, **variables)
 
 
+@pytest.mark.extended
 def test_an_old_node_is_reported(machine, tests):
     machine.install(program_of("0.5.0"))
     assert "ringward is too old: install Ringward 0.6.0" in machine.run(tests, "-test.run=TestStart", check=False)

@@ -28,7 +28,7 @@ CALLS = {  # by the name of the application's span
 }
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("transport", ["auto", *if_extended("grpcio")])
 async def test_each_call_continues_the_trace_of_its_context(tmp_path, transport):
     async with Collector().running() as collector:

@@ -105,6 +105,7 @@ def test_without_a_node(build, name):
     assert_file_passes(build / "test" / f"{name}.test.js")
 
 
+@pytest.mark.extended
 def test_only_what_fits_the_schema_compiles(project):
     generate_prisma(project, "postgresql")
     assert not run(*TSC, "--noEmit", "types.ts", cwd=project).stdout
@@ -127,12 +128,14 @@ def test_require_beside_import(project):
     assert_file_passes(project / "copies.test.cjs")
 
 
+@pytest.mark.extended
 def test_list_filters_agree_with_check(project, node, database):
     generate_prisma(project, "postgresql")
     generate_prisma(project, "sqlite")
     assert_passes(project, "lists", ADDRESS=node.http, DATABASE=database, SQLITE=str(project / "rows.db"))
 
 
+@pytest.mark.extended
 def test_private_ca_and_client_certificate(project):
     ca, files = trustme.CA(), Files(project)
     files.write(issue(ca))

@@ -106,6 +106,7 @@ def suite(runner, folder, *, packed, setup=HELPER):
     return Developer(folder)
 
 
+@pytest.mark.extended
 async def test_tenants_types_and_errors(packed, tmp_path):
     developer = Developer(application(tmp_path, packed=packed, tests=TYPESCRIPT / "test"))
     script(tmp_path / "failing", "echo out of memory >&2; exit 3")
@@ -116,6 +117,7 @@ async def test_tenants_types_and_errors(packed, tmp_path):
     assert not list(developer.scratch.iterdir())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("ending", ["success", "SIGKILL", *if_extended("failure", "SIGINT")])
 @pytest.mark.parametrize("runner", ["node", *if_extended(*list(RUNNERS)[1:])])
 async def test_all_files_share_one_node_that_ends_with_the_run(packed, tmp_path, runner, ending):

@@ -122,7 +122,7 @@ def test_each_commit_of_a_history_is_delivered_before_it_returns(application, ri
         assert application.sql("SELECT entity FROM ringward_outbox") == []
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("application", [SqlalchemyApplication, DjangoApplication], indirect=True)
 def test_a_faulty_history_leaves_no_difference_and_never_goes_back(
     application, application_uri, ringward_client, ringward_tenant, new_relay, monkeypatch

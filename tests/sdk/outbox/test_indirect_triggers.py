@@ -210,7 +210,7 @@ def install_0_3(ringward_address, ringward_tenant):
     return install
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_0_3_0_and_this_release_accept_the_triggers_of_each_other(engine, start, ringward_client, install_0_3):
     outbox = start(base := folders())
     run(engine, TWO_FOLDERS)

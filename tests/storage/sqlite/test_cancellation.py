@@ -58,7 +58,7 @@ async def test_a_write_cancelled_after_it_began_happens_whole_and_is_published(s
     assert store._connections.reading.execute("SELECT name FROM bundles").fetchall() == [("late",)]
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_wide_read_can_be_cancelled_at_every_await(store: SqliteStorage) -> None:
     await write_to(store, "t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(5000)])])
     wide = [RelationTuple("doc", "wide", "viewer", "user", str(i)) for i in range(5000)]

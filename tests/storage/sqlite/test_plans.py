@@ -150,7 +150,7 @@ async def test_expired_rows_are_found_by_the_index_of_expired_rows(store: Sqlite
     assert not any(detail.startswith("SCAN") for detail in plans)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_memberships_and_usersets_of_a_wide_relation_cost_what_those_of_a_narrow_one_cost(
     store: SqliteStorage,
 ) -> None:

@@ -210,7 +210,7 @@ def test_compare_checks_order_time_and_text_of_versions(source: NodeClient, targ
         assert message in output
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_the_previous_release_is_a_source_and_a_target(source: NodeClient, target: NodeClient, tmp_path: Path) -> None:
     release = program_of("0.1.0-2")
     file, folder = tmp_path / "old.jsonl", tmp_path / "all"

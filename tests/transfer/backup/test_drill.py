@@ -16,7 +16,7 @@ from tests.support.programs import ROOT
 from tests.transfer.nodes import command, fill, on_postgres, serving
 
 
-@pytest.mark.slow  # starts the program many times
+@pytest.mark.extended  # starts the program many times
 def test_the_drill_passes_a_whole_backup_and_finds_a_lost_row(database: str, tmp_path: Path) -> None:
     section = (ROOT / "docs" / "guides" / "backup.md").read_text("utf-8").partition("## The restore drill")[2]
     back_up, restore, compare = re.findall(r"```sh\n(.*?)```", section.partition("\n## ")[0], re.DOTALL)

@@ -96,7 +96,7 @@ def test_unknown_columns_and_zones_are_named(node, run):
     assert rows_of(node) == (ANN,)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("periods", "expected"),
     [

@@ -119,7 +119,7 @@ WAYS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("stores", [("embedded", "postgres"), ("postgres", "embedded")], ids="-to-".join)
 @settings(max_examples=30)
 @given(writes=WRITES)

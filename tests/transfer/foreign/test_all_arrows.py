@@ -201,7 +201,7 @@ async def test_lookups_and_explanations_answer_as_in_spicedb() -> None:
                 assert (verdict is Verdict.ALLOWED) == ((id_, user.id) in allowed), str(each.case)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_list_filters_answer_as_in_spicedb() -> None:
     """The column holds one link of a document, which may have more."""
     random = seeded(4)

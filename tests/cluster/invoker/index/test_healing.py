@@ -184,7 +184,7 @@ class History:
         self.node.skipped_s += self.chance.choice((2, 100, 10_000))
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_node_whose_checks_go_on_comes_to_hold_what_a_fresh_one_holds(storage, rounds, monkeypatch):
     monkeypatch.setattr(gaps, "_RETRY_S", 0)
     monkeypatch.setattr(gaps, "_ATTEMPTS", 2)

@@ -40,7 +40,7 @@ def index_of(versions):
     return index
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("shape", [drive, wide_group, attributes, history])
 def test_the_estimated_size_is_close_to_the_allocated_memory(shape):
     gc.collect()  # empties the free lists, whose blocks would not be traced
