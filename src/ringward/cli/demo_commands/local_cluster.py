@@ -173,11 +173,12 @@ async def _wait_for_routes(channel: grpc.aio.Channel, balancer: ChildProcess) ->
     Raises:
         Unavailable: That takes too long.
     """
+    check_health: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary("/grpc.health.v1.Health/Check")
     try:
         async with asyncio.timeout(_SERVER_S):
             while True:
                 with suppress(grpc.aio.AioRpcError):
-                    await channel.unary_unary("/grpc.health.v1.Health/Check")(b"")
+                    await check_health(b"")
                     return
                 await asyncio.sleep(_POLL_INTERVAL_S)
     except TimeoutError:
