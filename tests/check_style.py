@@ -85,7 +85,6 @@ def test_a_group_with_a_possessive_quantifier_is_atomic(modules):
     """Write ``(?>a|b)*+``. In Python 3.11.2, ``(?:a|b)*+`` can keep what a failed repetition has matched."""
     wrong = []
     for path in modules:
-        for line in path.read_text("utf-8").splitlines():
-            if len(re.findall(r"(?<!\()\)[*+?]\+", line)) > line.count("(?>"):
-                wrong.append(f"{path}: {line}")
+        lines = path.read_text("utf-8").splitlines()
+        wrong += [line for line in lines if len(re.findall(r"(?<!\()\)[*+?]\+", line)) > line.count("(?>")]
     assert wrong == []

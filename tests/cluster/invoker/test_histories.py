@@ -73,7 +73,6 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from tests.support.cases import IDS, TYPES, Case, cases
 from tests.support.concurrent_store import ConcurrentStore, Item
-from tests.support.extended import if_extended
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
 from tests.support.packing import force_packing
@@ -499,7 +498,7 @@ class FolderHistory(History):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("seeds", [60, *if_extended(200)])
+@pytest.mark.parametrize("seeds", [60, 200])
 def test_answers_are_exact_while_grants_change(runner: asyncio.Runner, seeds: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(seeds):

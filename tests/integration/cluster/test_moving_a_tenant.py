@@ -24,7 +24,6 @@ from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
 from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.writing import write_items
 from tests.support.eventually import wait_until
-from tests.support.extended import if_extended
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import RINGWARD, finished, start
@@ -203,7 +202,7 @@ HEAVY = MoveLoad(writers=8, pause_s=0, schema_pause_s=2, rows=20_000, changes=10
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("size", [SHORT, *if_extended(HEAVY)], ids=["short", "heavy"])
+@pytest.mark.parametrize("size", [SHORT, HEAVY], ids=["short", "heavy"])
 async def test_every_acknowledged_write_moves(tmp_path, databases, size):
     operator = Operator(tmp_path)
     keys = {name: operator.key("old", name, name, "read", "write-data", "write-schema") for name in ("acme", "stays")}

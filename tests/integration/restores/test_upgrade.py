@@ -39,7 +39,7 @@ async def test_each_release_reads_the_tokens_of_the_other(tmp_path, layout, rele
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("is_dumping", [False, *if_extended(True)])
+@pytest.mark.parametrize("is_dumping", [False, True])
 async def test_a_rolling_upgrade_with_its_migration_fails_no_call(tmp_path, is_dumping):
     async def migration_waits_or_is_done():
         return fleet["a"].events("node started") or await dump.fetchval(_WAITING)

@@ -13,8 +13,14 @@ import ringward_client
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive.fixtures import app, outage, views_installed
 from tests.sdk.drive.views.guarded_fixtures import USERS, api, reset, ringward_schema
+from tests.support.extended import if_extended
 
 __all__ = ("api", "app", "outage", "ringward_django", "ringward_schema", "views_installed")
+
+pytestmark = [
+    pytest.mark.usefixtures("application_uri"),
+    pytest.mark.parametrize("application_uri", ["sqlite", *if_extended("postgres")], indirect=True),
+]
 
 MIGRATES_ONCE = True  # see the fixture app
 SECRET, OWN, REFUSED = ["secret"], ["own"], (403,) * 4

@@ -9,8 +9,11 @@ import pytest
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive.fixtures import app, views_installed
 from tests.sdk.drive.views.guarded_fixtures import USERS, api, ringward_schema
+from tests.support.extended import if_extended
 
 __all__ = ("api", "app", "ringward_django", "ringward_schema", "views_installed")
+
+pytestmark = pytest.mark.parametrize("application_uri", ["sqlite", *if_extended("postgres")], indirect=True)
 
 MIGRATES_ONCE = True  # see the fixture app
 MEDIA_TYPES = ("application/json", "application/x-www-form-urlencoded", "multipart/form-data")

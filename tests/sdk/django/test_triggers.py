@@ -85,7 +85,7 @@ def test_migrations_install_the_triggers_and_are_recorded(project, ringward_clie
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("step", ["install", *if_extended("uninstall")])
+@pytest.mark.parametrize("step", ["install", "uninstall"])
 @each_database
 def test_a_deletion_in_one_database_needs_no_table_of_the_other(project, ringward_client, step):
     project.databases["users"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": "users.db"}

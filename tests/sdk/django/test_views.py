@@ -9,8 +9,11 @@ from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive import SCHEMA, stored
 from tests.sdk.drive.fixtures import app, outage, views_installed
 from tests.sdk.drive.views.fixtures import USERS, ask, call, cases, reset, ringward_schema
+from tests.support.extended import if_extended
 
 __all__ = ("app", "ask", "cases", "outage", "ringward_django", "ringward_schema", "views_installed")
+
+pytestmark = pytest.mark.parametrize("application_uri", ["sqlite", *if_extended("postgres")], indirect=True)
 
 MIGRATES_ONCE = True  # see the fixture app
 

@@ -89,7 +89,7 @@ def tests(tmp_path_factory):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("race", ["-race=false", *if_extended("-race")])
+@pytest.mark.parametrize("race", ["-race=false", "-race"])
 async def test_go_test_starts_one_node_for_each_package_and_leaves_nothing(machine, race):
     for name in ("go.mod", "go.sum"):
         shutil.copy(INTEGRATION / name, machine.home)

@@ -9,7 +9,6 @@ import pytest
 
 from tests.support.collector import Collector
 from tests.support.eventually import wait_until
-from tests.support.extended import if_extended
 from tests.support.programs import ROOT
 from tests.support.running_node import running_node
 from tests.support.toolchains import GO, run
@@ -29,7 +28,7 @@ CALLS = {  # by the name of the application's span
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("transport", ["auto", *if_extended("grpcio")])
+@pytest.mark.parametrize("transport", ["auto", "grpcio"])
 async def test_each_call_continues_the_trace_of_its_context(tmp_path, transport):
     async with Collector().running() as collector:
         flags = [

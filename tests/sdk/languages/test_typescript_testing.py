@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from tests.support.eventually import wait_until
-from tests.support.extended import if_extended
 from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.releases import source_of
 from tests.support.toolchains import TYPESCRIPT, run
@@ -118,8 +117,8 @@ async def test_tenants_types_and_errors(packed, tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("ending", ["success", "SIGKILL", *if_extended("failure", "SIGINT")])
-@pytest.mark.parametrize("runner", ["node", *if_extended(*list(RUNNERS)[1:])])
+@pytest.mark.parametrize("ending", ["success", "SIGKILL", "failure", "SIGINT"])
+@pytest.mark.parametrize("runner", RUNNERS)
 async def test_all_files_share_one_node_that_ends_with_the_run(packed, tmp_path, runner, ending):
     developer = suite(runner, tmp_path, packed=packed)
     command = ["node", *RUNNERS[runner].split()]
