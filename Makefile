@@ -7,6 +7,9 @@ SHELL := /bin/bash
 # Python keeps what it compiled, also where the environment says that it should not: tests start it hundreds of times.
 export PYTHONDONTWRITEBYTECODE :=
 
+# Go compiles only for checks and tests here, which is much quicker without optimization and debug information.
+export GOFLAGS ?= '-gcflags=all=-N -l -dwarf=false'
+
 # Empty keeps the Python of .venv, or picks one that has all wheels.
 PYTHON ?=
 BIN := .venv/bin
@@ -24,7 +27,7 @@ export PATH := $(CURDIR)/.venv/programs/bin:$(PATH):$(HOME)/.cargo/bin:/usr/sbin
 INSTALL = { $(UV) pip install --quiet --python $(or $(2),$(BIN))/python --no-deps --require-hashes -r $(1) \
 	|| $(or $(2),$(BIN))/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
 
-.PHONY: clients check-clients help setup run cluster servers rust extended-programs rust-tests ready ready-all test test-all bench check docs check-docs fmt proto console vscode lock lock-programs clean always
+.PHONY: clients check-clients help setup run cluster servers rust extended-programs rust-tests ready ready-all test test-all bench check check-python check-rust docs check-docs check-docs-types fmt proto console vscode lock lock-programs clean always
 
 help: ## list the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -81,7 +84,7 @@ extended-programs:
 rust-tests:
 	@if command -v cargo >/dev/null; then cd native && cargo test --locked --quiet --lib --no-run; fi
 
-ready-all: setup extended-programs rust-tests clients
+ready-all: setup extended-programs rust-tests clients docs
 	@:
 
 # The clients in TypeScript and Go, each with the program through which the tests call it.
@@ -101,27 +104,26 @@ build/go-driver: $(call SOURCES,sdk/go)
 clients: sdk/typescript/build/test/driver.js build/go-driver
 	@:
 
-# Tests wait for servers much of their time, so two cores carry four at once. Only an extended test needs the
-# plugin of schemathesis, which is slow to import.
-PYTEST = $(BIN)/python -m pytest -n 4 --dist worksteal
+# Tests wait for servers part of their time, so two cores carry three at once, and four extended ones. Only an extended
+# test needs the plugin of schemathesis, which is slow to import.
+PYTEST = $(BIN)/python -m pytest --dist worksteal
 
 test: rust ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some; SLOW=1 adds the slow tests
 	@$(MAKE) --no-print-directory -j 2 ready $(if $(SLOW),clients)
-	@$(PYTEST) --quick $(if $(SLOW),--slow) -p no:schemathesis $(ARGS)
+	@$(PYTEST) -n 3 --quick $(if $(SLOW),--slow) -p no:schemathesis $(ARGS)
 
 test-all: rust ## the same with the slow and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
 	@$(MAKE) --no-print-directory -j 2 ready-all
-	@$(PYTEST) --examples 0.4 $(ARGS)
+	@$(PYTEST) -n 4 --examples 0.4 $(ARGS)
 
 bench: setup ## measure how fast it is, in about 40 minutes; ARGS="--openfga PATH --check" measures more
 	@.ci/install-servers postgresql nghttp2-client
 	@$(FETCH) postgresql
 	@$(BIN)/ringward bench --output build/bench $(ARGS)
 
-# With the profile and the Python of the build, clippy reuses the macros and build scripts that were compiled for it.
-CLIPPY = PYO3_PYTHON="$(CURDIR)/$(BIN)/python" cargo clippy --quiet --locked --release --features extension-module --all-targets -- -D warnings
+check: check-rust check-python ## format, lint, style, types, layers, generated code: all without changing anything
 
-check: setup ## format, lint, style, types, layers, generated code: all without changing anything
+check-python: $(LIBRARIES)
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/python -m pytest -q --noconftest -p no:schemathesis tests/check_style.py
@@ -133,6 +135,11 @@ check: setup ## format, lint, style, types, layers, generated code: all without 
 	$(BIN)/python -m ringward.cli.api_page --check
 	$(BIN)/python -m helm.dashboards.generate --check
 	$(BIN)/python -m helm.generate --check
+
+# With the profile and the Python of the build, clippy reuses the macros and build scripts that were compiled for it.
+CLIPPY = PYO3_PYTHON="$(CURDIR)/$(BIN)/python" cargo clippy --quiet --locked --release --features extension-module --all-targets -- -D warnings
+
+check-rust: $(NATIVE)
 	@if command -v cargo >/dev/null; then cd native && cargo fmt --check && $(CLIPPY); \
 		else echo "native/ is not checked: there is no Rust here." >&2; fi
 
@@ -154,7 +161,9 @@ docs: .venv/docs/.installed ## build the manual as a site with search, in build/
 	@.venv/docs/bin/sphinx-build --quiet --fail-on-warning --conf-dir docs/site --doctree-dir build/site-cache . build/site
 	@echo "Open build/site/index.html"
 
-check-docs: $(LIBRARIES) docs ## build the site, and check the types of its configuration
+check-docs: docs check-docs-types ## build the site, and check the types of its configuration
+
+check-docs-types: $(LIBRARIES) .venv/docs/.installed
 	$(BIN)/mypy --python-executable .venv/docs/bin/python --cache-dir .mypy_cache/docs docs/site/conf.py
 
 fmt: setup ## format the code and mend what ruff can mend

@@ -69,7 +69,9 @@ def needs(program, *variables):
 def client_variables(program, sdk, home):
     """Return the variables for a program in Go or TypeScript."""
     if needs(program, "GO_CLIENT"):
-        settings = toolchains.run("go", "env", "-json", "GOCACHE", "GOMODCACHE", "GOPATH", "GOPROXY", "GOSUMDB")
+        settings = toolchains.run(
+            "go", "env", "-json", "GOCACHE", "GOFLAGS", "GOMODCACHE", "GOPATH", "GOPROXY", "GOSUMDB"
+        )
         return json.loads(settings.stdout) | {"GO_CLIENT": str(sdk / "go")}
     if needs(program, "TYPESCRIPT_CLIENT"):
         toolchains.built(toolchains.TYPESCRIPT_DRIVER)  # installs the compiler

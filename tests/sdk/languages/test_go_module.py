@@ -1,5 +1,6 @@
 """Fetches the module that ``deploy/release go-module`` writes with ``go get``, from a proxy in a folder."""
 
+import os
 import re
 import shutil
 from pathlib import Path
@@ -67,7 +68,11 @@ def test_a_program_gets_the_module_and_uses_generated_types(checkout, tmp_path, 
     run("go", "mod", "download", cwd=GO)
     proxies.append(Path(run("go", "env", "GOMODCACHE").stdout.strip(), "cache", "download").as_uri())
     env = {"GOPROXY": ",".join(proxies), "GOSUMDB": "off", "GOMODCACHE": str(tmp_path / "cache")}
-    env |= {"GOFLAGS": "-modcacherw -trimpath -buildvcs=false", "GOPRIVATE": "", "GONOPROXY": ""}
+    env |= {
+        "GOFLAGS": f"{os.getenv('GOFLAGS', '')} -modcacherw -trimpath -buildvcs=false",
+        "GOPRIVATE": "",
+        "GONOPROXY": "",
+    }
     run("go", "mod", "init", "app", cwd=app, env=env)
     run("go", "get", f"{MODULE}@latest", f"{OTHER}@v1.2.3", cwd=app, env=env)
     assert f"{MODULE} v1.2.3" in (app / "go.mod").read_text()
