@@ -12,7 +12,7 @@ from ringward.schema.compiled import RelationTarget
 from ringward.schema.compiler import compile_schema
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_a_long_chain_of_permissions_shares_what_it_needs() -> None:
     names = ["p" + "".join(chr(97 + int(digit)) for digit in str(number)) for number in range(1_000)]
     chain = [f"permission {name} = {before} or owner" for before, name in pairwise(names)]

@@ -102,7 +102,7 @@ async def test_navigation_crosses_files_while_one_is_half_typed(editor, files):
     assert await editor.text_document_hover_async(types.HoverParams(document, types.Position(1, 24))) is None
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_an_error_stays_when_its_file_is_opened_under_another_spelling(editor, tmp_path):
     paths = [tmp_path / f"josé/Dropbox (Team)/schema/{number}.perm" for number in range(8)]
     paths[0].parent.mkdir(parents=True)
@@ -122,7 +122,7 @@ async def test_an_error_stays_when_its_file_is_opened_under_another_spelling(edi
     await editor.shows(uris[1], "0:27-0:28")
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_references_and_the_outline_count_utf_16_units(editor, files):
     text = TEAM + "extend entity team { /*😀*/ action a = member or @user.member // member\n}\nrule r() { true }"
     document = editor.open(files[1].as_uri(), text)
@@ -149,7 +149,7 @@ async def test_references_and_the_outline_count_utf_16_units(editor, files):
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_an_untitled_buffer_is_checked_and_formatted(editor):
     document = editor.open("untitled:Untitled-1", "\ufeffentity {")
     await editor.shows(document.uri, "0:8-0:9")

@@ -97,7 +97,7 @@ async def test_calls_beyond_a_limit_are_refusals():
     )
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.usefixtures("endless_step")
 @pytest.mark.parametrize("size", [3, 5])  # in more than three nodes, a tenant has placement keys
 async def test_a_check_is_counted_on_the_owner_that_was_named(database, size, monkeypatch):

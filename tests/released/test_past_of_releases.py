@@ -16,7 +16,7 @@ from tests.support.releases import node_running, program_of
 SCHEMA = "entity user {}\nentity doc { relation viewer @user }"
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_explain_counts_starts_and_ends_that_no_node_had_applied(tmp_path):
     database = (tmp_path, "sqlite", tmp_path / "ringward.db")
     async with node_running(program_of("0.5.0"), *database) as old:

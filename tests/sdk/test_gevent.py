@@ -32,7 +32,7 @@ client.close()
 """
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_waiting_calls_do_not_block_other_greenlets(ringward_address, ringward_tenant):
     command = [sys.executable, "-c", WORKER, ringward_address, ringward_tenant]
     done = subprocess.run(

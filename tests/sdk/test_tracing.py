@@ -276,6 +276,7 @@ async def roots_of_checks(collector, count):
     }
 
 
+@pytest.mark.extended
 async def test_the_example_of_the_guide(collector, ringward_address, ringward_schema, tmp_path):
     with Client(ringward_address, timeout=PATIENCE_S) as client:
         client.write_schema(ringward_schema)

@@ -254,7 +254,7 @@ def test_rest_passes_byte_for_byte_and_is_compared(
     assert summary["not_compared"] == {"calls that cannot be read": 1}
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_writes_that_ringward_would_refuse_are_reported_but_not_sent(shadow: Start, address: str) -> None:
     class Accepting(BaseHTTPRequestHandler):
         def do_POST(self) -> None:

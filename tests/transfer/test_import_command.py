@@ -127,7 +127,7 @@ def test_all_tenants_are_exported_into_a_folder(run: Run, address: str, tmp_path
     assert "listed.jsonl" in {file.name for file in (tmp_path / "all").iterdir()}
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_an_import_that_release_0_5_left_unfinished_is_resumed(run: Run, address: str, table: Path) -> None:
     at = ("--address", address, "--tenant", "left-unfinished")
     assert run("schema", "write", "-", *at, stdin=SCHEMA).exit_code == 0

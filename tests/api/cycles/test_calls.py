@@ -132,6 +132,7 @@ def mistakes(call):
             yield call.having(metadata=call.body["metadata"] | {name: "unknown"})
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("setup", _SETUPS)
 @settings(max_examples=40, deadline=None, phases=[Phase.generate], suppress_health_check=list(HealthCheck))
 @given(case=cases())

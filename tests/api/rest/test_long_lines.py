@@ -66,7 +66,7 @@ async def test_stalled_clients_share_a_line_and_each_gets_it_whole(watchers, mon
     assert len(printed) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_the_oldest_line_gives_way_and_only_those_who_wait_with_it_lose_their_connection(watchers):
     async with asyncio.timeout(PATIENCE_S):
         stalled, reading = await watchers.stalled("a"), await watchers.stalled("a")

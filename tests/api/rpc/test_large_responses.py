@@ -80,7 +80,7 @@ async def test_a_large_transaction_takes_several_messages_and_is_repeated_on_res
     assert (transaction.snap_token, len(transaction.data_changes)) == (after, len(IDS))
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_pages_of_long_ids_end_early(client):
     await write_long_ids(client)
     request = pb.RelationshipReadRequest(metadata={}, filter={"entity": DOCS})

@@ -189,7 +189,7 @@ def test_the_program_as_a_process_migrates_and_fails_without_a_traceback(uri: st
     assert failed.stderr.count("\n") == 1
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize(("answer", "is_gone"), [("n\n", False), ("y\n", True)])
 def test_on_a_terminal_it_asks_before_data_is_removed(uri: str, tmp_path: Path, answer: str, is_gone: bool) -> None:
     at = f"--database-uri={uri}"

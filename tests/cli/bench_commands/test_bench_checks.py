@@ -103,7 +103,7 @@ async def checks_as_process(*words, home, name="questions"):
     return await asyncio.to_thread(finish)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("is_rest", [False, True])
 def test_met_targets_exit_with_0_and_all_repeats_and_answers_are_counted(node, is_rest):
     result = checks(f"--rest={node.rest}" if is_rest else f"--address={node.grpc}", GENEROUS)

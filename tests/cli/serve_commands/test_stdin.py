@@ -52,6 +52,7 @@ def test_a_node_discards_its_input_and_stops_in_order_at_the_end(tmp_path):
     assert "node stopped" in stderr
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("has_started", [False, True])
 def test_a_node_stops_although_its_output_is_broken(tmp_path, has_started):
     with serving(tmp_path, MEMORY, FLAG) as process:
@@ -74,6 +75,7 @@ def test_a_node_that_waits_for_its_database_stops_too(tmp_path):
     assert "told to stop before the node was started" in stderr
 
 
+@pytest.mark.extended
 def test_a_signal_stops_a_node_whose_input_is_still_open(tmp_path):
     with serving(tmp_path, MEMORY, FLAG) as process:
         assert answers(process)
@@ -81,6 +83,7 @@ def test_a_signal_stops_a_node_whose_input_is_still_open(tmp_path):
         assert process.wait(PATIENCE_S) == 0
 
 
+@pytest.mark.extended
 def test_without_the_setting_a_node_outlives_its_input(tmp_path):
     with serving(tmp_path, MEMORY, stdin=subprocess.DEVNULL) as process:
         assert answers(process)

@@ -575,7 +575,7 @@ class GapHistory(FolderHistory):
                         self.seen["before a gap" if at.step is None else "beside a gap"] += bool(earlier)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_memory_is_exact_while_gaps_are_read(runner: asyncio.Runner, rounds, monkeypatch) -> None:
     monkeypatch.setattr(gaps, "_PAGES_PER_TURN", 1)
     seen: Counter[str] = Counter()
@@ -640,7 +640,7 @@ def test_answers_are_exact_while_tenants_resume(runner: asyncio.Runner, rounds, 
     assert min(seen["HeadResumed"], seen["from memory"]) > 5, seen
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_histories_notice_a_tenant_that_resumes_with_a_lost_write(runner: asyncio.Runner, monkeypatch) -> None:
     def ignoring_changes(tenant, new):
         return surviving_reading(replace(tenant, changed_at=Snapshot.at_commit(0)), new)

@@ -39,7 +39,7 @@ def test_a_denial_proposes_one_of_very_many_groups():
     assert str(change.fact) == "group:0#member@user:eve"
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_a_member_of_all_the_groups_has_a_witness():
     rows = [*UNITS, *(f"group:{number}#member@user:ann" for number in range(len(UNITS)))]
     assert len(explain("user:ann work doc:1", rows, paths=Paths.ALL).witness) == 2

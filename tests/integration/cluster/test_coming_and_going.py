@@ -34,7 +34,7 @@ async def test_a_node_that_joins_has_taken_over_answers_before_it_serves(fleet: 
     load.ensure_exact()
 
 
-@pytest.mark.slow  # a longer variant of the test above
+@pytest.mark.extended  # a longer variant of the test above
 async def test_answers_stay_exact_when_a_node_joins_under_load(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c", more=100)

@@ -63,7 +63,7 @@ async def test_schema_changes_tokens_and_contexts_cross_releases(mixed: Fleet) -
         assert (peer.answered, "is not the peer port of a node" in peer.trouble) == (0, True)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_old_nodes_read_wider_ids_but_refuse_them_in_requests(mixed: Fleet) -> None:
     users = [f"user:josé'{{{number}}}" for number in range(60)]
     async with client_of(mixed["a"].client_address) as new, client_of(mixed["o"].client_address) as old:
@@ -79,7 +79,7 @@ async def test_old_nodes_read_wider_ids_but_refuse_them_in_requests(mixed: Fleet
         assert read.tuples[0].entity.id == "é"
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_old_nodes_fail_on_a_schema_with_wildcards(mixed: Fleet) -> None:
     async def outcome(client, user):
         try:

@@ -9,18 +9,17 @@ import pytest
 from tests.integration.restores.deployment import deployed
 from tests.support.cluster_load import BALANCED, load_on
 from tests.support.eventually import eventually
-from tests.support.extended import if_extended
 from tests.support.fleet import ClusterNode, addresses, fleet_of
 from tests.support.postgres import postgres_server
 from tests.support.programs import RINGWARD
 from tests.support.releases import program_of, since
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.extended
 _WAITING = "SELECT count(*) FROM pg_locks WHERE locktype = 'relation' AND NOT granted"
 _TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = 'ringward'"
 
 
-@pytest.mark.parametrize("layout", ["postgres", *if_extended("sqlite")])
+@pytest.mark.parametrize("layout", ["postgres", "sqlite"])
 @since("0.2.0")
 async def test_each_release_reads_the_tokens_of_the_other(tmp_path, layout, release):
     old = program_of(release)
@@ -38,7 +37,6 @@ async def test_each_release_reads_the_tokens_of_the_other(tmp_path, layout, rele
         await site.check_tokens()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("is_dumping", [False, True])
 async def test_a_rolling_upgrade_with_its_migration_fails_no_call(tmp_path, is_dumping):
     async def migration_waits_or_is_done():

@@ -133,7 +133,7 @@ async def test_the_release_that_knows_times_runs_on_the_newer_tables(tmp_path, d
         assert not await old.can(VIEW)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_sqlite_file_shuts_out_the_previous_release(previous, tmp_path):
     path = tmp_path / "store.db"
     store = await SqliteStorage.open(path)

@@ -350,7 +350,7 @@ def test_a_parent_outside_the_schema_takes_no_rows(api, monkeypatch, caplog):
     assert "mistyped" in caplog.text
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_importing_the_guard_patches_nothing_and_uses_no_private_names():
     program = """
 import sys

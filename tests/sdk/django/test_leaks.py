@@ -241,7 +241,7 @@ def test_a_field_whose_rows_are_no_plain_queryset_offers_only_viewable_rows(api)
     assert offered(lambda rows, _: [*rows.values("pk")]) == set()
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_a_filter_form_offers_only_the_values_of_viewable_rows(api, app):
     from django.test import modify_settings
     from django_filters import rest_framework as filters

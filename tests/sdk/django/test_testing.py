@@ -173,7 +173,7 @@ def project(tmp_path, application_uri, ringward_client, ringward_address, ringwa
     return run
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_a_suite_without_a_test_tenant_delivers_nothing(project):
     assert project("manage.py", "test", tests=UNPREPARED) == REAL
 

@@ -86,6 +86,7 @@ def notes(rows, *numbers):
     return {f"note:{n}#{each}" for n in numbers for each in rows}
 
 
+@pytest.mark.extended
 @each_release
 @pytest.mark.parametrize("first", ["migrate", *if_extended("add(2)", "ringward install", "ringward uninstall")])
 def test_an_installation_keeps_its_meaning(project, ringward_client, release, kept, first):

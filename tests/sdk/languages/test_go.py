@@ -103,6 +103,7 @@ def test_client_against_fake_nodes():
     go_test(".", cwd=GO)
 
 
+@pytest.mark.extended
 def test_typed_calls_and_sql_against_a_node(node, database):
     assert (INTEGRATION / "schema" / "schema.go").read_text() == rendered(SCHEMA), "run ringward schema types again"
     go_test("TestTyped|TestSQL", TEST_NODE=node.grpc, TEST_DATABASE=database, PGSSLMODE="disable")

@@ -204,6 +204,7 @@ def test_an_old_node_is_reported(machine, tests):
     assert "ringward is too old: install Ringward 0.6.0" in machine.run(tests, "-test.run=TestStart", check=False)
 
 
+@pytest.mark.extended
 def test_a_failed_start_shows_the_log_in_each_test_and_is_not_repeated(machine, tests):
     """The limit of a schema's size is the one setting that reaches the node."""
     output = machine.run(

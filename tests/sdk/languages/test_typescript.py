@@ -115,6 +115,7 @@ def test_biome_accepts_the_generated_file(project):
     assert "Checked 1 file" in run(TOOLS / "biome", "ci", "--colors=off", "schema.ts", cwd=project).stdout
 
 
+@pytest.mark.extended
 def test_generated_schema_at_run_time(project, node):
     assert_passes(project, "schema", ADDRESS=node.http)
 

@@ -211,7 +211,7 @@ async def test_a_statement_the_operator_cancels_fails_alone(own_server: Postgres
     await pool.close()
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.alone
 async def test_a_server_that_hangs_is_given_up_after_the_time_of_a_statement(own_server: PostgresServer) -> None:
     settings = PostgresSettings(own_server.uri(), connect_timeout_s=0.5, acquire_timeout_s=0.5)

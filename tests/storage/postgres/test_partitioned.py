@@ -80,7 +80,7 @@ async def partitioned(database: str) -> PostgresSettings:
     return PostgresSettings(database)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_partitioning_keeps_data_and_privileges_and_accepts_writes(partitioned: PostgresSettings) -> None:
     uri = partitioned.writer_uri
     store = await PostgresStorage.open(PostgresSettings(uri.replace("//postgres@", f"//{role_of(uri)}@")))

@@ -190,7 +190,7 @@ def test_expansion_is_bounded():
     assert "more than 2 MiB" in refusal(f"{wide} partial big {{ permission v = {'r + ' * 1000} r }}")
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_a_damaged_file_is_translated_or_refused_with_a_place():
     random = seeded(1)
     for _ in range(200):

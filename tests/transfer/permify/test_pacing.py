@@ -46,6 +46,7 @@ def after_rounds(monkeypatch, *actions):
     monkeypatch.setattr(Mirror, "update", updating)
 
 
+@pytest.mark.extended
 def test_a_comparison_is_marked_but_changes_and_repairs_are_not(copy, permify, tenant):
     copy()
     permify.delete(tenant, ROWS[0])

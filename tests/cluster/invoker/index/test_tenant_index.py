@@ -60,7 +60,7 @@ def test_the_estimated_size_is_close_to_the_allocated_memory(shape):
     assert shape is not drive or freed / relationships <= 300
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("shape", [drive, wide_group, attributes, history])
 async def test_the_garbage_collector_does_not_scan_the_index(shape, monkeypatch):
     monkeypatch.setattr("ringward.node.memory._YOUNG_OBJECTS", 1_000)
