@@ -16,7 +16,7 @@ import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.support.needs import require_program
+from tests.support.needs import NotOnThisMachine, require_program
 from tests.support.programs import ROOT
 
 WORKFLOWS = sorted((ROOT / ".github" / "workflows").glob("*.yml"))
@@ -143,6 +143,8 @@ def test_dockerfile_passes_hadolint() -> None:
 
 @pytest.mark.parametrize(("folder", "code"), [("/usr/share/zoneinfo", 0), ("/nonexistent", 1)])
 def test_image_build_requires_time_zone_data(folder: str, code: int) -> None:
+    if code == 0 and not Path(folder, "US/Pacific").exists():
+        raise NotOnThisMachine("the old names of time zones are not installed (apt-get install tzdata-legacy)")
     check = [sys.executable, str(ROOT / "deploy" / "image" / "time_zones.py")]
     ran = subprocess.run(check, env={"TZDIR": folder}, capture_output=True, text=True, check=False)
     assert ran.returncode == code, ran.stderr
