@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 import signal
 import sys
+import sysconfig
 import tempfile
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -210,12 +212,16 @@ def _print_guide(layout: ClusterLayout, nodes: list[ChildProcess]) -> None:
     for node, started in zip(layout.nodes, nodes, strict=True):
         ports = f"peers at {node.address}, gRPC at 127.0.0.1:{node.ports.grpc}"
         say(f"  {node.name}    process {started.process.pid}, {ports}, log in {started.log}")
-    say("\nTry, and go on asking meanwhile:", style="bold")
+    say("\nTry in another terminal, and go on asking meanwhile:", style="bold")
+    say(f"  export PATH={shlex.quote(sysconfig.get_path('scripts'))}:$PATH")
+    say(f"  ringward check user:ben view document:budget --address 127.0.0.1:{layout.grpc}")
     say(f"  ringward cluster status -c {layout.file_of(first)}")
     say(f"  ringward cluster owner t1 document:budget view user:ben -c {layout.file_of(first)}")
-    say(f"  ringward cluster drain {second.address} -c {layout.file_of(first)}      # it leaves in good order")
-    say(f"  kill -9 {nodes[2].process.pid}      # {third.name} does not")
-    say(f"  ringward serve -c {layout.file_of(third)}      # and is back")
+    say(
+        f"  ringward cluster drain {second.address} -c {layout.file_of(first)}      # {second.name} leaves in good order"
+    )
+    say(f"  kill -9 {nodes[2].process.pid}      # {third.name} crashes")
+    say(f"  ringward serve -c {layout.file_of(third)}      # {third.name} is back, until you press Ctrl-C there")
     say("\nserving until Ctrl-C", style="bold")
 
 
