@@ -14,13 +14,13 @@ import json
 import os
 import re
 import shutil
+import signal
 import stat
 import subprocess
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import rattler
 
@@ -126,10 +126,12 @@ async def fetch(name: str, packages: Packages) -> None:
     if str(platform) != str(LOCKED_PLATFORM):
         print(f"{LOCK.name} is not for {platform}, so the libraries of {name} are not locked", file=sys.stderr)
         packages = await solve(PROGRAMS[name], platform)
-    shutil.rmtree(FOLDER / name, ignore_errors=True)
+    downloads = FOLDER / f"{name}.downloads"
+    for leftover in (FOLDER / name, downloads):
+        shutil.rmtree(leftover, ignore_errors=True)
     records = [record_of(path, checksum) for path, checksum in packages.items()]
-    with TemporaryDirectory(dir=FOLDER) as cache:
-        await rattler.install(records, FOLDER / name, cache_dir=Path(cache), show_progress=False)
+    await rattler.install(records, FOLDER / name, cache_dir=downloads, show_progress=False)
+    shutil.rmtree(downloads)
 
 
 def record_of(path: str, checksum: str) -> rattler.RepoDataRecord:
@@ -169,6 +171,7 @@ def main() -> None:
     """Fetch the programs that the command line names, or write the lock."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="+", choices=[*PROGRAMS, "lock"], help=f"'lock' writes {LOCK.name}")
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # an exception would not stop rattler's threads
     LINKS.mkdir(parents=True, exist_ok=True)
     for name in parser.parse_args().names:
         if name == "lock":

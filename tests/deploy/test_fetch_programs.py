@@ -3,6 +3,8 @@
 import hashlib
 import json
 import re
+import signal
+import socket
 import subprocess
 import sys
 import tarfile
@@ -57,12 +59,17 @@ class Machine:
         checksum = checksum or hashlib.sha256((self.folder / path).read_bytes()).hexdigest()
         (self.folder / "lock").write_text(json.dumps({"rust": {path: checksum}}))
 
-    def fetch(self):
-        """Return the standard error."""
+    def start_fetch(self):
         command = [sys.executable, "-Bc", FETCH.format(folder=str(self.folder), channel=self._channel), "rust"]
         variables = {"PATH": f"{self.fetched_cargo.parent}:{self.folder}/installed", "HOME": str(self.folder)}
-        options = {"cwd": ROOT / ".ci", "env": variables, "timeout": PATIENCE_S}
-        return subprocess.run(command, capture_output=True, text=True, check=True, **options).stderr
+        return subprocess.Popen(command, cwd=ROOT / ".ci", env=variables, stderr=subprocess.PIPE, text=True)
+
+    def fetch(self):
+        """Return the standard error."""
+        with self.start_fetch() as process:
+            _, errors = process.communicate(timeout=PATIENCE_S)
+        assert process.returncode == 0, errors
+        return errors
 
 
 @pytest.fixture
@@ -88,6 +95,18 @@ def test_a_package_with_another_checksum_is_refused_and_the_next_run_recovers(ma
     machine.lock("1.90")
     machine.fetch()
     assert machine.fetched_cargo.exists()
+
+
+def test_ctrl_c_ends_a_download_and_the_next_run_leaves_nothing_of_it(machine):
+    machine.lock("1.90")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        stalled = Machine(machine.folder, f"http://127.0.0.1:{silent.getsockname()[1]}")
+        with stalled.start_fetch() as process, silent.accept()[0]:
+            process.send_signal(signal.SIGINT)
+            _, errors = process.communicate(timeout=PATIENCE_S)
+    assert (process.returncode, errors.splitlines()[1:]) == (-signal.SIGINT, [])
+    machine.fetch()
+    assert {each.name for each in (machine.folder / "programs").iterdir()} == {"bin", "rust", "rust.lock"}
 
 
 def test_an_installed_rust_is_used_only_if_it_is_new_enough_and_has_a_linker(machine):
