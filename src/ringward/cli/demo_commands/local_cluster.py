@@ -221,7 +221,7 @@ def _print_guide(layout: ClusterLayout, nodes: list[ChildProcess]) -> None:
         f"  ringward cluster drain {second.address} -c {layout.file_of(first)}      # {second.name} leaves in good order"
     )
     say(f"  kill -9 {nodes[2].process.pid}      # {third.name} crashes")
-    say(f"  ringward serve -c {layout.file_of(third)}      # {third.name} is back, until you press Ctrl-C there")
+    say(f"  ringward serve -c {layout.file_of(third)}      # {third.name} is back; stop it yourself")
     say("\nserving until Ctrl-C", style="bold")
 
 
