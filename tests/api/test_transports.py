@@ -125,6 +125,7 @@ async def ask(channel: grpc.aio.Channel, method: str, request: Message, **option
     return bytes(await call(request.SerializeToString(), **options))
 
 
+@pytest.mark.native
 async def test_transport_refusals_are_counted() -> None:
     async with serving(GrpcTransport.NATIVE) as host:
         assert set(host.refused.values()) == {0}
@@ -410,6 +411,7 @@ async def test_cancelled_call_is_freed_without_the_garbage_collector(transport: 
             gc.enable()
 
 
+@pytest.mark.native
 async def test_a_call_that_failed_is_freed_without_the_garbage_collector() -> None:
     raised: list[weakref.ref[InvalidRequest]] = []
 

@@ -34,6 +34,7 @@ from ringward.telemetry.settings import LogSettings, MeterSettings, TelemetrySet
 from tests.support.client import Client, check_request
 from tests.support.collector import Collector, Manner, values_of
 from tests.support.eventually import eventually, wait_until
+from tests.support.needs import if_native
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT
 
@@ -53,7 +54,7 @@ entity doc {
 QUESTION = "doc:1#view@user:ann"
 TRACE, PARENT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 both_wires = pytest.mark.parametrize("protocol", ["http", "grpc"])
-both_transports = pytest.mark.parametrize("transport", [GrpcTransport.NATIVE, GrpcTransport.GRPCIO])
+both_transports = pytest.mark.parametrize("transport", [if_native(GrpcTransport.NATIVE), GrpcTransport.GRPCIO])
 
 
 @pytest_asyncio.fixture

@@ -25,6 +25,7 @@ from ringward.node.settings import ClusterSettings, GrpcTransport, NodeSettings
 from ringward.node.transports import Transports, chosen, describe_transport
 from tests.support.certificates import Files, issue
 from tests.support.client import Client
+from tests.support.needs import if_native
 from tests.support.peers import KEY, QUICK, FakeOwn, gives_nothing
 from tests.support.processes import free_port
 
@@ -36,6 +37,7 @@ def not_built(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ringward.node.transports, "find_spec", lambda _: None)
 
 
+@pytest.mark.native
 def test_native_transport_is_used_if_built() -> None:
     assert [chosen(transport) for transport in (AUTO, NATIVE, GRPCIO)] == [NATIVE, NATIVE, GRPCIO]
 
@@ -59,6 +61,7 @@ async def test_start_fails_if_the_required_native_transport_is_missing() -> None
             pass
 
 
+@pytest.mark.native
 def test_description_names_the_setting_that_selects_grpcio() -> None:
     assert describe_transport(AUTO) == describe_transport(NATIVE) == "native"
     assert describe_transport(GRPCIO) == "grpcio (slow); for the native one, set server.grpc.transport to auto"
@@ -89,7 +92,7 @@ async def peer(transport: GrpcTransport, tls: ListenerTls) -> AsyncIterator[tupl
         await listener.close(0)
 
 
-@pytest.mark.parametrize("transport", [NATIVE, GRPCIO])
+@pytest.mark.parametrize("transport", [if_native(NATIVE), GRPCIO])
 async def test_a_renewed_certificate_is_used_for_calls_to_and_from_peers(
     transport: GrpcTransport, tmp_path: Path
 ) -> None:

@@ -34,6 +34,11 @@ def require_native():
         raise NotOnThisMachine("the native transport is not built (make setup says why)")
 
 
+def if_native(value):
+    """A value of a parameter with which a test needs the native transport."""
+    return pytest.param(value, marks=pytest.mark.native)
+
+
 def native_transport():
     """Return a new ``NativeTransport``, whose module can't be imported without the extension."""
     require_native()

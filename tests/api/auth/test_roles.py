@@ -132,7 +132,10 @@ async def serving(folder, transport=GrpcTransport.AUTO, keys=KEYS):
 
 EVERY_WAY = pytest.mark.parametrize(
     ("way", "grpc_transport"),
-    [*(pytest.param("grpc", *each.values, id=each.id) for each in ON_BOTH), pytest.param("rest", GrpcTransport.AUTO)],
+    [
+        *(pytest.param("grpc", *each.values, id=each.id, marks=each.marks) for each in ON_BOTH),
+        pytest.param("rest", GrpcTransport.AUTO),
+    ],
 )
 
 

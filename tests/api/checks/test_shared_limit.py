@@ -6,6 +6,8 @@ import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+import pytest
+
 from ringward.api.limits.admission import AdmissionControl
 from tests.api.fake_pipeline import DEADLINE, EXHAUSTED, INVALID, OK, Counter, FakePipeline, ask, check, serving
 from tests.api.fake_tokens import Tokens, frozen_limit
@@ -13,6 +15,8 @@ from tests.api.garbage import no_cycles
 from tests.support import http2
 from tests.support.eventually import wait_until
 from tests.support.http2 import Wire
+
+pytestmark = pytest.mark.native
 
 
 @asynccontextmanager

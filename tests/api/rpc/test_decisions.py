@@ -33,6 +33,7 @@ from tests.support.client import Client, check_request, context, explanation
 from tests.support.collector import Collector, values_of
 from tests.support.extended import if_extended
 from tests.support.insight_calls import logged, records
+from tests.support.needs import if_native
 from tests.support.postgres import Databases
 from tests.support.store_examples import is_same_state
 
@@ -40,7 +41,7 @@ NODE = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1)
 ALLOWED, DENIED = base.CHECK_RESULT_ALLOWED, base.CHECK_RESULT_DENIED
 
 
-@pytest.fixture(params=["native", *if_extended("grpcio"), "postgres"])
+@pytest.fixture(params=[if_native("native"), *if_extended("grpcio"), "postgres"])
 async def channel(
     request: pytest.FixtureRequest, databases: Databases, tmp_path: Path
 ) -> AsyncIterator[grpc.aio.Channel]:

@@ -20,10 +20,11 @@ from tests.support.api import SCHEMA
 from tests.support.client import tuple_message
 from tests.support.extended import if_extended
 from tests.support.insight_calls import REASON, SETTINGS, client_of, explain, history, post
+from tests.support.needs import if_native
 from tests.support.patience import PATIENCE_S
 
 
-@pytest.fixture(params=["native", *if_extended("grpcio"), "postgres"])
+@pytest.fixture(params=[if_native("native"), *if_extended("grpcio"), "postgres"])
 async def node(request, databases):
     name = databases.new() if request.param == "postgres" else ""
     if name:

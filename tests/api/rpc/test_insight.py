@@ -21,13 +21,14 @@ from tests.support.api import SCHEMA
 from tests.support.client import Client, context, tuple_message
 from tests.support.extended import if_extended
 from tests.support.insight_calls import explain, explanation_of
+from tests.support.needs import if_native
 from tests.support.postgres import Databases
 
 ALLOWED, DENIED = base.CHECK_RESULT_ALLOWED, base.CHECK_RESULT_DENIED
 HALF_A_SECOND = timedelta(milliseconds=500)
 
 
-@pytest.fixture(params=["memory-native", *if_extended("memory-grpcio", "postgres")])
+@pytest.fixture(params=[if_native("memory-native"), *if_extended("memory-grpcio", "postgres")])
 async def client(request: pytest.FixtureRequest, databases: Databases) -> AsyncIterator[Client]:
     """A client of a node with a schema."""
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1)

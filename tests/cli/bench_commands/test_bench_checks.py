@@ -18,6 +18,7 @@ from ringward.cli.main import main
 from ringward.local.ports import free_port
 from tests.support.certificates import Files, issue
 from tests.support.commands import SCHEMA
+from tests.support.needs import if_native
 from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.programs import read_until, started
 from tests.support.proxy import Proxy
@@ -233,7 +234,7 @@ def test_a_saved_key_goes_to_no_other_host(tmp_path, monkeypatch):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("transport", ["native", "grpcio"])
+@pytest.mark.parametrize("transport", [if_native("native"), "grpcio"])
 def test_no_call_fails_when_connections_reach_their_age(tmp_path, transport):
     with running_node("--server-max-connection-age=1s", f"--grpc-transport={transport}", home=tmp_path) as node:
         assert run("schema", "write", "-", f"--address={node.grpc}", stdin=SCHEMA).exit_code == 0

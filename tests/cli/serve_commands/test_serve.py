@@ -20,6 +20,7 @@ from tests.support.programs import REAL_START, finished, read_until, started
 
 
 @pytest.mark.slow
+@pytest.mark.native
 def test_prints_its_addresses_and_stops_on_sigterm(tmp_path: Path) -> None:
     with started(
         "serve", "--grpc-port=0", "--http-port=0", "--server-host=127.0.0.1", home=tmp_path, code=REAL_START

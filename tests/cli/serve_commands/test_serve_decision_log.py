@@ -16,6 +16,7 @@ from google.protobuf.json_format import ParseDict
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import Client
 from tests.support.eventually import wait_until
+from tests.support.needs import if_native
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import finished, node, read_until
 
@@ -48,7 +49,7 @@ async def call_every_route(client: Client, url: str) -> set[str | int]:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("transport", ["native", "grpcio"])
+@pytest.mark.parametrize("transport", [if_native("native"), "grpcio"])
 async def test_a_durable_log_has_every_answer_after_a_failure_and_a_kill(tmp_path: Path, transport: str) -> None:
     log = tmp_path / "decisions.jsonl"
     options = ("--http-enabled=true", "--http-port=0", f"--grpc-transport={transport}")

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.needs import require_native
 from tests.support.peers import CARRIERS, Carrier
 
 _PAIRS = [
@@ -19,6 +20,8 @@ _PAIRS = [
 @pytest.fixture(params=_PAIRS, ids=lambda pair: f"{pair[0].value}-asked-by-{pair[1].value}")
 def carriers(request: pytest.FixtureRequest) -> Iterator[None]:
     """What carries gRPC in ``tests/support/peers.py``; a module of tests that talk over a socket asks for it."""
+    if Carrier.NATIVE in request.param:
+        require_native()
     CARRIERS.serving, CARRIERS.asking = request.param
     yield
     CARRIERS.serving = CARRIERS.asking = Carrier.NATIVE

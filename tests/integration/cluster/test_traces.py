@@ -16,6 +16,7 @@ from tests.support.client import Client
 from tests.support.collector import Collector, values_of
 from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, Fleet, fleet_of
+from tests.support.needs import if_native
 from tests.support.processes import free_port
 
 SCHEMA = """
@@ -43,7 +44,7 @@ async def collector() -> AsyncIterator[Collector]:
         yield running
 
 
-@pytest.fixture(params=["native", pytest.param("grpcio", marks=pytest.mark.slow)])
+@pytest.fixture(params=[if_native("native"), pytest.param("grpcio", marks=pytest.mark.slow)])
 def traced_fleet(
     request: pytest.FixtureRequest, database_uri: str, tmp_path: Path, collector: Collector
 ) -> Iterator[Fleet]:

@@ -10,12 +10,14 @@ import pytest
 from tests.integration.transport.victim import MAX_GROWTH_MB, Victim
 from tests.support.api import SCHEMA
 from tests.support.client import Client
+from tests.support.needs import require_native
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until, started
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Victim]:
+    require_native()
     home = tmp_path_factory.mktemp("home")
     options = ["--grpc-transport=native", "--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1"]
     with started("serve", *options, "--database-engine=memory", "--log-level=error", home=home) as process:

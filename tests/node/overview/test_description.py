@@ -21,9 +21,10 @@ from ringward.telemetry.call_metrics import RpcCalls
 from tests.node.reporting import SCHEMA, described, opened
 from tests.support.client import Client
 from tests.support.eventually import eventually
+from tests.support.needs import if_native
 from tests.support.postgres import migrate, postgres_server
 
-TRANSPORTS = [GrpcTransport.AUTO, pytest.param(GrpcTransport.GRPCIO, marks=pytest.mark.slow)]
+TRANSPORTS = [if_native(GrpcTransport.AUTO), pytest.param(GrpcTransport.GRPCIO, marks=pytest.mark.slow)]
 QUESTION = "doc:a#viewer@user:ann"
 ENTITY, SUBJECT = {"type": "doc", "id": "a"}, {"type": "user", "id": "ann"}
 CHECK = {"metadata": {"depth": 9}, "entity": ENTITY, "permission": "viewer", "subject": SUBJECT}
