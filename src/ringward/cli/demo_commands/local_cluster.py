@@ -217,9 +217,7 @@ def _print_guide(layout: ClusterLayout, nodes: list[ChildProcess]) -> None:
     say(f"  ringward check user:ben view document:budget --address 127.0.0.1:{layout.grpc}")
     say(f"  ringward cluster status -c {layout.file_of(first)}")
     say(f"  ringward cluster owner t1 document:budget view user:ben -c {layout.file_of(first)}")
-    say(
-        f"  ringward cluster drain {second.address} -c {layout.file_of(first)}      # {second.name} leaves in good order"
-    )
+    say(f"  ringward cluster drain {second.address} -c {layout.file_of(first)}      # {second.name} leaves")
     say(f"  kill -9 {nodes[2].process.pid}      # {third.name} crashes")
     say(f"  ringward serve -c {layout.file_of(third)}      # {third.name} is back; stop it yourself")
     say("\nserving until Ctrl-C", style="bold")
