@@ -121,7 +121,7 @@ bench: setup ## measure how fast it is, in about 40 minutes; ARGS="--openfga PAT
 	@$(FETCH) postgresql
 	@$(BIN)/ringward bench --output build/bench $(ARGS)
 
-check: check-rust check-python ## format, lint, style, types, layers, generated code: all without changing anything
+check: check-python check-rust ## format, lint, style, types, layers, generated code: all without changing anything
 
 check-python: $(LIBRARIES)
 	$(BIN)/ruff format --check .

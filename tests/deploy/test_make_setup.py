@@ -1,6 +1,6 @@
 """``make run`` and ``make setup`` build the native transport if they can, once, and go on without it otherwise.
 
-The Makefile and its script are the real ones. pip, cargo and the node are stand-ins; test_bare_machine.py has none.
+The Makefile and its script are the real ones. setup.py, cargo and the node are stand-ins; test_bare_machine.py has none.
 """
 
 import os
@@ -13,13 +13,13 @@ import pytest
 from tests.support.programs import ROOT
 
 PYTHON = f"""
-[ "$2" = pip ] || exec {sys.executable} "$@"
+[ "$1" = setup.py ] || exec {sys.executable} "$@"
 echo built >>builds
 cargo || exit 1
 touch "src/ringward/_native$({sys.executable} -c 'import sysconfig; print(sysconfig.get_config_var("EXT_SUFFIX"))')"
 """
 NODE = 'set -- src/ringward/_native*; if [ -e "$1" ]; then echo native; else echo grpcio; fi'
-BROKEN_CARGO = "echo '      error: linker not found'; exit 1"
+BROKEN_CARGO = "echo 'error: linker not found'; exit 1"
 
 
 class Checkout:
