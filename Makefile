@@ -104,17 +104,17 @@ build/go-driver: $(call SOURCES,sdk/go)
 clients: sdk/typescript/build/test/driver.js build/go-driver
 	@:
 
-# Tests wait for servers part of their time, so two cores carry three at once, and four extended ones. Only an extended
-# test needs the plugin of schemathesis, which is slow to import.
-PYTEST = $(BIN)/python -m pytest --dist worksteal
+# Tests wait for servers much of their time, so two cores carry four at once. Only an extended test needs the
+# plugin of schemathesis, which is slow to import.
+PYTEST = $(BIN)/python -m pytest -n 4 --dist worksteal
 
 test: rust ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some; SLOW=1 adds the slow tests
 	@$(MAKE) --no-print-directory -j 2 ready $(if $(SLOW),clients)
-	@$(PYTEST) -n 3 --quick $(if $(SLOW),--slow) -p no:schemathesis $(ARGS)
+	@$(PYTEST) --quick $(if $(SLOW),--slow) -p no:schemathesis $(ARGS)
 
 test-all: rust ## the same with the slow and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
 	@$(MAKE) --no-print-directory -j 2 ready-all
-	@$(PYTEST) -n 4 --examples 0.4 $(ARGS)
+	@$(PYTEST) --examples 0.4 $(ARGS)
 
 bench: setup ## measure how fast it is, in about 40 minutes; ARGS="--openfga PATH --check" measures more
 	@.ci/install-servers postgresql nghttp2-client
