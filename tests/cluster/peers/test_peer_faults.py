@@ -70,6 +70,7 @@ async def assert_fails_fast(peers: Peers, address: str) -> None:
         await ask(peers, address, timeout_s=NEVER_S)
 
 
+@pytest.mark.native  # the process of the peer always uses it
 async def test_killing_a_peer_releases_all_waiters() -> None:
     with peer_process() as there:
         async with asking() as peers:
