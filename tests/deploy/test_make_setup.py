@@ -1,6 +1,6 @@
 """``make run`` and ``make setup`` build the native transport if they can, once, and go on without it otherwise.
 
-The Makefile and its script are the real ones. setup.py, cargo and the node are stand-ins; test_bare_machine.py has none.
+The Makefile and its script are real. setup.py, cargo and the node are stand-ins; test_bare_machine.py has none.
 """
 
 import os
