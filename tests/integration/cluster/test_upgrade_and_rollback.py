@@ -23,13 +23,14 @@ from tests.support.eventually import eventually, wait_until
 from tests.support.fleet import ClusterNode, addresses, fleet_of
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import RINGWARD, started
-from tests.support.releases import program_of, since, source_of
+from tests.support.releases import program_of, since
 
 BEFORE = "opq"
 UPGRADED = "abc"
 ROLLED_BACK = "xyz"
 CALLERS = ("first", "second", "third")  # each has one writer and three askers
 LEASE = "200ms"  # long enough for nodes on a busy machine to renew it in time
+LAST_MIGRATION = {"0.5.0": 8, "0.6.0": 9, "0.7.0": 13}
 WITHOUT_LEASE = ("0.5.0", "0.6.0")
 LARGE_IMPORT = 10_000  # enough rows for the import to group them, and to write its batches side by side
 
@@ -186,7 +187,7 @@ async def ensure_stored(rollout, expected):
 @pytest.mark.extended  # starts nine nodes
 @since("0.5.0")
 async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_path, release):
-    migration = len(list(source_of(release).glob("storage/postgres/migrations/versions/[0-9]*.py")))
+    migration = LAST_MIGRATION[release]
     database = f"upgrade_from_{migration}"
     databases.server.execute(f"CREATE DATABASE {database}")  # those of new() have all migrations already
     uri = databases.server.uri(database)
