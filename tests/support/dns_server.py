@@ -65,7 +65,7 @@ def dns_server(*records: str) -> Iterator[OwnDns]:
 
 
 def _program() -> str:
-    found = shutil.which("dnsmasq") or shutil.which("/usr/sbin/dnsmasq")
+    found = shutil.which("dnsmasq")
     if found is None:
         raise DnsmasqMissing(
             "dnsmasq is needed for tests: make test-all installs it where it may, else do it by hand:"

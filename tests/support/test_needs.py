@@ -1,12 +1,10 @@
 """The plugin that skips tests whose programs are missing, in a pytest process of its own."""
 
 import os
-import subprocess
 
 import pytest
 
-from tests.support.forking import python
-from tests.support.patience import PATIENCE_S
+from tests.support.forking import run_python
 
 pytestmark = pytest.mark.slow
 
@@ -27,8 +25,7 @@ def last_lines(folder, **variables):
     (folder / "test_it.py").write_text(TESTS)
     (folder / "pytest.ini").write_text("[pytest]\n")
     command = ("-m", "pytest", "--disable-plugin-autoload", "-p", "tests.support.needs", "-W", "ignore")
-    with python(*command, cwd=folder, env=os.environ | variables, stdout=subprocess.PIPE, text=True) as process:
-        return process.communicate(timeout=PATIENCE_S)[0].splitlines()[-2:]
+    return run_python(*command, cwd=folder, env=os.environ | variables).stdout.splitlines()[-2:]
 
 
 def test_the_last_lines_say_how_many_tests_were_skipped_and_why(tmp_path):
