@@ -367,6 +367,9 @@ class SchemaStore(Protocol):
     async def read(self, tenant: str, version: str) -> SchemaRecord | None:
         """Return a version, or None if the tenant does not have it."""
 
+    async def tenant_ids(self, after: str, limit: int) -> Sequence[str]:
+        """Return the next tenants that have a schema, in byte order, whether or not they were created."""
+
     async def digests(self, versions: Sequence[tuple[str, str]]) -> Sequence[str | None]:
         """Return the hex SHA-256 of the UTF-8 text of each (tenant, version), in order; None if it does not exist.
 

@@ -28,6 +28,12 @@ SCHEDULE = Table(
     scan_indexes=(Index("schedule_by_subject", TUPLES.indexes[1].columns),),
 )
 
+DUE_AT = f"CASE state WHEN '{PENDING}' THEN starts_at ELSE ends_at END"
+"""SQL: the next start or end of a row. Unlike the column ``due_at``, it outlasts the row's expiry."""
+
+VERSION_COLUMNS = f"{', '.join(TUPLES.columns)}, starts_at, ends_at, {DUE_AT} AS due"
+"""SQL: the first columns for ``ScheduleVersion.of``."""
+
 TRANSITIONS_PER_COMMIT = 1000  # more would keep checks waiting for the event loop
 
 

@@ -9,8 +9,9 @@ from math import inf
 from typing import Any, NamedTuple, Protocol
 
 from ringward.model.attributes import AttributeValue
+from ringward.model.periods import Period
 from ringward.model.snapshot import Epochs, Snapshot
-from ringward.model.tuples import EntityRef
+from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.storage.encoding import decode_value, encode_value
 from ringward.storage.lease import NO_LEASE, ReadLease
 from ringward.storage.reads import GraphReader, TimedPair, TypedRelation
@@ -27,6 +28,9 @@ AttributeVersion = tuple[str, str, str, AttributeValue, int, int]
 
 MAX_CHANGED_ROWS = 100
 """The most row versions in one ``TenantUpdate``. All checks of a node wait while it applies them, about 2 ms."""
+
+MAX_SCHEDULE_CHANGES = 300
+"""The most versions of the schedule in one ``TenantUpdate``."""
 
 MAX_WRITES_BETWEEN = 100_000
 """The most transactions and schema versions between two heads for which ``StoreUpdate.changed`` names the tenants."""
@@ -84,6 +88,27 @@ class Versions(NamedTuple):
             yield Versions(tuples=self.tuples[start : start + size])
         for start in range(0, len(self.attributes), size):
             yield Versions(attributes=self.attributes[start : start + size])
+
+
+class ScheduleVersion(NamedTuple):
+    """A row of the schedule, with the transactions that created and expired it, as in ``TupleVersion``.
+
+    Attributes:
+        due_at: Its first start or end that is not applied.
+    """
+
+    relationship: RelationTuple
+    period: Period
+    due_at: int
+    created: int
+    expired: int
+
+    @classmethod
+    def of(cls, row: Sequence[Any], id_offset: int = 0) -> ScheduleVersion:
+        """Return the version in a row that starts with ``schedule.VERSION_COLUMNS``, the creation and the expiry."""
+        expired = int(row[10])
+        created = int(row[9]) + id_offset
+        return cls(RelationTuple(*row[:6]), Period(*row[6:8]), row[8], created, expired and expired + id_offset)
 
 
 class VersionPage(NamedTuple):
@@ -233,6 +258,8 @@ class TenantUpdate(NamedTuple):
         timed_by: The newest transaction that applied, replaced or deleted times; 0 if there is none or it has been
             collected.
         has_gap: Whether ``changes`` is None only because there are too many, so that ``read_changes`` has them.
+        schedule: As ``changes``, for the schedule, with a limit of its own. May be None unless the tenant is in the
+            argument ``due`` of ``read_head``.
     """
 
     schema_version: str
@@ -241,6 +268,7 @@ class TenantUpdate(NamedTuple):
     due_at: float = inf
     timed_by: int = 0
     has_gap: bool = False
+    schedule: Sequence[ScheduleVersion] | None = None
 
 
 class StoreUpdate(NamedTuple):
@@ -308,7 +336,8 @@ class VersionReader(IndexedStore, Protocol):
 
         Args:
             tenants: The tenants to read an update for, each with the snapshot at which the caller knows it.
-            due: For some of them, ``due_at`` at that snapshot. It spares a store the search among applied transitions.
+            due: For those with times, ``due_at`` at that snapshot. It spares a store the search among applied
+                transitions.
         """
 
     async def count_changes(self, tenant: str, gap: Gap, *, max_rows: int) -> Mapping[str, int] | None:
@@ -322,6 +351,11 @@ class VersionReader(IndexedStore, Protocol):
 
         Any number of nodes may do so at once. Commits nothing if none is due. Raises as a write does.
         """
+
+    def scan_schedule(
+        self, tenant: str, snapshot: Snapshot, seconds: range
+    ) -> AsyncGenerator[Sequence[ScheduleVersion]]:
+        """Yield in pages the rows of the schedule at a snapshot that are due in some seconds, earliest first."""
 
     async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:
         """Return whether the tenant has or had timed relationships.

@@ -115,7 +115,7 @@ class PostgresStorage:
         self._reads = reads = SnapshotReads(pools, heads)
         self._lag = ReplicaLag(heads, reads.replica) if reads.replica else None
         versions = PostgresVersionReader(pools.writer, reads, heads)
-        schedule = PostgresSchedule(pools.writer, reads)
+        schedule = PostgresSchedule(pools.writer, reads, heads)
 
         self.schedule: ScheduleStore = schedule
         self.keys: KeyScanner = PostgresKeyScanner(reads)
@@ -140,6 +140,7 @@ class PostgresStorage:
         self.count_changes = versions.count_changes
         self.apply_due = committer.apply_due
         self.has_times = schedule.has_times
+        self.scan_schedule = schedule.scan
         self.measure_tables = partial(measure_tables, pools.writer)
 
     @classmethod

@@ -30,6 +30,7 @@ from ringward.storage.xid import new_xids, time_of_xid
 _CREATION_TIMES = "SELECT version, created_at_s FROM schemas WHERE tenant = ? ORDER BY sequence"
 _ONE = "SELECT version, text, created_at_s FROM schemas WHERE tenant = ? AND version = ?"
 _SEQUENCE = "SELECT sequence FROM schemas WHERE tenant = ? AND version = ?"
+_WITH_SCHEMA = "SELECT DISTINCT tenant FROM schemas WHERE tenant > ? ORDER BY tenant LIMIT ?"
 _NEWEST_FIRST = """
 SELECT sequence, version, text, created_at_s FROM schemas
 WHERE tenant = ? AND sequence < ? ORDER BY sequence DESC LIMIT ?
@@ -98,6 +99,10 @@ class SqliteSchemas:
         """See SchemaStore."""
         rows = self._reader.rows(_ONE, (tenant, version))
         return _record(rows[0]) if rows else None
+
+    async def tenant_ids(self, after: str, limit: int) -> Sequence[str]:
+        """See SchemaStore."""
+        return [tenant for (tenant,) in self._reader.rows(_WITH_SCHEMA, (after, limit))]
 
     async def digests(self, versions: Sequence[tuple[str, str]]) -> Sequence[str | None]:
         """See SchemaStore."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from itertools import count
 from math import floor
 
@@ -18,6 +18,7 @@ from ringward.storage.schedule import (
     PENDING,
     SCHEDULE,
     TRANSITIONS_PER_COMMIT,
+    VERSION_COLUMNS,
     ScheduleRow,
     encode_period,
     periods_after,
@@ -29,6 +30,7 @@ from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT, TIMED
 from ringward.storage.sqlite.pages import SqliteSelection, read_page
 from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, run_in_turns
 from ringward.storage.tables import TUPLES, restriction_of
+from ringward.storage.versions import MAX_SCHEDULE_CHANGES, ScheduleVersion
 
 NEXT_DUE = "SELECT min(due_at) FROM schedule INDEXED BY schedule_by_tenant_time WHERE tenant = ? AND due_at IS NOT NULL"
 TIMED_BY = f"""
@@ -55,6 +57,29 @@ SELECT DISTINCT tenant FROM (
 )
 """  # noqa: S608 - a number
 
+# In both, ?1 is the tenant and ?2 the commit to read at.
+_VERSIONS = f"SELECT {VERSION_COLUMNS}, {CREATED}, CASE WHEN expired <= ?2 THEN expired ELSE 0 END, id FROM schedule"  # noqa: S608
+# ?3 is the earlier commit.
+_CHANGES = f"""
+{_VERSIONS} INDEXED BY schedule_by_tenant
+WHERE tenant = ?1 AND id >= (?3 + 1) * {ROWS_PER_COMMIT} AND id < (?2 + 1) * {ROWS_PER_COMMIT}
+UNION ALL {_VERSIONS} INDEXED BY schedule_by_tenant_expiry
+WHERE tenant = ?1 AND expired > ?3 AND expired <= ?2 AND expired < {LIVE} AND {CREATED} <= ?3
+LIMIT {MAX_SCHEDULE_CHANGES + 1}
+"""
+# ?3 and ?4 are the time and id to start after, and ?5 the time to end before. A row that has expired since the commit
+# has lost its ``due_at``, and is found by its expiry.
+_ROWS_PER_PAGE = 500
+_DUE_PAGE = f"""
+SELECT * FROM (
+    {_VERSIONS} INDEXED BY schedule_by_tenant_time
+    WHERE tenant = ?1 AND (due_at, id) > (?3, ?4) AND due_at < ?5 AND {CREATED} <= ?2
+    ORDER BY due_at, id LIMIT {_ROWS_PER_PAGE}
+) UNION ALL {_VERSIONS} INDEXED BY schedule_by_tenant_expiry
+WHERE tenant = ?1 AND expired > ?2 AND expired < {LIVE} AND (due, id) > (?3, ?4) AND due < ?5 AND {CREATED} <= ?2
+ORDER BY due, id LIMIT {_ROWS_PER_PAGE}
+"""  # noqa: S608 - names are constants
+
 _NEW_ENTRIES = f"SELECT rowid, is_deletion, {_KEY} FROM history WHERE rowid > ? AND kind = {ItemKind.RELATIONSHIP:d}"  # noqa: S608
 _ADD_ENTRY = f"""
 INSERT INTO history (id, changed_at, kind, caller, request_id, reason, tenant, is_deletion, value, {_KEY})
@@ -69,6 +94,12 @@ def next_due(connection: sqlite3.Connection, tenant: str) -> int | None:
     """Return the time of the tenant's next transition; None if it has no times."""
     ((due_at,),) = connection.execute(NEXT_DUE, (tenant,)).fetchall()
     return None if due_at is None else int(due_at)
+
+
+def schedule_changes(reader: Reader, tenant: str, *, first: int, last: int) -> Sequence[ScheduleVersion] | None:
+    """Return the versions that changed after one commit up to another; None if there are too many."""
+    rows = reader.rows(_CHANGES, (tenant, last, first)) if first < last else ()
+    return tuple(map(ScheduleVersion.of, rows)) if len(rows) <= MAX_SCHEDULE_CHANGES else None
 
 
 def read_due(connection: sqlite3.Connection, tenant: str, time: float) -> Sequence[ScheduleRow]:
@@ -167,6 +198,20 @@ class SqliteSchedule:
     async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:  # noqa: ARG002 - any snapshot
         """See VersionReader."""
         return bool(self._reader.rows("SELECT 1 FROM schedule WHERE tenant = ? LIMIT 1", (tenant,)))
+
+    async def scan(self, tenant: str, snapshot: Snapshot, seconds: range) -> AsyncGenerator[Sequence[ScheduleVersion]]:
+        """See ``VersionReader.scan_schedule``."""
+        number = self._commit_range.number_of(snapshot)
+        after = (seconds.start, -1)
+        while True:
+            rows = self._reader.rows(_DUE_PAGE, (tenant, number, *after, seconds.stop))
+            await self._feed.ensure_kept(tenant, snapshot)
+            self._commit_range.ensure_readable(number)
+            page = [*map(ScheduleVersion.of, rows)]
+            yield page
+            if len(rows) < _ROWS_PER_PAGE:
+                return
+            after = (page[-1].due_at, rows[-1][-1])
 
     async def read_periods(
         self, tenant: str, snapshot: Snapshot, tuples: Sequence[RelationTuple]

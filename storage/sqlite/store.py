@@ -119,6 +119,7 @@ class SqliteStorage:
         self.apply_due = committer.apply_due
         self.undo = committer.undo
         self.has_times = schedule.has_times
+        self.scan_schedule = schedule.scan
         self.scan_timed = SqliteTimedScanner(reader, commit_range, feed).scan
 
     @classmethod

@@ -19,7 +19,7 @@ from ringward.model.turns import give_way
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, run_in_turns
-from ringward.storage.sqlite.schedule import NEXT_DUE, TIMED_BY
+from ringward.storage.sqlite.schedule import NEXT_DUE, TIMED_BY, schedule_changes
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 from ringward.storage.versions import (
     ALL_TYPES,
@@ -102,7 +102,7 @@ class SqliteVersionReader:
         self,
         previous: StoreHead | None,
         tenants: Mapping[str, Snapshot | None],
-        due: Mapping[str, float] = NONE_DUE,  # noqa: ARG002 - its indexes keep no entries of applied transitions
+        due: Mapping[str, float] = NONE_DUE,
     ) -> StoreUpdate:
         """See VersionReader; it reads nothing from the file if nothing was committed and no tenant is asked for."""
         self._reader.ensure_open()
@@ -111,7 +111,7 @@ class SqliteVersionReader:
             previous = None
             tenants = dict.fromkeys(tenants)
         # The file was ahead of the head. The writer thread publishes right after COMMIT, so retry shortly.
-        while (update := await self._try_head(previous, tenants)) is None:  # noqa: ASYNC110 - waits for a thread
+        while (update := await self._try_head(previous, tenants, due)) is None:  # noqa: ASYNC110 - waits for a thread
             await asyncio.sleep(0.001)
         return update
 
@@ -193,7 +193,9 @@ class SqliteVersionReader:
             await self._feed.ensure_kept(tenant, snapshot)
         self._commit_range.ensure_readable(snapshot.xmax - 1)
 
-    async def _try_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate | None:
+    async def _try_head(
+        self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], timed: Collection[str]
+    ) -> StoreUpdate | None:
         """Try to read a head; return None if the file has changes that make it inconsistent.
 
         Those are rows that were removed, or times that were applied, by a commit that the head does not show yet.
@@ -217,13 +219,15 @@ class SqliteVersionReader:
                 updates[tenant] = TenantUpdate("", 0, Versions() if since else None)
                 continue
             versions = self._reader.rows(_SCHEMA_VERSION, (tenant, schema))
-            changes = None
+            changes = schedule = None
             has_gap = False
             # A snapshot that is expired or foreign gets no changes, and does not fail the read for the other tenants.
             with suppress(SnapshotExpired, InvalidRequest):
                 if since and head.snapshot.covers(since):
                     changes = await self._changes(tenant, self._commit_range.number_of(since), number)
                     has_gap = changes is None
+                    if tenant in timed:
+                        schedule = schedule_changes(self._reader, tenant, first=since.xmax - 1, last=number)
             ((due_at,),) = self._reader.rows(NEXT_DUE, (tenant,))
             # Read second, so that a transition that is committed between the two reads shows up here.
             ((timed_by,),) = self._reader.rows(TIMED_BY, (tenant,))
@@ -232,7 +236,9 @@ class SqliteVersionReader:
             if max(deleted_by, timed_by or 0) > number:
                 return None
             version = versions[0][0] if versions else ""
-            updates[tenant] = TenantUpdate(version, deleted_by, changes, due_at or inf, timed_by or 0, has_gap)
+            updates[tenant] = TenantUpdate(
+                version, deleted_by, changes, due_at or inf, timed_by or 0, has_gap, schedule
+            )
         # If the horizon has moved meanwhile, the record of a deletion may have been collected before it was read.
         return StoreUpdate(head, changed, updates, self._clock()) if horizon == self._commit_range.horizon else None
 

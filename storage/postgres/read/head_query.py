@@ -15,6 +15,7 @@ slow while a long transaction runs, since the index then keeps the dead entries 
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from itertools import groupby
@@ -51,8 +52,11 @@ from ringward.storage.postgres.snapshots import (
     trimmed,
 )
 from ringward.storage.postgres.truncation import FILES
+from ringward.storage.schedule import VERSION_COLUMNS
 from ringward.storage.versions import (
     MAX_CHANGED_ROWS,
+    MAX_SCHEDULE_CHANGES,
+    ScheduleVersion,
     StoreHead,
     StoreUpdate,
     TenantUpdate,
@@ -109,7 +113,7 @@ _NEXT_DUE_SINCE = f"""least({NEXT_DUE.format("asked.tenant", "asked.due")}, (
 ))"""  # noqa: S608 - names are constants
 _TENANT_ROWS = f"""
 SELECT (SELECT version FROM ringward.schemas WHERE tenant = asked.tenant ORDER BY sequence DESC LIMIT 1),
-    {{transactions}}::text, {{next_due}}::text, NULL, NULL, NULL,
+    {{transactions}}::text, {{next_due}}::text, {{schedule}}, NULL, NULL,
     (SELECT id FROM ringward.deletions_of_tenants WHERE tenant = asked.tenant ORDER BY id DESC LIMIT 1),
     (
         SELECT expired FROM ringward.schedule WHERE tenant = asked.tenant AND expired < '{LIVE}'
@@ -150,16 +154,35 @@ _CHANGED_ROWS = f"""(
     ORDER BY place LIMIT (SELECT {_MAX_ROWS_TOGETHER + 1} + {_MORE_ROWS_PER_TENANT} * cardinality($2::text[]))
 )"""  # noqa: S608 - names are constants
 
+_SCHEDULE_CHANGES = f"""CASE WHEN asked.due > 0 THEN (
+    SELECT coalesce(json_agg(changed)::text, '[]') FROM (
+        SELECT {VERSION_COLUMNS}, created, CASE WHEN expired < '{LIVE}' THEN expired ELSE '0' END AS expired
+        FROM unnest(xids) AS xid CROSS JOIN LATERAL (
+            (SELECT * FROM ringward.schedule WHERE created = xid AND created BETWEEN xid AND xid OFFSET 0)
+            UNION ALL (
+                SELECT * FROM ringward.schedule
+                WHERE tenant = asked.tenant AND expired BETWEEN xid AND xid AND expired < '{LIVE}'
+                    AND pg_visible_in_snapshot(created, asked.since)
+                ORDER BY expired OFFSET 0
+            )
+        ) AS found WHERE tenant = asked.tenant LIMIT {MAX_SCHEDULE_CHANGES + 1}
+    ) AS changed
+) END"""  # noqa: S608 - names are constants
+
 # The server sets up every part of a plan, even one that reads nothing, so parts that are not needed are left out.
 _ONLY_HEAD = f"{_HEAD_ROWS} UNION ALL {_CHANGED_TENANTS}"
 _WITHOUT_CHANGES = f"{_HEAD_ROWS} UNION ALL " + _TENANT_ROWS.format(
     transactions=0,
+    schedule="NULL",
     next_due=NEXT_DUE.format("asked.tenant", "asked.due"),
     asked="unnest($1::text[], $2::bigint[]) WITH ORDINALITY AS asked (tenant, due, place)",
 )
-_WITH_CHANGES = f"""WITH {_ASKED} {_HEAD_ROWS} UNION ALL {_CHANGED_TENANTS} UNION ALL
-{_TENANT_ROWS.format(transactions="cardinality(xids)", next_due=_NEXT_DUE_SINCE, asked="asked")}
+_WITH_CHANGES, _WITH_SCHEDULES = (
+    f"""WITH {_ASKED} {_HEAD_ROWS} UNION ALL {_CHANGED_TENANTS} UNION ALL
+{_TENANT_ROWS.format(transactions="cardinality(xids)", next_due=_NEXT_DUE_SINCE, schedule=schedule, asked="asked")}
 UNION ALL {_CHANGED_ROWS}"""
+    for schedule in ("NULL", _SCHEDULE_CHANGES)
+)
 
 _ALL_UNSEEN = unseen_transactions(
     "$1::text", since="$2::pg_snapshot", limit="NULL::bigint", columns="id, changed_types"
@@ -200,7 +223,7 @@ def head_query(
     # No known transition (infinity) becomes the largest bigint. A tenant that is not in ``due`` is searched from 0.
     dues = [int(min(due.get(tenant, 0), LIVE)) for tenant in tenants]
     if previous or any(sinces):
-        return _WITH_CHANGES, (before, names, sinces, dues)
+        return _WITH_SCHEDULES if due else _WITH_CHANGES, (before, names, sinces, dues)
     return _WITHOUT_CHANGES, (names, dues)
 
 
@@ -272,7 +295,7 @@ class HeadRows:
         return StoreUpdate(head, changed, updates, float(time))
 
     def _tenant(self, place: int, since: Snapshot | None, head: StoreHead) -> TenantUpdate:
-        ((version, transactions, due_at, _, _, _, deletion, timed_by, _, _),) = self._rows[_TENANT, place]
+        ((version, transactions, due_at, schedule, _, _, deletion, timed_by, _, _),) = self._rows[_TENANT, place]
         deleted_by = deletion + self.id_offset if deletion else 0
         # Snapshots from before that deletion are behind the horizon, and are rejected anyway.
         if head.horizon.sees(deleted_by):
@@ -297,4 +320,13 @@ class HeadRows:
             due_at=inf if due_at is None else int(due_at),
             timed_by=timed_by + self.id_offset if timed_by else 0,
             has_gap=is_kept and has_gap,
+            schedule=self._schedule(schedule)
+            if schedule and is_kept and int(transactions) <= MAX_CHANGED_ROWS
+            else None,
         )
+
+    def _schedule(self, text: str) -> Sequence[ScheduleVersion] | None:
+        rows = json.loads(text)
+        if len(rows) > MAX_SCHEDULE_CHANGES:
+            return None
+        return tuple(ScheduleVersion.of([*row.values()], self.id_offset) for row in rows)

@@ -101,9 +101,9 @@ class HeadReader:
         expected = self._expected_update(previous, tenants)
         update = await self._read(previous, tenants, due, expected)
         # With ``due``, the statement looks for earlier transitions only among a tenant's new transactions. If the
-        # tenant's changes are missing, its ``due_at`` may be wrong, so read again with a full search.
+        # tenant's changes are missing, its ``due_at`` may be wrong, so read again and search from the first second.
         if due and any(update.tenants[name].changes is None for name in due):
-            update = await self._read(previous, tenants, NONE_DUE, None)
+            update = await self._read(previous, tenants, dict.fromkeys(due, 1), None)
         # The short statement has confirmed the remembered updates, so there is nothing new to remember.
         if expected is not None and update.tenants is expected.tenants:
             self._moves = 0
@@ -198,7 +198,8 @@ class HeadReader:
             self._head = update.head
             self._unchanged = {}
         for tenant, of_tenant in update.tenants.items():
-            self._unchanged[tenant] = of_tenant._replace(changes=_NO_CHANGES, has_gap=False)
+            schedule = () if of_tenant.due_at < inf or of_tenant.timed_by else None
+            self._unchanged[tenant] = of_tenant._replace(changes=_NO_CHANGES, has_gap=False, schedule=schedule)
 
     async def _read_tenants(self, names: Sequence[str]) -> Sequence[Head]:
         # A ``Head`` has no next transition, so the search starts at infinity and reads nothing.

@@ -21,7 +21,7 @@ from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visible
-from ringward.storage.schedule import PENDING
+from ringward.storage.schedule import DUE_AT
 from ringward.storage.tables import TUPLES
 
 _MAX_OVERLAP = 1000  # more transactions never run at once, since each needs a connection
@@ -96,7 +96,7 @@ SELECT true AS is_due FROM (
     UNION ALL
     SELECT * FROM ringward.schedule WHERE tenant = $2 AND expired >= pg_snapshot_xmin({{at}}) AND expired < '{LIVE}'
 ) AS versions
-WHERE {visible("{at}")} AND CASE state WHEN '{PENDING}' THEN starts_at ELSE ends_at END <= $3 LIMIT 1
+WHERE {visible("{at}")} AND {DUE_AT} <= $3 LIMIT 1
 """  # noqa: S608 - constants
 
 # Parameters: $2 tenant, then the columns of the facts' keys.

@@ -55,6 +55,7 @@ SELECT (
 ) FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS given (tenant, version, place) ORDER BY place
 """
 _SEQUENCE = "SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version = $2"
+_WITH_SCHEMA = "SELECT DISTINCT tenant FROM ringward.schemas WHERE tenant > $1 ORDER BY tenant LIMIT $2"
 _NEWEST_FIRST = """
 SELECT sequence, version, text, date_trunc('second', created_at) FROM ringward.schemas
 WHERE tenant = $1 AND sequence < $2 ORDER BY sequence DESC LIMIT $3
@@ -150,6 +151,10 @@ class PostgresSchemas(_CatalogPart):
         if on_replica and not rows:
             raise Unavailable(f"schema version {version!r} is not on the replica, and the writer cannot be reached")
         return SchemaRecord(*rows[0]) if rows else None
+
+    async def tenant_ids(self, after: str, limit: int) -> Sequence[str]:
+        """See SchemaStore."""
+        return [tenant for (tenant,) in await self._pools.writer.fetch(_WITH_SCHEMA, after, limit)]
 
     async def digests(self, versions: Sequence[tuple[str, str]]) -> Sequence[str | None]:
         """See SchemaStore."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 
 import asyncpg
 
@@ -13,6 +13,7 @@ from ringward.storage.atomic import Deletion
 from ringward.storage.base import Changeset, DueTenants
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.head_query import CLOCK, IN_ORDER_OF_TIME, NEXT_DUE
+from ringward.storage.postgres.read.heads import HeadReader
 from ringward.storage.postgres.read.pages import PostgresSelection, read_page
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.snapshot_query import is_searchable
@@ -20,9 +21,11 @@ from ringward.storage.postgres.snapshots import LIVE, visible
 from ringward.storage.postgres.write.changes import USE_INDEXES, execute_changes, expiry_statement
 from ringward.storage.reads import Page, PageRequest, TupleFilter
 from ringward.storage.schedule import (
+    DUE_AT,
     PENDING,
     SCHEDULE,
     TRANSITIONS_PER_COMMIT,
+    VERSION_COLUMNS,
     ScheduleRow,
     TransitionsDue,
     periods_after,
@@ -30,6 +33,7 @@ from ringward.storage.schedule import (
     schedule_change,
 )
 from ringward.storage.tables import TUPLES, restriction_of
+from ringward.storage.versions import ScheduleVersion
 
 WITH_TIMES = f"SET LOCAL ringward.has_times = 'on'; {USE_INDEXES}"
 """SQL that a transaction runs before it reads or changes the schedule; see migration 5."""
@@ -74,6 +78,19 @@ SELECT ARRAY(SELECT DISTINCT tenant FROM (
     SELECT tenant FROM ringward.schedule WHERE due_at >= (SELECT 0::bigint) AND due_at {_IS_DUE}
     ORDER BY due_at LIMIT (SELECT {10 * TRANSITIONS_PER_COMMIT})
 ) AS due), {CLOCK}
+"""  # noqa: S608 - names are constants
+# Parameters: $3 and $4 the time and id to start after, $5 the time to end before. A row that has expired since the
+# snapshot has lost its ``due_at``, and is found by its expiry.
+_IN_PAGE = f"({DUE_AT}, id) > ($3::bigint, $4::bigint) AND {visible('{at}')}"
+_DUE_PAGE = f"""
+SELECT {VERSION_COLUMNS}, created, 0 AS expired, id FROM (
+    (
+        SELECT * FROM ringward.schedule
+        WHERE {_IN_PAGE} AND due_at < $5 AND {IN_ORDER_OF_TIME.format("$2", ">= $3")}, id
+        LIMIT (SELECT {_ROWS_PER_STATEMENT})
+    ) UNION ALL SELECT * FROM ringward.schedule
+    WHERE tenant = $2 AND expired >= pg_snapshot_xmin({{at}}) AND expired < '{LIVE}' AND {_IN_PAGE} AND {DUE_AT} < $5
+) AS versions ORDER BY due, id LIMIT {_ROWS_PER_STATEMENT}
 """  # noqa: S608 - names are constants
 _HAS_DUE = f"SELECT {NEXT_DUE.format('$1', 0)} <= {CLOCK}"
 _ANY_ROW = "SELECT id FROM ringward.schedule WHERE tenant = $2 AND {at} IS NOT NULL ORDER BY id DESC LIMIT 1"
@@ -139,7 +156,8 @@ class PostgresSchedule:
     Raises as ``Pool.fetch`` and ``SnapshotReads.fetch``.
     """
 
-    def __init__(self, writer: Pool, reads: SnapshotReads) -> None:
+    def __init__(self, writer: Pool, reads: SnapshotReads, heads: HeadReader) -> None:
+        self._heads = heads
         self._writer = writer
         self._reads = reads
 
@@ -151,6 +169,16 @@ class PostgresSchedule:
     async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:
         """See VersionReader."""
         return is_searchable(tenant) and bool(await self._reads.fetch(snapshot, _ANY_ROW, tenant))
+
+    async def scan(self, tenant: str, snapshot: Snapshot, seconds: range) -> AsyncGenerator[Sequence[ScheduleVersion]]:
+        """See ``VersionReader.scan_schedule``."""
+        after = (seconds.start, -1)
+        while True:
+            rows = await self._reads.fetch(snapshot, _DUE_PAGE, tenant, *after, seconds.stop)
+            yield [ScheduleVersion.of([*row], self._heads.id_offset) for row in rows]
+            if len(rows) < _ROWS_PER_STATEMENT:
+                return
+            after = (rows[-1]["due"], rows[-1]["id"])
 
     async def read_periods(
         self, tenant: str, snapshot: Snapshot, tuples: Sequence[RelationTuple]

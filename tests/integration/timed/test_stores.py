@@ -25,6 +25,7 @@ from ringward.storage.reads import (
     WithSeveral,
 )
 from ringward.storage.schedule import TRANSITIONS_PER_COMMIT
+from ringward.storage.versions import MAX_SCHEDULE_CHANGES
 from tests.integration.timed.grants import ANN, BEN, changeset, grant, period
 from tests.support.database_clock import START
 from tests.support.seeds import seeded
@@ -272,3 +273,38 @@ async def test_the_next_transition_is_found_from_the_one_that_is_known(store, cl
             await store.collect_garbage(0)
         update = await store.read_head(update.head, {"t1": update.head.snapshot}, {"t1": update.tenants["t1"].due_at})
         assert update.tenants["t1"].due_at == await due_at(store)
+
+
+async def test_a_head_read_brings_the_changes_of_the_schedule(store):
+    first = decode_snap_token(await grant(store, ANN, end=20))
+    before = (await store.read_head(None, {"t1": None})).head
+    await grant(store, ANN, end=5, tenant="t2")
+    second = decode_snap_token(await grant(store, ANN, start=10, end=30))
+    third = decode_snap_token(await grant(store, ANN))
+
+    async def changes():
+        return (await store.read_head(before, {"t1": before.snapshot}, {"t1": START + 20})).tenants["t1"].schedule
+
+    expected = {
+        (RelationTuple.parse(ANN), period(end=20), START + 20, first.xmax - 1, second.xmax - 1),
+        (RelationTuple.parse(ANN), period(10, 30), START + 10, second.xmax - 1, third.xmax - 1),
+    }
+    assert set(await changes()) == expected
+    many = [f"doc:2#viewer@user:{each}" for each in range(MAX_SCHEDULE_CHANGES)]
+    await grant(store, *many)
+    assert set(await changes()) == expected
+    await grant(store, *many, end=40)
+    assert await changes() is None
+
+
+@pytest.mark.slow
+async def test_a_scan_shows_the_schedule_of_its_snapshot_in_order_of_time(store):
+    many = [f"doc:2#viewer@user:{each}" for each in range(1100)]
+    await grant(store, *many, end=20)
+    await grant(store, BEN, end=21)
+    await grant(store, "doc:3#viewer@user:ann", end=9)
+    snapshot = decode_snap_token(await grant(store, ANN, start=10, end=99))
+    await grant(store, ANN, *many[::7], end=15)
+    found = [each async for page in store.scan_schedule("t1", snapshot, range(START + 10, START + 21)) for each in page]
+    assert [(each.due_at - START, each.expired) for each in found] == [(10, 0)] + [(20, 0)] * len(many)
+    assert {str(each.relationship) for each in found} == {ANN, *many}
