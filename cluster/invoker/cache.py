@@ -2,7 +2,8 @@
 
 An entry holds for an interval of steps of its tenant's invalidation log (``state/invalidation_log.py``). The interval
 is extended lazily, when a request is at a later step and the log shows no relevant change in between. So a write costs
-nothing here, however many entries it invalidates (docs/adr/0010-the-exact-cache.md).
+nothing here, however many entries it invalidates (docs/adr/0010-the-exact-cache.md). Steps show only the starts and
+ends that transactions have applied. A decision that depends on one that is merely due is neither used nor kept.
 
 Most questions are never repeated, so a cheap entry starts on *probation*, a short FIFO queue as in S3-FIFO. At the end
 of the queue it is dropped, unless it was used again or the ghost filter shows that its key was dropped before.
@@ -280,6 +281,8 @@ class AnswerCache:
         # No head confirms the snapshot, so it may be of another timeline.
         if at.tenant is None:
             return
+        if at.due is not None and _depends_on_due(decision, at, _subject_of(key)):
+            return
         entry = CacheEntry(key, decision, at.tenant.log, at.step or 0)
         # Entity keys usually belong to the index. These may not, so count their memory here.
         if at.owns_keys:
@@ -339,4 +342,12 @@ def _holds(entry: CacheEntry, at: ResolvedRequest, subject: SubjectRef) -> bool:
             return False
         # The log has just shown no relevant change up to its newest step, which may be later than the request's.
         entry.until = log.step
-    return True
+    return at.due is None or not _depends_on_due(entry.decision, at, subject)
+
+
+def _depends_on_due(decision: Decision, at: ResolvedRequest, subject: SubjectRef) -> bool:
+    return at.due is not None and at.due.affects(decision.entities, subject, at.plan.arrow_relations)
+
+
+def _subject_of(key: CacheKey) -> SubjectRef:
+    return SubjectRef._make(key.split("\0")[4:7])

@@ -144,7 +144,9 @@ class Invoker:
         if owner is None:
             return self._answer(request, at)
         results = self._answer_cheaply(request, at) if router.tries_here_first(at) else None
-        if results is None and router.should_forward(owner, request):
+        # The terms for an owner cannot say that the time is uncertain. In an outage, the owner chooses its own.
+        has_terms = at.state.uncertainty is None or at.state.is_writer_lost
+        if results is None and has_terms and router.should_forward(owner, request):
             return self._forward(owner, request, wanted, at.state, partial(self._answer, request, at))
         # Another node is the owner, but the check was cheap, the question is hot, or the owner is slow.
         results = results or self._answer(request, at)
@@ -299,8 +301,9 @@ class Invoker:
         at: ResolvedRequest,
     ) -> CheckResults:
         """Await an evaluation, sharing it with equal requests that wait too, and cache its decisions."""
-        # Without a head to confirm them, two equal snapshots may be of different timelines.
-        if at.tenant is None:
+        # Without a head to confirm them, two equal snapshots may be of different timelines. And whether a call can
+        # wait for an uncertain time depends on its own deadline.
+        if at.tenant is None or at.state.uncertainty is not None:
             return self._keep(await evaluation, keys, cached, at)
         # The key has the snapshot, or a check that arrived after a write could join one that began before it.
         key = (tuple(keys), depth, at.tenant, at.snapshot, wants_reasons(), at.state.is_writer_lost)

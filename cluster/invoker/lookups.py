@@ -88,7 +88,11 @@ class Lookups:
         memory = self.memory(at, request)
         assert at.tenant is not None, "a filter is made at a head"
         candidates = ColumnCandidates(
-            at.tenant.columns, store=self._evaluator.store, tenant=request.tenant, snapshot=at.snapshot
+            at.tenant.columns,
+            store=self._evaluator.store,
+            tenant=request.tenant,
+            snapshot=at.snapshot,
+            can_scan=not at.state.is_writer_lost,
         )
         condition = await filter_of(memory, at.plan, at.snapshot, request, candidates=candidates, memory=memory)
         return ListFilter(encode_snap_token(at.snapshot, self._mark), at.state.schema_version, condition)

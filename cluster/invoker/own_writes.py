@@ -58,7 +58,7 @@ class OwnWrites:
         self._heads.record_write(name, committed_at)
 
     async def read_back(self, name: str) -> TenantHead:
-        """Read the head after a write, and wait until memory has its schema and all gaps up to it.
+        """Read the head after a write, and wait until memory has its schema, its times and all gaps up to it.
 
         Raises the errors of the store.
         """
@@ -67,9 +67,10 @@ class OwnWrites:
             while not await unread.wait_until_read(_READ_BACK_S):
                 # The gap reader retries for as long as an outage lasts. This read raises in one, which ends the wait.
                 await self._heads.read([name])
-        if tenant.schema_version:
-            # The tenant may have been deleted since, which is no failure of this write.
-            with suppress(*REQUEST_ERRORS):
+        # The tenant may have been deleted since, which is no failure of this write.
+        with suppress(*REQUEST_ERRORS):
+            await self._indexes.read_ahead(name)
+            if tenant.schema_version:
                 await self._catalog.plan(name, tenant.schema_version, tenant.log)
         return tenant
 

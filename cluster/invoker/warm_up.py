@@ -22,10 +22,16 @@ _CHECKS_AT_ONCE = 50
 
 
 class HotEntries(NamedTuple):
-    """The tenants and questions that a joining node should expect."""
+    """The tenants and questions that a joining node should expect.
+
+    Attributes:
+        tenants: The busy tenants that it will hold.
+        all_tenants: See ``Preloader.to_hand_over``.
+    """
 
     tenants: list[str]
     questions: list[CheckRequest]
+    all_tenants: list[str]
 
 
 class WarmUp:

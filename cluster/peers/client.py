@@ -15,7 +15,16 @@ from ringward.cluster.invoker.routing.handover import Holdings
 from ringward.cluster.invoker.warm_up import HotEntries
 from ringward.cluster.member import Member
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult
-from ringward.cluster.peers.node_info import CARD, FORWARD, HOLDINGS, WARM, NodeInfo, PeerRefused, node_info_from_proto
+from ringward.cluster.peers.node_info import (
+    CARD,
+    FORWARD,
+    HOLDINGS,
+    LEAVE,
+    WARM,
+    NodeInfo,
+    PeerRefused,
+    node_info_from_proto,
+)
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.peers.wire import hot_question_from_proto
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
@@ -71,16 +80,21 @@ class PeerClient:
     async def fetch_hot_entries(self, address: str, me: Member, limit: int) -> HotEntries:
         """Return a peer's busy tenants and hottest questions that this node will own."""
         wanted = pb.WarmRequest(address=me.address, zone=me.zone, weight=me.weight, most=limit)
-        found = HotEntries([], [])
+        found = HotEntries([], [], [])
         async with self._timeout(address, _WARM_S), self._call(address, WARM, wanted.SerializeToString()) as (call, _):
             while (raw := await call.next()) is not None:
                 try:
                     part = pb.WarmAnswers.FromString(raw)
                     found.tenants.extend(part.tenants)
+                    found.all_tenants.extend(part.all_tenants)
                     found.questions.extend(filter(None, map(hot_question_from_proto, part.answers)))
                 except (DecodeError, ValueError) as error:
                     raise NoAnswer(f"{address} has sent answers that cannot be read") from error
         return found
+
+    async def tell_leave(self, address: str, tenants: Collection[str]) -> None:
+        """Tell a peer that this node leaves, and which tenants it has held."""
+        await self.request(address, LEAVE, pb.LeaveRequest(all_tenants=tenants).SerializeToString())
 
     async def fetch_holdings(self, address: str, tenants: Collection[str]) -> Holdings:
         """Return which of these tenants a peer holds or is loading."""

@@ -65,6 +65,7 @@ class PeerService:
         on_leave: Called with the address of a peer that is about to leave.
         hot_entries: Returns what a joining member should warm up, with at most the given number of questions.
         holdings: See ``Handover.holdings``.
+        take_over: Called with the tenants of a peer that leaves.
         admin: Serves ``ringward cluster``; None to leave those methods out.
     """
 
@@ -78,6 +79,7 @@ class PeerService:
         on_leave: Callable[[str], None],
         hot_entries: Callable[[Member, int], Awaitable[HotEntries]],
         holdings: Callable[[Sequence[str]], Holdings] = lambda _: Holdings((), ()),
+        take_over: Callable[[Sequence[str]], None] = lambda _: None,
         admin: ClusterAdmin | None = None,
     ) -> None:
         self._new_call = new_call
@@ -87,6 +89,7 @@ class PeerService:
         self._on_leave = on_leave
         self._hot_entries = hot_entries
         self._holdings = holdings
+        self._take_over = take_over
         self._admin = admin
         self._answered_on_closed = 0
         self._open: set[PeerRequestHandler] = set()
@@ -163,8 +166,8 @@ class PeerService:
         await self._verify(call, WARM)
         request = pb.WarmRequest.FromString(call.take_message() or b"")
         joining = Member(request.address, request.zone, request.weight)
-        tenants, entries = await self._hot_entries(joining, request.most)
-        await call.send(pb.WarmAnswers(tenants=tenants).SerializeToString())
+        tenants, entries, all_tenants = await self._hot_entries(joining, request.most)
+        await call.send(pb.WarmAnswers(tenants=tenants, all_tenants=all_tenants).SerializeToString())
         for start in range(0, len(entries), _QUESTIONS_PER_MESSAGE):
             part = map(hot_question_to_proto, entries[start : start + _QUESTIONS_PER_MESSAGE])
             await call.send(pb.WarmAnswers(answers=part).SerializeToString())
@@ -177,6 +180,7 @@ class PeerService:
 
     async def _note_leave(self, call: ServerCall) -> None:
         self._peer_leaves((await self._verify(call, LEAVE)).address)
+        self._take_over(pb.LeaveRequest.FromString(call.take_message() or b"").all_tenants)
         await call.send(pb.LeaveResponse().SerializeToString())
 
     async def _answer_unary(self, method: str, answer: Callable[[bytes], Awaitable[bytes]], call: ServerCall) -> None:

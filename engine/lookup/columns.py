@@ -22,7 +22,7 @@ from ringward.model.errors import AuthzError, FailedPrecondition, SnapshotExpire
 from ringward.model.snapshot import Snapshot
 from ringward.model.turns import give_way
 from ringward.storage.reads import TimedPair, TypedRelation, WithSeveral
-from ringward.storage.versions import Gap, IndexedStore, StoreHead, Versions
+from ringward.storage.versions import Gap, IndexedStore, ScheduleVersion, StoreHead, Versions
 
 MAX_SEVERAL = 10_000
 """A relation cannot be used as a column if more entities than this have several subjects in it."""
@@ -119,6 +119,18 @@ class ColumnTracker:
         elif self.several:
             self.gap = Gap(self.gap.since if self.gap else previous, head)
 
+    def record_times(self, head: Snapshot, changes: Sequence[ScheduleVersion]) -> None:
+        """Note the changes of the schedule up to a new head, which saves a scan; call it before ``follow``."""
+        for relation, timed in self.timed.items():
+            if timed.pairs is None or timed.scan or timed.newest is None or not timed.newest.covers(self.head):
+                continue
+            for row, *_ in changes:
+                if (row.entity_type, row.relation, row.subject_type, row.subject_relation) == relation:
+                    timed.pairs.add((row.entity_id, row.subject_id))
+            timed.newest = head
+            if len(timed.pairs) > MAX_TIMED:
+                timed.pairs = None
+
     def record(self, changes: Versions, *, since: Snapshot) -> None:
         """Note the entities that have gained a subject since a snapshot."""
         for relation, several in [*self.several.items()]:
@@ -134,9 +146,15 @@ class ColumnCandidates:
     """The candidates for one filter.
 
     The tracker must have followed the head up to the snapshot. Methods raise the same errors as ``GraphReader``.
+
+    Args:
+        can_scan: False in an outage. ``several`` and ``timed`` then return None instead of reading the store.
     """
 
-    def __init__(self, tracker: ColumnTracker, *, store: IndexedStore, tenant: str, snapshot: Snapshot) -> None:
+    def __init__(
+        self, tracker: ColumnTracker, *, store: IndexedStore, tenant: str, snapshot: Snapshot, can_scan: bool = True
+    ) -> None:
+        self._can_scan = can_scan
         self._tracker = tracker
         self._store = store
         self._tenant = tenant
@@ -153,9 +171,13 @@ class ColumnCandidates:
         # Unread changes may add candidates, unless the snapshot is from before them. Concurrent filters share one read,
         # which is shielded so that cancelling one does not fail the others.
         while tracker.gap and not tracker.gap.since.covers(self._snapshot):
+            if not self._can_scan:
+                return None
             tracker.reading = tracker.reading or asyncio.create_task(self._read_gap(tracker.gap), context=Context())
             if error := await asyncio.shield(tracker.reading):
                 raise error
+        if not self._can_scan and not (relation in tracker.several and tracker.several[relation].scan.done()):
+            return None
         if relation not in tracker.several:
             # Only later changes are recorded, so the scan must see the current tuples, even if this filter's snapshot
             # is older.
@@ -196,6 +218,8 @@ class ColumnCandidates:
             tracker.timed[relation] = _TimedRelationships(tracker.head if never_had_times else None)
         timed = tracker.timed[relation]
         while timed.pairs is not None and not self._is_complete(timed):
+            if not self._can_scan:
+                return None
             timed.scan = timed.scan or asyncio.create_task(self._extend(relation, timed), context=Context())
             if error := await asyncio.shield(timed.scan):
                 raise error

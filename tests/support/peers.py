@@ -152,7 +152,7 @@ class Serving:
 
 
 async def gives_nothing(newcomer: Member, most: int) -> HotEntries:  # noqa: ARG001
-    return HotEntries([], [])
+    return HotEntries([], [], [])
 
 
 @asynccontextmanager

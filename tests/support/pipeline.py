@@ -49,6 +49,7 @@ class RecordingStore:
         self.schemas = SimpleNamespace(
             read=self._recorded("read_schema", store.schemas.read),
             digests=self._recorded("digests", store.schemas.digests),
+            tenant_ids=lambda *page: store.schemas.tenant_ids(*page),  # noqa: PLW0108 - not every fake has it
         )
 
     def __getattr__(self, name):
@@ -70,6 +71,10 @@ class RecordingStore:
     def scan_timed(self, *arguments, **options):
         self.calls.append("scan_timed")
         return self._store.scan_timed(*arguments, **options)
+
+    def scan_schedule(self, *arguments):
+        self.calls.append("scan_schedule")
+        return self._store.scan_schedule(*arguments)
 
     async def called(self, name):
         """Wait until a method has been called."""

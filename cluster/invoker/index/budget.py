@@ -39,6 +39,7 @@ class IndexBudget:
     """Accounts for the memory of loaded tenants and hot entities, and evicts what exceeds the budget.
 
     Args:
+        was_used: Returns whether any call has used a tenant. If not, it evicts only those that are placed elsewhere.
         on_drop: Called with the id of a tenant that was removed.
 
     Attributes:
@@ -55,6 +56,7 @@ class IndexBudget:
         *,
         is_placed_here: Callable[[str], bool],
         is_idle: Callable[[LoadedTenant], bool],
+        was_used: Callable[[str], bool],
         on_drop: Callable[[str], None],
         clock: Callable[[], float],
     ) -> None:
@@ -65,9 +67,11 @@ class IndexBudget:
         self.used_bytes = self.relationships = self.evictions = self._index_bytes = 0
         self._sizes: dict[LoadedTenant, _Size] = {}
         self._is_idle = is_idle
+        self._was_used = was_used
         self._on_drop = on_drop
         self._clock = clock
         self._found: dict[LoadedTenant, int] = {}  # see ``_evictable``
+        self._misplaced: set[LoadedTenant] = set()  # those of them that are placed elsewhere
         self._found_at = -inf
 
     def __contains__(self, loaded: LoadedTenant) -> bool:
@@ -113,6 +117,10 @@ class IndexBudget:
             self._count(loaded, _Size(loaded.size_bytes, loaded.index_bytes, loaded.relationships))
             if self.make_room(0, loaded.head.name):
                 break
+            # Without its window, only the checks just after a start or an end read the store.
+            if loaded.head.schedule is not None:
+                loaded.head.schedule = None
+                continue
             # Losing further types of an incomplete tenant is not another eviction.
             if not loaded.missing:
                 self.evictions += 1
@@ -136,7 +144,7 @@ class IndexBudget:
             if not self._is_evictable(loaded):
                 # It was used since the search.
                 del self._found[loaded]
-            elif loaded.head.name != name:
+            elif loaded.head.name != name and (self._was_used(name) or loaded in self._misplaced):
                 self.evictions += 1
                 self.drop(loaded)
                 if self._excess_bytes(size_bytes) <= 0:
@@ -149,6 +157,7 @@ class IndexBudget:
             self._count(loaded, _Size())
             del self._sizes[loaded], self.tenants[loaded.head.name]
             self._found.pop(loaded, None)
+            self._misplaced.discard(loaded)
             loaded.free()
             self._on_drop(loaded.head.name)
 
@@ -179,6 +188,8 @@ class IndexBudget:
         if not self.is_placed_here(name):
             return 0
         evictable = self._evictable()
+        if not self._was_used(name):
+            return sum(evictable.get(each, 0) for each in self._misplaced)
         own_bytes = evictable.get(self.tenants[name], 0) if name in self.tenants else 0
         return sum(evictable.values()) - own_bytes
 
@@ -191,6 +202,7 @@ class IndexBudget:
         if len(self._sizes) < _MIN_REUSED or now - self._found_at > len(self._sizes) / _TENANTS_PER_S:
             found = sorted(filter(self._is_evictable, self._sizes), key=lambda one: one.head.used_at)
             self._found = {one: self._sizes[one].index_bytes for one in found}
+            self._misplaced = {one for one in found if not self.is_placed_here(one.head.name)}
             self._found_at = now
         return self._found
 

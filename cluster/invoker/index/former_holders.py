@@ -1,4 +1,4 @@
-"""Keeps the expired rows of the reverse index, so that wide checks with old snap tokens find former ancestors."""
+"""Keeps the expired rows of the reverse index, for lookups and wide checks at older snapshots."""
 
 from __future__ import annotations
 

@@ -1,12 +1,13 @@
 """Finds the tenants that a node has in memory for requests, and keeps them at the newest head.
 
 A tenant is loaded after its first use, with as many of its entity types as fit (``loaded_tenant.py``, ``loader.py``).
-Background work runs in four lanes, each with one or two statements at a time, so that a rollout doesn't overload
+Background work runs in five lanes, each with one or two statements at a time, so that a rollout doesn't overload
 the database, and minutes of packing delay no small tenant:
 
     loading    counts a tenant's rows, and loads a small tenant, or the smallest types of a large one
     packing    loads the other types, packs one that has grown, or merges changes; the old index answers meanwhile
     gaps       reads the changes that a head read did not bring (``gaps.py``)
+    schedules  reads the next starts and ends (``read_ahead.py``)
     chores     applies pending changes, and frees indexes
 """
 
@@ -15,6 +16,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
+from math import inf
 
 from ringward.cluster.invoker.index.budget import IndexBudget
 from ringward.cluster.invoker.index.gaps import GapReader
@@ -23,6 +25,7 @@ from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.cluster.invoker.index.loader import Loader
 from ringward.cluster.invoker.index.pacing import LoadPacing
 from ringward.cluster.invoker.index.part import Part
+from ringward.cluster.invoker.index.read_ahead import ScheduleReader
 from ringward.cluster.invoker.index.unread import UnreadGap
 from ringward.cluster.invoker.state.events import (
     AllBehind,
@@ -34,6 +37,7 @@ from ringward.cluster.invoker.state.events import (
     HeadStarted,
     HeadSuspended,
     RowsChanged,
+    TimesChanged,
 )
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
@@ -59,12 +63,13 @@ class Indexes:
         fills_room: Whether to load other tenants in use too, as long as there is free room.
         room: Paces loads and merges.
         snapshot_lifetime_s: How long garbage collection keeps a snapshot readable, as far as this node knows.
+        max_age_s: See ``ScheduleReader``.
 
     Attributes:
         hot: Recently used entities of the types that are not loaded.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the settings of its parts
         self,
         store: VersionReader,
         heads: HeadTracker,
@@ -74,11 +79,17 @@ class Indexes:
         fills_room: bool,
         room: Room,
         snapshot_lifetime_s: float,
+        max_age_s: float,
     ) -> None:
         self._heads = heads
         self._chores = chores = Chores()
         self._budget = budget = IndexBudget(
-            max_bytes, is_placed_here=is_placed_here, is_idle=self._is_idle, on_drop=self._on_drop, clock=heads.now
+            max_bytes,
+            is_placed_here=is_placed_here,
+            is_idle=self._is_idle,
+            was_used=self._was_used,
+            on_drop=self._on_drop,
+            clock=heads.now,
         )
         self._loader = loader = Loader(
             store,
@@ -92,10 +103,15 @@ class Indexes:
         self._gaps = GapReader(
             store, heads, budget=budget, chores=chores, on_change=self._update, on_outdated=loader.note_interruption
         )
-        self._lanes = loader.loading, loader.packing, self._gaps.lane, chores
+        self._schedules = ScheduleReader(heads, budget, max_age_s)
+        self._lanes = loader.loading, loader.packing, self._gaps.lane, self._schedules.lane, chores
+        self.read_ahead = self._schedules.read
+        self.now = heads.now
         self.hot = budget.hot
         self.shrink_hot = budget.shrink_hot
         self.retry_interrupted = loader.retry_interrupted
+        self.preload = loader.preload
+        self.was_interrupted = loader.was_interrupted
         self._loaded = budget.tenants
         self._wanted = loader.wanted
         heads.subscribe(self._on_event)
@@ -158,6 +174,11 @@ class Indexes:
         return list(self._loaded.items())
 
     @property
+    def loading(self) -> list[str]:
+        """The tenants that are being loaded, or are queued for that."""
+        return list(self._wanted)
+
+    @property
     def busy(self) -> list[str]:
         """The loaded tenants that are not idle, the most recently used first."""
         heads = [loaded.head for loaded in self._loaded.values() if not self._is_idle(loaded)]
@@ -201,6 +222,10 @@ class Indexes:
         loaded = self._loaded.get(name)
         return loaded is not None and loaded.shared.horizon is not None
 
+    def holds_all_of(self, name: str) -> bool:
+        """Return whether all types of a tenant are in memory, without starting a load."""
+        return self.holds(name) and not self._loaded[name].missing
+
     def is_loading(self, name: str) -> bool:
         """Return whether a tenant is being loaded, or is queued for that."""
         return name in self._wanted
@@ -227,6 +252,11 @@ class Indexes:
         async with asyncio.TaskGroup() as group:
             for lane in self._lanes:
                 lane.start(group)
+            await self._schedules.run()
+
+    def _was_used(self, name: str) -> bool:
+        tenant = self._heads.known(name)
+        return tenant is None or tenant.used_at > -inf
 
     def _is_idle(self, loaded: LoadedTenant) -> bool:
         """Return whether a tenant has been unused for ``IDLE_S``."""
@@ -236,9 +266,10 @@ class Indexes:
     # --- following changes ---
 
     def _on_event(self, event: HeadEvent) -> None:
-        if isinstance(event, AllBehind | DatabaseChanged):
-            return
-        tenant = event.tenant
+        if not isinstance(event, AllBehind | DatabaseChanged):
+            self._on_tenant_event(event, event.tenant)
+
+    def _on_tenant_event(self, event: HeadEvent, tenant: TenantHead) -> None:
         loaded = self._loaded.get(tenant.name)
         match event:
             case RowsChanged() if loaded:
@@ -249,6 +280,8 @@ class Indexes:
                 self._after_change(loaded)
             case GapFound():
                 self._gaps.start(event, None)
+            case TimesChanged() if loaded:
+                self._update(loaded)
             case HeadSuspended():
                 self._release_hot(tenant)
                 self._loader.end_pause(tenant.name)
@@ -296,6 +329,7 @@ class Indexes:
         if not self._budget.update(loaded):
             return
         self._loader.queue_packing(loaded)
+        self._schedules.follow(loaded.head)
         is_current = not (loaded.missing or loaded.unread)
         for part in loaded.parts:
             is_current = is_current and part.horizon is not None and not part.journal.pending

@@ -35,6 +35,16 @@ class Lane:
             self._keys.add(key)
             self.jobs.put_nowait(start)
 
+    async def reached(self) -> None:
+        """Wait until a worker is free after the jobs that are queued now."""
+        is_reached = asyncio.Event()
+
+        async def report() -> None:
+            is_reached.set()
+
+        self.jobs.put_nowait(report)
+        await is_reached.wait()
+
     def start(self, group: asyncio.TaskGroup) -> None:
         """Run jobs until the group is cancelled."""
         for _ in range(self._workers):

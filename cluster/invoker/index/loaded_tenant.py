@@ -104,7 +104,8 @@ class LoadedTenant:
     def size_bytes(self) -> int:
         """About how much memory is used or reserved."""
         unread_bytes = self.unread.size_bytes if self.unread else 0
-        return TENANT_BYTES + sum([each.size_bytes for each in self.parts]) + unread_bytes
+        schedule_bytes = self.head.schedule.size_bytes if self.head.schedule else 0
+        return TENANT_BYTES + sum([each.size_bytes for each in self.parts]) + unread_bytes + schedule_bytes
 
     @property
     def index_bytes(self) -> int:
@@ -167,16 +168,6 @@ class LoadedTenant:
         if self.unread and self.unread.hides(entity_type, snapshot or self.head.reading.head.snapshot):
             return None
         return found
-
-    def part_before_gap(self, entity_type: str, snapshot: Snapshot) -> Part | None:
-        """Return the part of a type if it shows exactly the snapshot before the oldest gap; else None."""
-        unread = self.unread
-        found = self.part_of(entity_type, snapshot)
-        if unread is None or unread.first_gap is None or found is None:
-            return None
-        # A part that was scanned after the gap shows its rows already.
-        is_before = snapshot == unread.first_gap.gap.since and found.scanned_sequence < unread.changes[0].sequence
-        return found if is_before and unread.is_untouched_since_first(entity_type) else None
 
     def report(self) -> list[TypeReport]:
         """Return the state of each type, sorted by name."""
@@ -276,6 +267,7 @@ class LoadedTenant:
         for entity_type, packed in [*self.packed.items()]:
             self.types.drop(entity_type, TypeState.MISSING, MissingType(packed.rows))
         self.unread = None
+        self.head.schedule = None
 
     def _exclude(self, entity_type: str) -> None:
         """Take a type out of the shared part, which stops answering for it at once, and frees it later."""
@@ -367,7 +359,7 @@ class LoadedTenant:
             if self.unread is None or change is None:
                 return False
             if (page := self.unread.take(change)) is not None:
-                self.unread.note_moved(self._distribute(page, change), change.sequence)
+                self._distribute(page, change)
             elif not self.unread.changes:
                 self.unread = None
         return True
@@ -398,22 +390,16 @@ class LoadedTenant:
         for entity_type in sorted(waiting):
             pages = VersionPage.split(changes.of_types(entity_type.__eq__), part.ROWS_PER_TURN)
             unread.add(HeldChange(self.sequence, types={entity_type}, pages=deque(pages)))
-        unread.note_moved(types - waiting, self.sequence)
         return changes.of_types((types - waiting).__contains__)
 
-    def _distribute(self, page: VersionPage, change: HeldChange) -> Set[str]:
-        """Give each part its rows of a page, unless its scan has them already.
-
-        Returns:
-            The types of the page that belong to the change.
-        """
+    def _distribute(self, page: VersionPage, change: HeldChange) -> None:
+        """Give each part its rows of a page, unless its scan has them already."""
         in_page = page.types()
         types = in_page if change.types is None else in_page & change.types
         for follower, has_type in self._followers():
             own = set(filter(has_type, types))
             if own and change.sequence > follower.scanned_sequence:
                 follower.add(page if own == in_page else page.of_types(own))
-        return types
 
     def _followers(self) -> Iterator[tuple[Part, Callable[[str], bool]]]:
         """Yield each part with a test for its entity types.

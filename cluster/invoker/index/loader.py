@@ -121,6 +121,18 @@ class Loader:
                 self.wanted.add(name)
                 self.loading.add(name, partial(self._load_shared, name))
 
+    async def preload(self, name: str) -> None:
+        """Start loading a tracked tenant, and wait until its shared part is done."""
+        tenant = self._heads.known(name)
+        if tenant is not None and name not in self.wanted:
+            self.end_pause(name)
+            self.want(tenant)
+        await self.loading.reached()
+
+    def was_interrupted(self, name: str) -> bool:
+        """Return whether a tenant is incomplete for another reason than room."""
+        return name in self._interrupted or self._heads.known(name) is None or self._heads.outage.is_lost
+
     def end_pause(self, name: str) -> None:
         """Let the next attempt to load a tenant begin at once."""
         self._next_attempt_at.pop(name, None)
@@ -213,7 +225,8 @@ class Loader:
         rows = sum(counts.values())
         form = PACKED if rows >= loaded_tenant.MIN_PACKED_ROWS else RECORDS
         fixed_bytes = loaded_tenant.TENANT_BYTES
-        room_bytes = budget.room_bytes(name, fixed_bytes + rows * form.min_bytes, is_lasting=True) - fixed_bytes
+        wanted_bytes = fixed_bytes + sum(each.min_bytes(form) for each in types.values())
+        room_bytes = budget.room_bytes(name, wanted_bytes, is_lasting=True) - fixed_bytes
         shared_bytes: float = room_bytes
         if form is PACKED:
             # Records take much more memory than packed rows, so a large tenant has only its smallest types in them.
@@ -316,6 +329,9 @@ class Loader:
         elif loaded is not None and loaded in self._budget and not loaded.missing:
             self.loads += 1
             self._interrupted.pop(name, None)
+            pause_s = 0.0
+        elif loaded is not None and loaded.head.used_at == -inf:
+            # A preloaded tenant has found no free room. Its first call may evict idle ones, so that must not pause.
             pause_s = 0.0
         elif loaded is not None and not loaded.types.has_outdated and not loaded.head.log.is_closed:
             # Take the faster of the last two attempts. A single slow one says little about the next: the database

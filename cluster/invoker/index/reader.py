@@ -3,21 +3,30 @@
 Only a part answers "absent". For a type that no part has, or that a gap may touch, the answer is None, "unknown".
 The index may change while a request awaits. So after each await, the reader decides again what the index can answer at
 the request's snapshot.
+
+Due starts and ends are applied to what is read. An entity with an uncertain one counts as not in memory, so that the
+engine calls ``read``. That names the subject and the relations, and so waits only if they are concerned.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import asyncio
+from collections.abc import Iterable, Sequence, Set
 from functools import partial
 
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.journal import AS_SUBJECT, Journal
+from ringward.cluster.invoker.index.listings import ListingTest
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.cluster.invoker.index.part import Part
-from ringward.cluster.invoker.index.tenant_index import IndexedListing, Smallest
+from ringward.cluster.invoker.index.tenant_index import IndexedListing, Smallest, TenantIndex
+from ringward.cluster.invoker.state.schedule_window import DueChanges
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state.state import clock_wait_s
+from ringward.engine.decisions import holders_key
 from ringward.engine.records import EntityKey, Peek, PeekHolders, Record, facts_from_record
+from ringward.model.current_call import time_left_s
 from ringward.model.errors import Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
@@ -27,6 +36,11 @@ from ringward.storage.versions import IndexedStore
 
 _WORK_PER_TURN = 300  # in units of about a microsecond
 _WORK_PER_READ = 5
+_KEYS_PER_TURN = 200
+_TIMER_RESOLUTION_S = 0.001
+_MAX_SLEEP_S = 0.5
+
+_Index = TenantIndex | PackedIndex
 
 
 class IndexReader:
@@ -42,43 +56,31 @@ class IndexReader:
 
     def records(self) -> Peek:
         """See ``CheckMemory``."""
-        at = self._at
-        # The index cannot answer at an unconfirmed snapshot, or show starts and ends that are not applied yet.
-        if at.tenant is None or at.snapshot.time:
-            return _not_in_memory
-        loaded = self._indexes.find(at.tenant)
-        if loaded is None:
-            return self._hot_records()
-        # Look up each entity's part only if some type is outside the shared part, or behind a gap.
-        if loaded.records.excluded or loaded.unread:
-            return partial(self._record, loaded, {})
-        return self._records_in(loaded.shared)
+        due = self._at.due
+        return self._stored_records() if due is None else partial(_certain_record, due, self._stored_records())
 
     def holders(self) -> PeekHolders | None:
         """See ``CheckMemory``."""
-        at = self._at
-        at.owns_keys = True
-        if at.tenant is None or at.snapshot.time or not self._indexes.max_bytes:
-            return None
-        loaded = self._indexes.find(at.tenant)
-        if loaded is None:
-            return None if at.step is None else _not_in_memory
-        if loaded.records.excluded or loaded.unread:
-            return partial(self._holders, loaded)
-        return self._holders_in(loaded.shared)
+        due = self._at.due
+        stored = self._stored_holders()
+        return partial(_with_started_holders, due, stored) if due and stored else stored
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
         """See ``GraphReader``."""
         self._at.owns_keys = True
+        if self._at.state.uncertainty is not None:
+            due = self._at.due
+            await self._wait_until(max(map(due.last_uncertain, reads), default=0) if due else snapshot.time)
         found: dict[int, Facts] = {}
-        peek = self.records()
+        peek = self._stored_records()
         for number, (entity_type, entity_id, subject, wanted) in enumerate(reads):
-            if (record := peek(f"{entity_type}:{entity_id}")) is not None:
-                found[number] = facts_from_record(record, subject, wanted)
+            entity = f"{entity_type}:{entity_id}"
+            if (record := peek(entity)) is not None:
+                found[number] = facts_from_record(self._at_time(entity, record), subject, wanted)
             if self._is_turn_over(_WORK_PER_READ):
                 await give_way()
                 # The index may have changed during the pause.
-                peek = self.records()
+                peek = self._stored_records()
         try:
             if len(found) < len(reads):
                 await self._read_whole_entities(reads, found)
@@ -95,10 +97,9 @@ class IndexReader:
     async def list_ids(
         self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
     ) -> Sequence[IdRange]:
-        """See ``GraphReader``.
-
-        The reverse index has no versions, so the store lists at older snapshots.
-        """
+        """See ``GraphReader``."""
+        if self._at.state.uncertainty is not None:
+            await self._wait_until(max(map(self._last_uncertain, listings), default=0))
         found = [await self._list(one, beyond, about) if isinstance(one, IndexedListing) else None for one in listings]
         missing = [listing for listing, ids in zip(listings, found, strict=True) if ids is None]
         try:
@@ -111,6 +112,30 @@ class IndexReader:
             return await self.list_ids(tenant, snapshot, listings, beyond=beyond, about=about)
         read = iter(stored)
         return [ids or next(read) for ids in found]
+
+    def _last_uncertain(self, listing: Listing) -> int:
+        at = self._at
+        is_known = at.due is not None
+        return (
+            ListingTest(listing, at.due).last_uncertain
+            if is_known and isinstance(listing, IndexedListing)
+            else at.snapshot.time
+        )
+
+    async def _wait_until(self, second: int) -> None:
+        """Wait until the database's clock has certainly reached a second; raises as ``clock_wait_s``."""
+        tenant = self._at.tenant
+        uncertainty = self._at.state.uncertainty
+        while tenant and uncertainty:
+            now = self._indexes.now()
+            wait_s = clock_wait_s(uncertainty, tenant.reading, second=second, now=now, left_s=time_left_s())
+            if not wait_s:
+                return
+            # Timers may fire early, and a new head read may shorten the wait.
+            await asyncio.sleep(min(wait_s + _TIMER_RESOLUTION_S, _MAX_SLEEP_S))
+
+    def _at_time(self, entity: EntityKey, record: Record) -> Record:
+        return record if self._at.due is None else self._at.due.applied_to(entity, record)
 
     async def _has_caught_up(self) -> bool:
         """After the store has failed, wait for pending changes, and return whether the index may answer now."""
@@ -129,9 +154,10 @@ class IndexReader:
                 numbers.setdefault(EntityRef(read.entity_type, read.entity_id), []).append(number)
         if not numbers:
             return
-        rows = await self._store.read_versions(tenant.name, self._at.snapshot, list(numbers))
+        rows = await self._store.read_versions(tenant.name, self._at.snapshot._replace(time=0), list(numbers))
         for (entity, of_entity), versions in zip(numbers.items(), rows, strict=True):
             if (record := hot.keep(tenant.log, step, str(entity), versions)) is not None:
+                record = self._at_time(str(entity), record)
                 for number in of_entity:
                     found[number] = facts_from_record(record, reads[number].subject, reads[number].wanted)
             self._indexes.shrink_hot()
@@ -139,25 +165,134 @@ class IndexReader:
                 await give_way()
 
     async def _list(self, listing: IndexedListing, beyond: str, about: int) -> IdRange | None:
-        """Merge the runs of a listing, keeping about the smallest keys; None if the index can't answer."""
-        part = self._current(listing.entity_type)
-        if part is None or (part.journal.pending and any(map(part.journal.touches, _keys_read_by(listing)))):
-            return None
+        """Return the next ids of a listing; None if the index can't answer."""
         prefix = f"{listing.subject_type if isinstance(listing, SubjectsHeld) else listing.entity_type}:"
-        index = part.index
         about = max(1, about)
-        smallest: Smallest[str] = Smallest(about + 1)
-        for run in index.runs(listing, prefix + beyond, about + 1):
+        keys: list[EntityKey] = []
+        after: EntityKey | None = prefix + beyond
+        # One id more than ``about`` tells whether the list goes on.
+        while after is not None and len(keys) <= about:
+            found = await self._keys(listing, after, about + 1)
+            if found is None:
+                return None
+            keys += found.ids
+            after = found.through
+            # Another round would cost as much as the first, so a few ids less will do.
+            if after is not None and about / 2 < len(keys) <= about:
+                return IdRange([key[len(prefix) :] for key in keys], after[len(prefix) :])
+        ids = [key[len(prefix) :] for key in keys[:about]]
+        return IdRange(ids, ids[-1] if len(keys) > about else None)
+
+    async def _keys(self, listing: IndexedListing, after: EntityKey, limit: int) -> IdRange | None:
+        """Return the keys of a listing among its next ``limit`` candidates; see ``listings.py``."""
+        at = self._at
+        index = self._index_for(listing)
+        if index is None:
+            return None
+        smallest: Smallest[str] = Smallest(limit)
+        for run in index.runs(listing, after, limit):
             if run:
                 smallest.add(run)
-            if self._is_turn_over(3 + len(run) // 4):
-                await give_way()
-                # If the index has changed during the pause, the remaining runs would show another state.
-                if self._current(listing.entity_type) is not part or part.index is not index:
-                    return None
-        ids = [key[len(prefix) :] for key in smallest.sorted()]
-        # One id more than ``about`` was kept, to tell whether the list goes on.
-        return IdRange(ids[:about], ids[about - 1]) if len(ids) > about else IdRange(ids, None)
+            if self._is_turn_over(3 + len(run) // 4) and not await self._pause(listing, index):
+                return None
+        # Decide this only now, since a change may have arrived during a pause.
+        is_current = at.tenant is not None and at.step == at.tenant.log.step
+        if is_current and at.due is None:
+            return _range_of(smallest.sorted(), limit)
+        added = set() if is_current else await self._former_keys(listing, index)
+        if added is None:
+            return None
+        test = ListingTest(listing, at.due)
+        added.update(test.started)
+        smallest.add(sorted(key for key in added if key > after))
+        candidates = _range_of(smallest.sorted(), limit)
+        kept = await self._passing(candidates.ids, listing, test, index=index, added=added)
+        return None if kept is None else IdRange(kept, candidates.through)
+
+    async def _former_keys(self, listing: IndexedListing, index: _Index) -> set[EntityKey] | None:
+        """Return the keys that may have left a listing since the request's snapshot; None if that is unknown."""
+        part = self._part_of(listing.entity_type)
+        if part is None or not self._has_versions(part):
+            return None
+        keys: set[EntityKey] = set()
+        for run in index.former_runs(self._at.snapshot, listing):
+            if run is None or (self._is_turn_over(2) and not await self._pause(listing, index)):
+                return None
+            keys.update(run)
+        return keys
+
+    async def _passing(
+        self,
+        keys: Sequence[EntityKey],
+        listing: IndexedListing,
+        test: ListingTest,
+        *,
+        index: _Index,
+        added: Set[EntityKey],
+    ) -> Sequence[EntityKey] | None:
+        """Return the candidates that are in a listing; None if a record is not in memory.
+
+        Args:
+            added: The candidates that are not from the reverse index.
+        """
+        snapshot = self._at.snapshot
+        has_gained = index.has_gained(snapshot, listing)
+        if not (has_gained or added or test.has_due):
+            return keys
+        kept = []
+        for start in range(0, len(keys), _KEYS_PER_TURN):
+            if start and not await self._pause(listing, index):
+                return None
+            peek = self._stored_records()
+            own = peek(test.entity) if test.entity else None
+            for key in keys[start : start + _KEYS_PER_TURN]:
+                entity = test.entity or key
+                if test.has_due or key in added or (has_gained and not index.is_unchanged(snapshot, entity)):
+                    record = own or peek(entity)
+                    if record is None:
+                        return None
+                    if not test.passes(key, self._at_time(entity, record)):
+                        continue
+                kept.append(key)
+        return kept
+
+    async def _pause(self, listing: IndexedListing, index: _Index) -> bool:
+        """Yield to the event loop, and return whether the index still has the listing's type."""
+        await give_way()
+        part = self._part_of(listing.entity_type)
+        return part is not None and part.index is index
+
+    def _index_for(self, listing: IndexedListing) -> _Index | None:
+        """Return the index that has applied all changes of a listing up to the request's snapshot."""
+        part = self._part_of(listing.entity_type)
+        if part is None or (part.journal.pending and any(map(part.journal.touches, _keys_read_by(listing)))):
+            return None
+        return part.index
+
+    def _stored_records(self) -> Peek:
+        at = self._at
+        # The index cannot answer at an unconfirmed snapshot, or without the starts and ends that are due.
+        if at.tenant is None or (at.snapshot.time and at.due is None):
+            return _not_in_memory
+        loaded = self._indexes.find(at.tenant)
+        if loaded is None:
+            return self._hot_records()
+        # Look up each entity's part only if some type is outside the shared part, or behind a gap.
+        if loaded.records.excluded or loaded.unread:
+            return partial(self._record, loaded, {})
+        return self._records_in(loaded.shared)
+
+    def _stored_holders(self) -> PeekHolders | None:
+        at = self._at
+        at.owns_keys = True
+        if at.tenant is None or (at.snapshot.time and at.due is None) or not self._indexes.max_bytes:
+            return None
+        loaded = self._indexes.find(at.tenant)
+        if loaded is None:
+            return None if at.step is None else _not_in_memory
+        if loaded.records.excluded or loaded.unread:
+            return partial(self._holders, loaded)
+        return self._holders_in(loaded.shared)
 
     def _record(self, loaded: LoadedTenant, peeks: dict[str, Peek], entity: EntityKey) -> Record | None:
         """Return an entity's record from the part that has its type.
@@ -217,22 +352,37 @@ class IndexReader:
         tenant = self._at.tenant
         return bool(tenant and part.horizon and snapshot.covers(part.horizon) and snapshot.sees(tenant.deleted_by))
 
-    def _current(self, entity_type: str) -> Part | None:
-        """Return the part of a type if its current rows are those of the request's snapshot."""
+    def _part_of(self, entity_type: str) -> Part | None:
         at = self._at
-        if at.tenant is None or at.snapshot.time:
+        if at.tenant is None or (at.snapshot.time and at.due is None):
             return None
-        if at.step == at.tenant.log.step:
-            loaded = self._indexes.find(at.tenant)
-            return None if loaded is None else loaded.part_of(entity_type, at.snapshot)
-        # The request is at an earlier step. A part still shows that step if the later changes are held behind a gap.
-        loaded = self._indexes.find(at.tenant) if self._indexes.gaps_of(at.tenant) else None
-        return None if loaded is None else loaded.part_before_gap(entity_type, at.snapshot)
+        loaded = self._indexes.find(at.tenant)
+        return None if loaded is None else loaded.part_of(entity_type, at.snapshot)
 
     def _is_turn_over(self, work: int) -> bool:
         """Count some work, and return whether it is time to yield to the event loop."""
         turns, self._work = divmod(self._work + work, _WORK_PER_TURN)
         return turns > 0
+
+
+def _range_of(keys: Sequence[EntityKey], limit: int) -> IdRange:
+    return IdRange(keys, keys[-1] if len(keys) == limit else None)
+
+
+def _certain_record(due: DueChanges, peek: Peek, entity: EntityKey) -> Record | None:
+    record = peek(entity)
+    return None if record is None or due.of(entity).uncertain else due.applied_to(entity, record)
+
+
+def _with_started_holders(
+    due: DueChanges, holders: PeekHolders, entity_type: str, slot: str, subject: EntityKey, limit: int
+) -> Sequence[EntityKey] | None:
+    stored = holders(entity_type, slot, subject, limit)
+    rows = due.of(holders_key(entity_type, slot, subject))
+    if stored is None or not rows.slots:
+        return stored
+    # An uncertain one may have started and ended by the snapshot's time, and still hold.
+    return [*(f"{entity_type}:{row.entity_id}" for row in (*rows.started, *rows.uncertain)), *stored]
 
 
 def _untouched_record(journal: Journal, peek: Peek, otherwise: Peek, entity: EntityKey) -> Record | None:

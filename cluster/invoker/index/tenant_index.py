@@ -16,7 +16,15 @@ from sys import intern
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from ringward.cluster.invoker.index.former_holders import FormerHolders
-from ringward.cluster.invoker.index.versioned_records import RecordEditor, WideSlot, record_at, record_bytes, untrack
+from ringward.cluster.invoker.index.versioned_records import (
+    RecordEditor,
+    WideSlot,
+    former_subjects,
+    last_change,
+    record_at,
+    record_bytes,
+    untrack,
+)
 from ringward.engine.decisions import holders_key
 from ringward.engine.records import EMPTY_RECORD, EntityKey, Record, slot_of
 from ringward.model.snapshot import Snapshot
@@ -121,6 +129,9 @@ class TenantIndex:
         self._records: list[dict[EntityKey, Record]] = [{} for _ in range(self._shards)]
         self._holders: dict[tuple[str, str, int], _Holders] = {}  # by entity type, slot and shard
         self._former = [FormerHolders(self._former_bytes) for _ in range(self._shards)]
+        # The highest transaction ids that created and that expired a row, by entity type and slot.
+        self._last_creation: dict[tuple[str, str], int] = {}
+        self._last_expiry: dict[tuple[str, str], int] = {}
 
     @property
     def size_bytes(self) -> int:
@@ -158,23 +169,36 @@ class TenantIndex:
 
     def runs(self, listing: IndexedListing, beyond: EntityKey, limit: int) -> Iterator[Sequence[EntityKey]]:
         """Yield sorted keys of a listing that are greater than ``beyond``, among them the ``limit`` smallest."""
-        subjects: Iterable[str]
-        if isinstance(listing, WithAttribute):
-            slot = listing.name
-            subjects = (_IS_TRUE if listing.is_true else _HAS_VALUE,)
-        else:
-            slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
-            if isinstance(listing, SubjectsHeld):
-                held = self.record(f"{listing.entity_type}:{listing.entity_id}").get(slot, ())
-                ordered = held.ordered if isinstance(held, WideSlot) else sorted(held)
-                start = bisect_right(ordered, beyond)
-                yield ordered[start : start + limit]
-                return
-            subjects = map(f"{listing.subject_type}:".__add__, listing.subject_ids)
-        for subject in subjects:
+        slot = slot_listed_by(listing)
+        if isinstance(listing, SubjectsHeld):
+            held = self.record(f"{listing.entity_type}:{listing.entity_id}").get(slot, ())
+            ordered = held.ordered if isinstance(held, WideSlot) else sorted(held)
+            start = bisect_right(ordered, beyond)
+            yield ordered[start : start + limit]
+            return
+        for subject in _subjects_of(listing):
             run, first = self._run_of_holders(listing.entity_type, slot, subject)
             start = bisect_right(run, beyond, first)
             yield run[start : start + limit]
+
+    def former_runs(self, snapshot: Snapshot, listing: IndexedListing) -> Iterator[Sequence[EntityKey] | None]:
+        """Yield the keys that may have left a listing since a snapshot, in any order; None if some are unknown."""
+        slot = slot_listed_by(listing)
+        if isinstance(listing, SubjectsHeld):
+            record = self.record(f"{listing.entity_type}:{listing.entity_id}")
+            yield former_subjects(record, slot, snapshot) if self.dropped < snapshot.xmin else None
+        elif self._last_expiry.get((listing.entity_type, slot), 0) >= snapshot.xmin:
+            for subject in _subjects_of(listing):
+                former = self._former[hash(subject) % self._shards]
+                yield former.since(snapshot, holders_key(listing.entity_type, slot, subject))
+
+    def has_gained(self, snapshot: Snapshot, listing: IndexedListing) -> bool:
+        """Return whether a listing may have keys that a snapshot does not see."""
+        return self._last_creation.get((listing.entity_type, slot_listed_by(listing)), 0) >= snapshot.xmin
+
+    def is_unchanged(self, snapshot: Snapshot, entity: EntityKey) -> bool:
+        """Return True only if a snapshot sees all changes of an entity; this is cheaper than ``record_at``."""
+        return last_change(self.record(entity)) < snapshot.xmin and self.dropped < snapshot.xmin
 
     def apply(self, versions: Versions) -> None:
         """Apply row versions.
@@ -261,17 +285,14 @@ class TenantIndex:
                 self._unlink(entity_type, slot, subject, entity)
                 self.relationships -= 1
             self._keep_expired(editor, slot, subject, created, expired)
-            # Remember the former holder too, for the reverse index at older snapshots.
-            rows = max(MIN_EXPIRED_ROWS, max(self._expected_rows, self.relationships) // _LIVE_ROWS_PER_FORMER)
-            former = self._former[hash(subject) % self._shards]
-            key = holders_key(entity_type, slot, subject)
-            self._former_bytes.setdefault(entity_type, 0)
-            former.add(key, entity, expired, max_rows=rows // self._shards)
+            self._keep_former(entity_type, slot, subject, entity, expired)
             return
         if subject not in held:
             subject = self._link(entity_type, slot, subject, entity)
             self.relationships += 1
         held[subject] = created = _shared(created)
+        if created > self._last_creation.get((entity_type, slot), 0):
+            self._last_creation[entity_type, slot] = created
         editor.changed = max(editor.changed, created)
 
     def _apply_attribute(self, editor: RecordEditor, entity: EntityKey, row: AttributeVersion) -> None:
@@ -286,8 +307,12 @@ class TenantIndex:
                 self._unlink(entity_type, name, _IS_TRUE, entity)
         if expired:
             self._keep_expired(editor, name, value, created, expired)
+            for subject in (_HAS_VALUE, _IS_TRUE) if value.value is True else (_HAS_VALUE,):
+                self._keep_former(entity_type, name, subject, entity, expired)
             return
         held[value] = created = _shared(created)
+        if created > self._last_creation.get((entity_type, name), 0):
+            self._last_creation[entity_type, name] = created
         editor.changed = max(editor.changed, created)
         self._link(entity_type, name, _HAS_VALUE, entity)
         self.attributes += 1
@@ -300,6 +325,14 @@ class TenantIndex:
             editor.expired.append((slot, item, created, expired))
         else:
             self.dropped = max(self.dropped, expired)
+
+    def _keep_former(self, entity_type: str, slot: str, subject: str, entity: EntityKey, expired: int) -> None:
+        """Remember a former holder, for the reverse index at older snapshots."""
+        rows = max(MIN_EXPIRED_ROWS, max(self._expected_rows, self.relationships) // _LIVE_ROWS_PER_FORMER)
+        self._former_bytes.setdefault(entity_type, 0)
+        self._last_expiry[entity_type, slot] = max(expired, self._last_expiry.get((entity_type, slot), 0))
+        former = self._former[hash(subject) % self._shards]
+        former.add(holders_key(entity_type, slot, subject), entity, expired, max_rows=rows // self._shards)
 
     def _link(self, entity_type: str, slot: str, subject: str, entity: EntityKey) -> str:
         """Add a row to the reverse index, and return the copy of the subject's key that records share."""
@@ -335,6 +368,19 @@ class TenantIndex:
         if len(holders) == 2:
             table[subject] = holders[1]
             self._bytes -= _LIST_BYTES + len(subject)
+
+
+def slot_listed_by(listing: IndexedListing) -> str:
+    """Return the slot or the attribute that a listing reads."""
+    if isinstance(listing, WithAttribute):
+        return listing.name
+    return slot_of(listing.relation, listing.subject_type, listing.subject_relation)
+
+
+def _subjects_of(listing: EntitiesHolding | WithAttribute) -> Iterable[str]:
+    if isinstance(listing, WithAttribute):
+        return (_IS_TRUE if listing.is_true else _HAS_VALUE,)
+    return map(f"{listing.subject_type}:".__add__, listing.subject_ids)
 
 
 def _empty(tables: Sequence[dict[str, Any]]) -> Iterator[None]:

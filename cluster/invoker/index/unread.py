@@ -87,7 +87,6 @@ class UnreadChanges:
         self.changes: deque[HeldChange] = deque()
         self._types = Counter[str]()
         self._untyped = 0
-        self._last_moved: dict[str, int] = {}
 
     @property
     def gaps(self) -> list[UnreadGap]:
@@ -114,10 +113,6 @@ class UnreadChanges:
         if first.gap is None or first.pages is not None:
             return True
         return not first.gap.gap.since.covers(snapshot)
-
-    def is_untouched_since_first(self, entity_type: str) -> bool:
-        """Return whether the parts have received no rows of a type from the oldest held change on."""
-        return self._last_moved.get(entity_type, 0) < self.changes[0].sequence
 
     def add(self, change: HeldChange) -> None:
         """Append a change."""
@@ -174,10 +169,6 @@ class UnreadChanges:
         page = change.pages.popleft()
         self.size_bytes -= page.size_bytes
         return page
-
-    def note_moved(self, types: Iterable[str], sequence: int) -> None:
-        """Record that the parts have received rows of these types from the change with this sequence number."""
-        self._last_moved.update(dict.fromkeys(types, sequence))
 
     def change_of(self, gap: UnreadGap) -> HeldChange:
         """Return the held change of a gap that still awaits its pages."""

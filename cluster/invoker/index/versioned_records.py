@@ -176,6 +176,23 @@ def record_at(record: Record, snapshot: Snapshot) -> Record | None:
     return visible
 
 
+def last_change(record: Record) -> int:
+    """Return the highest id of a transaction that changed a record."""
+    versions = record.get(_VERSIONS, 0)
+    changed: int = versions if isinstance(versions, int) else versions[0]
+    return changed
+
+
+def former_subjects(record: Record, slot: str, snapshot: Snapshot) -> list[EntityKey] | None:
+    """Return the subjects whose removal from a slot a snapshot may not see; None if some were dropped."""
+    versions = record.get(_VERSIONS, 0)
+    if isinstance(versions, int):
+        return []
+    if versions[1] >= snapshot.xmin:
+        return None
+    return [row[1] for row in versions[2] if row[0] == slot and row[3] >= snapshot.xmin]
+
+
 def record_bytes(record: Record) -> int:
     """Return the memory of a record, without the keys of its subjects."""
     size = getsizeof(record)

@@ -76,6 +76,13 @@ class RowsChanged:
 
 
 @dataclass(frozen=True, slots=True)
+class TimesChanged:
+    """A tenant's schedule has changed, or may have."""
+
+    tenant: TenantHead
+
+
+@dataclass(frozen=True, slots=True)
 class GapFound:
     """A head read has found more changed rows of a tenant than it could bring.
 
@@ -100,5 +107,6 @@ HeadEvent = (
     | DatabaseChanged
     | SchemaChanged
     | RowsChanged
+    | TimesChanged
     | GapFound
 )

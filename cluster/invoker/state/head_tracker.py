@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 from functools import partial
 from math import inf
@@ -40,6 +40,7 @@ from ringward.cluster.invoker.state.events import (
     RowsChanged,
     SchemaChanged,
     TenantBehind,
+    TimesChanged,
 )
 from ringward.cluster.invoker.state.invalidation_log import InvalidationLog, LogBudget
 from ringward.cluster.invoker.state.lease import LeaseTracker
@@ -63,7 +64,7 @@ Beyond it, those without a schema are dropped first, and then the least recently
 """
 
 _MAX_PAST_READINGS = 10_000  # for a replica that lags
-_TRANSITION_S = 0.03  # checks wait for a start or end until it is this much overdue, to avoid reading the store
+_MAX_LEAD_S = 600.0  # a new primary that is further behind has probably corrected a wrong clock
 
 # This clock counts suspended time, so that a machine that wakes up does not take its old heads for new.
 _clock = partial(time.clock_gettime, time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic
@@ -93,6 +94,7 @@ class HeadTracker:
         is_held: Returns whether the index has a tenant, which then stays tracked.
         replica: Where data is read, if not from the writer.
         clock: Returns seconds that never go back. It is also available as ``now``.
+        max_silence_s: See ``WriterOutage``.
 
     Attributes:
         database: The database and timeline of the last read.
@@ -106,11 +108,12 @@ class HeadTracker:
         is_held: Callable[[str], bool] = lambda _name: False,
         replica: Replica | None = None,
         clock: Callable[[], float] = _clock,
+        max_silence_s: float = 0.0,
     ) -> None:
         self.now = clock
         self.database = DatabaseId(mark, "")
         self.lease = LeaseTracker()
-        self.outage = WriterOutage()
+        self.outage = WriterOutage(max_silence_s, clock)
         self.transitions = Transitions(lambda name: store.apply_due(name))  # noqa: PLW0108 - looked up when called
         self.store = store
         self._listeners: list[Callable[[HeadEvent], None]] = []
@@ -170,6 +173,10 @@ class HeadTracker:
         with child_span("storage.head", SpanKind.CLIENT), waiting_for("head"):
             return await self._batcher.ask(names) or ()
 
+    def read_unless_silent(self, names: Sequence[str]) -> Awaitable[Sequence[TenantHead]]:
+        """Do as ``read`` does; see ``WriterOutage.unless_silent``."""
+        return self.outage.unless_silent(partial(self.read, names)) if self.outage.max_silence_s else self.read(names)
+
     async def read_unless_lost(self, names: Sequence[str], *, accepts_stale: bool = False) -> Sequence[TenantHead]:
         """Return what ``read`` returns, or nothing if the writer is lost or turns out to be.
 
@@ -177,18 +184,14 @@ class HeadTracker:
         """
         return await self.outage.read(partial(self.read, names), accepts_stale=accepts_stale) or ()
 
-    async def after_transition(self, tenant: TenantHead) -> TenantHead:
-        """Start applying a tenant's due starts and ends, wait briefly for that, and return the tenant.
-
-        The wait ends ``_TRANSITION_S`` after they became due. So the result may still be due: checks wait neither for
-        locks nor for many transitions. Raises as ``read``.
-        """
-        applying = self.transitions.start(tenant.name)
-        if (left_s := tenant.due_at + _TRANSITION_S - tenant.reading.time) > 0:
-            with waiting_for("lock"):
-                await asyncio.wait([applying], timeout=left_s)
-            (tenant,) = await self.read([tenant.name])
-        return tenant
+    async def track(self, names: Sequence[str]) -> Sequence[TenantHead]:
+        """Do as ``read_unless_lost`` does, without counting new tenants as used."""
+        new = {name for name in names if self._tracked(name) is None}
+        tenants = await self.read_unless_lost(names)
+        for tenant in tenants:
+            if tenant.name in new:
+                tenant.used_at = -inf
+        return tenants
 
     async def without_due(self, tenant: TenantHead) -> TenantHead:
         """Return the tenant at a head that shows all due starts and ends, applying them if necessary.
@@ -196,11 +199,11 @@ class HeadTracker:
         This waits for the tenant's write lock, so it is only for reads of stored rows. Raises Unavailable if it fails.
         """
         name = tenant.name
-        while tenant.is_due:
+        while tenant.can_apply_due:
             async with self._applying.setdefault(name, asyncio.Lock()):
                 # The caller that held the lock before may have applied them already.
                 tenant = self._tenants.get(name, tenant)
-                if tenant.is_due:
+                if tenant.can_apply_due:
                     try:
                         await self.store.apply_due(name)
                     except (OutcomeUnknown, LimitExceeded) as error:
@@ -282,14 +285,17 @@ class HeadTracker:
         ended_at = self.now()
         is_continued = previous is not None and _continues(update.head, previous)
         self.lease.record_read(update.head.lease, began_at=began_at, ended_at=ended_at, is_same_timeline=is_continued)
+        lead_s = self._lead_s(update.time, ended_at, is_continued=is_continued)
+        reading = self._advance(update, began_at) if is_continued else self._begin_timeline(update, began_at)
+        reading.time = update.time + lead_s
+        reading.lead_s = lead_s
+        reading.took_s = ended_at - began_at
         if is_continued:
-            reading = self._advance(update, began_at)
             for name, of_tenant in update.tenants.items():
                 # A tracked tenant may have been detached since, and then has a copy of its reading.
                 before = tenants[name].reading if name in tenants else readings[name]
                 self._update(name, of_tenant, reading, before)
         else:
-            reading = self._begin_timeline(update, began_at)
             for name, of_tenant in update.tenants.items():
                 # Leave a tenant that can resume to the second statement. That one must end the read, or two servers
                 # that take turns would keep it going.
@@ -297,13 +303,27 @@ class HeadTracker:
                     self._update(name, of_tenant, reading, None)
         self.outage.record_read(ended_at - began_at)
 
+    def _lead_s(self, time: float, now: float, *, is_continued: bool) -> float:
+        """Return how far the database's clock is behind that of a former primary.
+
+        Otherwise a grant that has ended in memory could return after a failover. The former clock counts at its slowest
+        rate, so the new one catches up.
+        """
+        last = self._reading
+        if last is None or (is_continued and not last.lead_s):
+            return 0.0
+        lead_s = max(0.0, last.earliest_time(now) - time)
+        if lead_s > 1 and not is_continued:
+            log.warning("the clock of the database is behind that of the former primary", behind_s=round(lead_s))
+        return lead_s if lead_s <= _MAX_LEAD_S else 0.0
+
     def _begin_timeline(self, update: StoreUpdate, began_at: float) -> HeadReading:
         """Suspend all tenants: after a restart, failover or restore, transaction ids may mean other writes."""
         timeline = update.head.timeline
         if timeline == self.database.timeline:
             # Epochs cannot reveal a loss within one timeline, so no tenant may resume across it.
             self._setbacks += 1
-        self._reading = HeadReading(update.head, began_at, update.time)
+        self._reading = HeadReading(update.head, began_at)
         self._past.clear()
         self.database = self.database._replace(timeline=timeline)
         for tenant in [*self._tenants.values()]:
@@ -333,7 +353,6 @@ class HeadTracker:
                     self._follow_horizon(head.horizon, before)
         shared.head = head
         shared.read_at = began_at
-        shared.time = update.time
         shared.leased_until = began_at + self.lease.usable_s if self.lease.usable_s else -inf
         return shared
 
@@ -386,6 +405,8 @@ class HeadTracker:
             tenant.record_change()
             tenant.log.advance(update.changes)
             self._publish(RowsChanged(tenant, update.changes))
+        if update.schedule or (update.schedule is None and tenant.has_times):
+            self._publish(TimesChanged(tenant))
 
     def _new_head(self, name: str, update: TenantUpdate, reading: HeadReading) -> TenantHead:
         """Track a tenant with a new head and a new log, so that none of its cached answers or schemas holds."""

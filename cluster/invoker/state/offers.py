@@ -48,7 +48,8 @@ def offer_for(
     """
     if state is not None and not state.is_writer_lost:
         # A token that no head confirms has no database for the owner to compare, so it is not forwarded.
-        if state.database is None:
+        # An owner would take an uncertain time for certain.
+        if state.database is None or state.uncertainty is not None:
             return None
         head = None if state.is_at_token else state.snapshot
         bound = EXACT if state.age_s is None else wanted.bound

@@ -2,12 +2,14 @@
 
 The writer counts as *lost* from the first failed head read until any head read succeeds. This affects only calls that
 an older head or another node can answer. They wait ``PATIENCE_S`` for a head read, and when the writer is lost, their
-work in progress is cancelled and retried without it. All other calls wait and fail as usual.
+work in progress is cancelled and retried without it. All other calls wait and fail as usual, until the writer
+has been *silent* for longer than the node's outage bound. From then on they fail at once.
 """
 
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import TypeVar
@@ -37,15 +39,38 @@ class WriterOutage:
 
     Use it from one event loop.
 
+    Args:
+        max_silence_s: How long after the writer's last reply calls stop waiting for it; 0 for never.
+
     Attributes:
         is_lost: True from a failed head read until the next one that succeeds.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, max_silence_s: float = 0.0, clock: Callable[[], float] = time.monotonic) -> None:
         self.is_lost = False
+        self.max_silence_s = max_silence_s
+        self._now = clock
+        self._replied_at = clock()
         self._slowness_s = 0.0  # added to timeouts, in proportion to the last successful read
         self._lost = asyncio.Event()  # wakes ``probe``
         self._in_progress: dict[asyncio.Timeout, asyncio.Task[object] | None] = {}  # what an outage interrupts
+
+    @property
+    def is_silent(self) -> bool:
+        """Whether the writer is lost, and has not replied for ``max_silence_s``."""
+        return self.is_lost and self.max_silence_s > 0 and self._silent_in_s() <= 0
+
+    async def unless_silent(self, read: Callable[[], Awaitable[T]]) -> T:
+        """Return the result of a head read, or raise Unavailable as soon as the writer is silent."""
+        while not self.is_silent:
+            # The reason for an old reply may be a pause of this process, so try the writer unless it is lost.
+            left_s = self._silent_in_s() if self.is_lost else max(self._silent_in_s(), PATIENCE_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(left_s):
+                    return await read()
+        raise Unavailable(
+            f"the writer has not replied for over {self.max_silence_s:g} s, which is service.max_outage_staleness"
+        )
 
     async def read(self, read: Callable[[], Awaitable[T]], *, accepts_stale: bool) -> T | None:
         """Return the result of a head read; None if the writer is lost, or turns out to be.
@@ -131,10 +156,15 @@ class WriterOutage:
         """Record a successful head read, which ends an outage."""
         # A call waits for up to two reads: the one in progress and its own. Each has up to two statements.
         self._slowness_s = 4 * took_s
+        self._replied_at = self._now()
         if self.is_lost:
             self.is_lost = False
             self._lost.clear()
             log.info("the writer can be reached again, answers are exact")
+
+    def _silent_in_s(self) -> float:
+        # A node reads the head once a second, so a shorter silence means nothing.
+        return self._replied_at + self.max_silence_s + PATIENCE_S - self._now()
 
     def _mark_lost(self, reason: str) -> None:
         """Mark the writer as lost, and cancel the work that may be waiting for it."""

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.offers import Offer, offer_for
+from ringward.cluster.invoker.state.schedule_window import DueChanges
 from ringward.cluster.invoker.state.state import (
     ROW_USES,
     BatchHead,
@@ -46,14 +47,15 @@ class ResolvedRequest:
     Attributes:
         tenant: None if no head confirms the snapshot, so that only the store can answer.
         step: The step of the tenant's invalidation log whose data the snapshot shows. None if the snapshot shows older
-            data than the head, or has a time.
+            data than the head, or has a time that only the store can show.
+        due: The starts and ends to apply to the stored rows. None if the snapshot has no time, or memory lacks them.
         scope: The prefix of its cache keys; empty until it is computed.
         owns_keys: Whether its decisions may hold entity keys that no index shares. Those count as memory of the cache.
         max_steps: See ``CheckRun.start``.
         has_read: Whether its evaluation has waited for facts, which makes its decisions costly.
     """
 
-    __slots__ = ("has_read", "max_steps", "owns_keys", "plan", "scope", "snapshot", "state", "step", "tenant")
+    __slots__ = ("due", "has_read", "max_steps", "owns_keys", "plan", "scope", "snapshot", "state", "step", "tenant")
 
     def __init__(self, state: State, plan: Plan, tenant: TenantHead | None = None) -> None:
         self.state = state
@@ -64,7 +66,14 @@ class ResolvedRequest:
         self.snapshot = snapshot = state.snapshot
         # A state without a database may be of another timeline, so neither the index nor the cache applies to it.
         self.tenant = tenant = tenant if state.database else None
-        self.step = tenant.log.step if tenant and not snapshot.time and snapshot.covers(tenant.changed_at) else None
+        self.step = tenant.log.step if tenant and snapshot.covers(tenant.changed_at) else None
+        self.due: DueChanges | None = None
+        if snapshot.time:
+            if tenant and tenant.schedule:
+                certain_through = state.uncertainty.certain_through if state.uncertainty else snapshot.time
+                self.due = tenant.schedule.due_at(snapshot, certain_through)
+            if self.due is None:
+                self.step = None
         self.max_steps: int | None = None
 
 
@@ -121,7 +130,7 @@ class SnapshotResolver:
             return
         began_at = self.heads.now()
         if needed == {BatchHead.FRESH}:
-            tenants = await self.heads.read([*names])
+            tenants = await self.heads.read_unless_silent([*names])
         else:
             tenants = await self.heads.read_unless_lost([*names], accepts_stale=BatchHead.FRESH_OR_KNOWN in needed)
         for tenant in tenants:
@@ -156,12 +165,13 @@ class SnapshotResolver:
     def revision(self, name: str, arrived: float) -> object | None:
         """Return an object that is replaced whenever an answer for the tenant may change.
 
-        Returns None if the tenant's head is neither fresh nor leased, or if a start or an end is due.
+        Returns None if the tenant's head is neither fresh nor leased, or if a start or an end may be due.
         """
         tenant = self.heads.known(name)
         if tenant is None or tenant.is_due:
             return None
-        if tenant.reading.read_at <= arrived and not self._is_leased(tenant, arrived):
+        is_fresh = tenant.reading.read_at > arrived
+        if not is_fresh and (not self._is_leased(tenant, arrived) or tenant.may_be_due(self.heads.now())):
             return None
         tenant.used_at = arrived
         return tenant.revision
@@ -238,7 +248,8 @@ class SnapshotResolver:
                 # Interrupt only calls that have a fallback. The others can do nothing but wait for the writer.
                 return await (outage.retry_on_outage(attempt) if can_lose_writer else attempt())
             except AuthzError as error:
-                if (again := request_to_retry(wanted, state, error, is_writer_lost=is_writer_lost())) is None:
+                may_be_slow = is_writer_lost() and not outage.is_silent
+                if (again := request_to_retry(wanted, state, error, may_be_slow=may_be_slow)) is None:
                     raise
                 wanted = again
 
@@ -282,15 +293,12 @@ class SnapshotResolver:
                     # No state is chosen yet, so tell the store here whether this read may wait for the writer.
                     set_writer_lost(skips_writer(wanted, known))
                     outcomes["has_times"] = await heads.store.has_times(name, decode_snap_token(wanted.snap_token))
-                case Missing.TRANSITION if tenant:
-                    tenant = await heads.after_transition(tenant)
-                    outcomes["has_waited"] = True
                 case Missing.ALL_TRANSITIONS if tenant:
                     tenant = await heads.without_due(tenant)
                 case missing:
                     try:
                         if missing is Missing.HEAD:
-                            read = await heads.read([name])
+                            read = await heads.read_unless_silent([name])
                         else:
                             read = await heads.read_unless_lost([name], accepts_stale=wanted.bound.outage_s > 0)
                     except Unavailable as error:
@@ -348,12 +356,14 @@ class SnapshotResolver:
         return ResolvedRequest(state, plan, tenant)
 
     def _count(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> None:
-        """Count a resolved request, and record that its tenant is in use."""
+        """Count a resolved request, record that its tenant is in use, and start applying what it has found due."""
         # Such a request is answered at its token without any head.
         if tenant is None or (state.database is None and state.age_s is None):
             return
         self.requests += 1
         tenant.used_at = tenant.reading.read_at
+        if state.snapshot.time and tenant.can_apply_due and not self.heads.outage.is_lost:
+            self.heads.transitions.start(tenant.name)
         if wanted.bound != EXACT:
             tenant.serves_stale = True
             # The head of such a call may be old, so the time of its read is not the time of use.

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from enum import Enum, IntEnum, auto
+from math import inf
 from typing import NamedTuple
 
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
@@ -26,6 +27,9 @@ from ringward.model.errors import (
 )
 from ringward.model.snapshot import LOST, DatabaseId, Snapshot, is_of_permify, is_of_store, parse_snap_token
 from ringward.storage.lease import CLOCK_MARGIN
+
+_MAX_TIMED_AGE_S = 1.0  # with an older head, a new read is quicker than waiting out the uncertainty of the time
+_MAX_OWNER_WAIT_S = 0.2  # after a longer wait, the called node may take its owner for stalled
 
 
 class TokenUse(Enum):
@@ -52,6 +56,7 @@ class TokenKind(Enum):
 
 ROW_USES = (TokenUse.ROWS, TokenUse.CURRENT_ROWS)
 _PAST_USES = (TokenUse.PAST, TokenUse.ROWS)
+_STORED_USES = (TokenUse.PAST, *ROW_USES)  # stored rows and the history show a start or an end only once it is applied
 
 
 class PeerTerms(NamedTuple):
@@ -113,7 +118,6 @@ class Known:
             Such a head answers as a fresh one does. But it proves no absence, so it never justifies a refusal.
         head_error: The error of the request's head read, if that failed.
         has_times: The result of the read for ``Missing.TIMES``; None before that read.
-        has_waited: Whether the request has waited for ``Missing.TRANSITION``.
     """
 
     database: DatabaseId
@@ -125,7 +129,22 @@ class Known:
     is_leased: bool = False
     head_error: Unavailable | None = None
     has_times: bool | None = None
-    has_waited: bool = False
+
+
+class Uncertainty(NamedTuple):
+    """Says that the time of a snapshot may not have come yet (``schedule_window.py``).
+
+    Attributes:
+        certain_through: The last second that has certainly come.
+        max_wait_s: How long the call may wait for a later one, if its deadline allows that.
+    """
+
+    certain_through: int
+    max_wait_s: float
+
+
+class ClockUncertain(Unavailable):
+    """An answer depends on a start or an end that may not be due yet, and the call cannot wait for it."""
 
 
 @value_class
@@ -149,6 +168,7 @@ class State:
     is_writer_lost: bool = False
     is_at_token: bool = False
     is_leased: bool = False
+    uncertainty: Uncertainty | None = None
 
 
 class BatchHead(IntEnum):  # hashed for each check, which a plain Enum does in Python
@@ -166,14 +186,18 @@ class Missing(Enum):
     HEAD = auto()
     HEAD_OR_OUTAGE = auto()  # the head, unless the writer turns out to be lost
     TIMES = auto()  # whether the token's snapshot has timed relationships
-    TRANSITION = auto()  # see ``HeadTracker.after_transition``
     ALL_TRANSITIONS = auto()  # see ``HeadTracker.without_due``
 
 
 def lease_covers(tenant: TenantHead, *, arrived: float, now: float) -> bool:
     """Return whether the read lease makes a tenant's head exact for a call."""
-    # No acknowledgement waits for a start or an end, which takes effect at its time.
-    return arrived < tenant.reading.leased_until and not tenant.may_be_due(now, CLOCK_MARGIN)
+    reading = tenant.reading
+    if arrived >= reading.leased_until:
+        return False
+    if not tenant.may_be_due(now) or tenant.has_read_ahead(now):
+        return True
+    # The store or an owner can show the starts and ends too, if this node knows the second.
+    return int(reading.earliest_time(now)) == int(reading.latest_time(now))
 
 
 def head_for_batch(bound: StalenessBound, tenant: TenantHead | None, now: float, *, has_peers: bool) -> BatchHead:
@@ -222,9 +246,13 @@ def choose_state(wanted: StateRequest, known: Known, *, advances_tokens: bool) -
 
 
 def request_to_retry(
-    wanted: StateRequest, state: State | None, error: AuthzError, is_writer_lost: bool
+    wanted: StateRequest, state: State | None, error: AuthzError, *, may_be_slow: bool
 ) -> StateRequest | None:
-    """Return the request to retry after a failed read, as when the tenant was deleted meanwhile; None to give up."""
+    """Return the request to retry after a failed read, as when the tenant was deleted meanwhile; None to give up.
+
+    Args:
+        may_be_slow: Whether the read has skipped a writer that counts as lost, but may only be slow.
+    """
     is_expired = isinstance(error, SnapshotExpired)
     # An owner must not choose another state. The called node gets the error, and takes over.
     if wanted.is_decided:
@@ -234,11 +262,33 @@ def request_to_retry(
         return replace(wanted, is_token_expired=True) if wanted.use is TokenUse.QUESTION else None
     # The head's snapshot has expired meanwhile, or an older head names a schema that was deleted since.
     is_gone = state and (is_expired or (isinstance(error, NotFound) and state.age_s is not None))
-    # A writer that counts as lost may only be slow, so an exact call can still succeed.
-    needs_writer = is_writer_lost and isinstance(error, Unavailable)
+    if isinstance(error, ClockUncertain):
+        # A fresh head has no uncertainty. Without the writer, trying to read one would use up the deadline.
+        needs_writer = state is not None and not state.is_writer_lost
+    else:
+        needs_writer = may_be_slow and isinstance(error, Unavailable)
     if (is_gone or needs_writer) and not wanted.is_retry:
         return replace(wanted, bound=EXACT, is_retry=True)
     return None
+
+
+def clock_wait_s(
+    uncertainty: Uncertainty, reading: HeadReading, *, second: int, now: float, left_s: float | None
+) -> float:
+    """Return how long a call must wait before it may read a start or an end of some second.
+
+    Raises ClockUncertain if that takes too long.
+
+    Args:
+        left_s: The time until the call's deadline, if it has one.
+    """
+    wait_s = max(0.0, second - reading.earliest_time(now)) * CLOCK_MARGIN
+    if wait_s > min(uncertainty.max_wait_s, inf if left_s is None else left_s):
+        raise ClockUncertain(
+            "the answer depends on a relationship that starts or ends about now, and the time of the database is"
+            f" uncertain; try again in {wait_s:.1f} s"
+        )
+    return wait_s
 
 
 def is_overtaken_by_outage(wanted: StateRequest, state: State, *, is_writer_lost: bool) -> bool:
@@ -281,8 +331,9 @@ def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | M
     """Return the state for a request whose called node has decided it, or what must be read first."""
     tenant = known.tenant
     version = terms.schema_version
-    if tenant and known.is_leased and _accepts_leased_head(wanted, terms, tenant):
-        return State(tenant.database, tenant.reading.head.snapshot, version, is_leased=True)
+    if tenant and known.is_leased and _accepts_leased_head(wanted, terms, tenant, known.now):
+        state = State(tenant.database, tenant.reading.head.snapshot, version, is_leased=True)
+        return _with_time(state, wanted, known, tenant) if _may_be_due(tenant, known) else state
     if tenant is None or known.is_writer_lost or not has_reached(tenant, terms, wanted.snap_token):
         # The called node may just have read the head later, so refuse only after a fresh read.
         if known.is_fresh:
@@ -299,9 +350,12 @@ def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | M
     return State(tenant.database, snapshot, version, is_at_token=terms.head is None, is_leased=known.is_leased)
 
 
-def _accepts_leased_head(wanted: StateRequest, terms: PeerTerms, tenant: TenantHead) -> bool:
+def _accepts_leased_head(wanted: StateRequest, terms: PeerTerms, tenant: TenantHead, now: float) -> bool:
     """Return whether an owner's leased head will do, even if it is behind that of the called node."""
     if not terms.accepts_lease or (wanted.schema_version or tenant.schema_version) != terms.schema_version:
+        return False
+    # After a failover, the called node may still count by the former primary's clock.
+    if terms.head and terms.head.time > tenant.reading.latest_time(now):
         return False
     if not wanted.snap_token:
         return True
@@ -320,22 +374,32 @@ def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = Fa
     is_exact = known.is_fresh or known.is_leased
     if tenant is None or not (is_exact or tenant.is_within(wanted.bound.limit_s(is_lost), known.now)):
         return _missing_head(wanted, known)
-    if not is_exact:
-        reading = known.earlier or tenant.reading
-        version = wanted.schema_version or tenant.version_at(reading)
-        age_s = known.now - reading.read_at
-        return State(tenant.database, reading.head.snapshot, version, is_token_replaced, age_s, is_lost)
-    version = wanted.schema_version or tenant.schema_version
-    snapshot = tenant.reading.head.snapshot
-    if tenant.is_due:
-        # Stored rows and the history show a start or an end only once it is applied.
-        if wanted.use in (TokenUse.PAST, *ROW_USES):
+    if is_exact:
+        version = wanted.schema_version or tenant.schema_version
+        state = State(
+            tenant.database, tenant.reading.head.snapshot, version, is_token_replaced, is_leased=known.is_leased
+        )
+    else:
+        state = _stale_state(wanted, known, tenant, is_token_replaced=is_token_replaced)
+    if tenant.due_at == inf or not _may_be_due(tenant, known):
+        return state
+    if wanted.use in _STORED_USES:
+        if not known.is_fresh:
+            return _missing_head(wanted, known)
+        if tenant.can_apply_due:
             return Missing.ALL_TRANSITIONS
-        if not known.has_waited:
-            return Missing.TRANSITION
-        # The transition is late. With a time in the snapshot, the store shows due starts and ends as if applied.
-        snapshot = snapshot._replace(time=int(tenant.reading.time))
-    return State(tenant.database, snapshot, version, is_token_replaced, is_leased=known.is_leased)
+        if wanted.use in ROW_USES:
+            return state
+    if not (is_exact or is_lost) and known.now - tenant.reading.read_at > _MAX_TIMED_AGE_S:
+        return _missing_head(wanted, known)
+    return _with_time(state, wanted, known, tenant)
+
+
+def _stale_state(wanted: StateRequest, known: Known, tenant: TenantHead, *, is_token_replaced: bool = False) -> State:
+    reading = known.earlier or tenant.reading
+    version = wanted.schema_version or tenant.version_at(reading)
+    age_s = known.now - reading.read_at
+    return State(tenant.database, reading.head.snapshot, version, is_token_replaced, age_s, known.is_writer_lost)
 
 
 def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State | Missing:
@@ -348,7 +412,9 @@ def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State |
     tenant = known.tenant
     token, kind = _classify(wanted, known, advances=advances)
     if kind is TokenKind.VALID and tenant and not advances:
-        return State(tenant.database, token, wanted.schema_version or tenant.schema_version, is_at_token=True)
+        if known.is_fresh or known.is_leased:
+            return State(tenant.database, token, wanted.schema_version or tenant.schema_version, is_at_token=True)
+        return replace(_stale_state(wanted, known, tenant), snapshot=token, is_at_token=True)
     if kind is TokenKind.UNCONFIRMED:
         return _without_head(wanted, known, token, advances=advances)
     # Applications that moved from Permify still send its tokens. A read of rows ignores them, as checks do.
@@ -391,9 +457,7 @@ def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Sn
     token, is_ours = parse_snap_token(wanted.snap_token, mark)
     if not (is_ours or (wanted.use is TokenUse.PAST and is_of_store(wanted.snap_token, mark, accepts_short=True))):
         return token, TokenKind.FOREIGN
-    # An older head cannot judge the token, which may come from a timeline that began after that head. A leased
-    # head can if it includes the token. If it doesn't, the token's write may just not be acknowledged yet.
-    if tenant is None or not (known.is_fresh or (known.is_leased and tenant.reading.head.includes(token))):
+    if tenant is None or not (known.is_fresh or _older_head_confirms(wanted, known, tenant, token)):
         return token, TokenKind.UNCONFIRMED
     head = tenant.reading.head
     if not head.includes(token):
@@ -403,16 +467,50 @@ def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Sn
         return token, TokenKind.VALID
     # A token must not keep a grant alive that has ended since (docs/adr/0020).
     times_matter = tenant.has_times and wanted.use not in _PAST_USES
-    if times_matter and (token.time or tenant.is_due or tenant.is_outdated(token)):
+    if times_matter and (token.time or _may_be_due(tenant, known) or tenant.is_outdated(token)):
         return token, TokenKind.OUTDATED
     return token, TokenKind.EXPIRED if tenant.expiry_of(token) else TokenKind.VALID
+
+
+def _older_head_confirms(wanted: StateRequest, known: Known, tenant: TenantHead, token: Snapshot) -> bool:
+    """Return whether a head that was not read for the call may judge its token.
+
+    It must include the token. Any other token may be of a later write, or of a timeline that began after the head.
+    """
+    is_usable = known.is_leased or (wanted.use not in ROW_USES and _serves_in_outage(wanted, known, tenant))
+    return is_usable and (known.earlier or tenant.reading).head.includes(token)
+
+
+# --- the rules of starts and ends ---
+
+
+def _may_be_due(tenant: TenantHead, known: Known) -> bool:
+    return tenant.is_due if known.is_fresh else tenant.may_be_due(known.now)
+
+
+def _with_time(state: State, wanted: StateRequest, known: Known, tenant: TenantHead) -> State:
+    """Return a state that shows the due starts and ends as if they were applied.
+
+    Its time is the latest possible, so nothing takes effect late. ``clock_wait_s`` ensures that nothing does so early.
+    """
+    reading = tenant.reading
+    if known.is_fresh:
+        return replace(state, snapshot=state.snapshot._replace(time=int(reading.time)))
+    earliest = int(reading.earliest_time(known.now))
+    latest = int(reading.latest_time(known.now))
+    uncertainty = Uncertainty(earliest, _MAX_OWNER_WAIT_S if wanted.terms else inf) if earliest < latest else None
+    return replace(state, snapshot=state.snapshot._replace(time=latest), uncertainty=uncertainty)
 
 
 # --- the rules of an outage ---
 
 
+def _serves_in_outage(wanted: StateRequest, known: Known, tenant: TenantHead) -> bool:
+    return known.is_writer_lost and tenant.is_within(wanted.bound.outage_s, known.now)
+
+
 def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advances: bool) -> State | Missing:
-    """Return the state for a token that no fresh head confirms, or what must be read first.
+    """Return the state for a token that no head confirms, or what must be read first.
 
     The store or its replica can answer at such a token, provided that the schema version is known.
     """
@@ -422,11 +520,8 @@ def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advanc
     age_s = None
     # A read of rows needs no schema, and so no head.
     if use not in ROW_USES:
-        if known.is_writer_lost and tenant and tenant.is_within(wanted.bound.outage_s, known.now):
-            # During an outage, a head within the bound supplies the schema version. It also serves a token that means
-            # "at least as new", if it includes that token.
-            if advances and (known.earlier or tenant.reading).head.includes(token):
-                return _at_head(wanted, known)
+        if tenant and _serves_in_outage(wanted, known, tenant):
+            # During an outage, a head within the bound supplies the schema version.
             version = version or tenant.schema_version
             age_s = known.now - tenant.reading.read_at
         elif advances or not (version and known.head_error):

@@ -3,9 +3,9 @@
 Calls may accept older heads (docs/design/consistency.md). A head's age counts from the start of its read. A head from
 before a write that this node acknowledged is never accepted.
 
-Once the next start or end of a tenant's timed relationships is *due*, a head is used only together with the time of a
-fresh read (docs/adr/0020). The database's clock decides what is due. Between reads, this node's clock bounds how far
-that clock may have advanced.
+Once the next start or end of a tenant's timed relationships is *due*, a head is used only together with a time
+(docs/adr/0020). The database's clock decides what is due. Between reads, this node's clock bounds how far that clock
+may have advanced.
 """
 
 from __future__ import annotations
@@ -14,13 +14,14 @@ from dataclasses import dataclass, field
 from math import inf
 
 from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
+from ringward.cluster.invoker.state.schedule_window import ScheduleWindow
 from ringward.engine.lookup.columns import ColumnTracker
 from ringward.model.errors import SnapshotExpired, TokenFault
 from ringward.model.snapshot import DatabaseId, Snapshot
+from ringward.storage.lease import CLOCK_MARGIN
 from ringward.storage.versions import StoreHead, TenantUpdate
 
 _BUSY_S = 0.2  # for this long after a change, a tenant is expected to change again
-_CLOCK_DRIFT = 1.001  # how much faster than ours the clock of the database may run
 
 
 @dataclass(slots=True)
@@ -29,14 +30,26 @@ class HeadReading:
 
     Attributes:
         read_at: When that read began, by this node's clock.
-        time: The database's Unix time during that read.
+        time: The database's Unix time during that read, plus ``lead_s``.
         leased_until: The head shows every write that is acknowledged before then (``lease.py``).
+        took_s: The duration of that read.
+        lead_s: How far the database's clock is behind that of the former primary.
     """
 
     head: StoreHead
     read_at: float
     time: float = 0.0
     leased_until: float = -inf
+    took_s: float = 0.0
+    lead_s: float = 0.0
+
+    def earliest_time(self, now: float) -> float:
+        """Return the Unix time that has certainly come at ``now``, a time of this node's clock."""
+        return self.time + (now - self.read_at - self.took_s) / CLOCK_MARGIN
+
+    def latest_time(self, now: float) -> float:
+        """Return the latest Unix time that may have come at ``now``."""
+        return self.time + (now - self.read_at) * CLOCK_MARGIN
 
 
 @dataclass(slots=True, eq=False)
@@ -47,7 +60,7 @@ class TenantHead:
 
     Attributes:
         changed_at: The head at which its last change was found. All snapshots from that one on show the same data.
-        used_at: When a call last used the tenant.
+        used_at: When a call last used the tenant; minus infinity if it was only preloaded.
         deleted_by: See ``TenantUpdate``.
         revision: Replaced whenever an answer may change.
         written_at: The commit time of the last write that this node acknowledged.
@@ -60,6 +73,7 @@ class TenantHead:
         before_schema: The last reading at which another schema version was the latest, if this head has seen one.
         former_version: That version.
         versions_known_after: The schema version of a reading up to this time is unknown.
+        schedule: Its next starts and ends, if they are in memory (``../index/read_ahead.py``).
     """
 
     name: str
@@ -82,11 +96,17 @@ class TenantHead:
     before_schema: HeadReading | None = None
     former_version: str = ""
     versions_known_after: float = -inf
+    schedule: ScheduleWindow | None = None
 
     @property
     def is_due(self) -> bool:
         """Whether the head lacks a start or end whose time had come when it was read."""
         return self.due_at <= self.reading.time
+
+    @property
+    def can_apply_due(self) -> bool:
+        """As ``is_due``, but by the clock of the present primary alone, which decides what a transaction applies."""
+        return self.due_at <= self.reading.time - self.reading.lead_s
 
     @property
     def has_times(self) -> bool:
@@ -104,6 +124,12 @@ class TenantHead:
         self.deleted_by = update.deleted_by
         self.due_at = update.due_at
         self.timed_by = update.timed_by
+        if update.schedule is None:
+            self.schedule = None
+        else:
+            self.columns.record_times(reading.head.snapshot, update.schedule)
+            if self.schedule is not None:
+                self.schedule.apply(update.schedule)
         self.columns.follow(reading.head, update.changes, has_times=self.has_times)
 
     def record_change(self) -> None:
@@ -125,14 +151,19 @@ class TenantHead:
         is_before = self.before_schema is not None and reading.read_at <= self.before_schema.read_at
         return self.former_version if is_before and reading is not self.reading else self.schema_version
 
-    def may_be_due(self, now: float, drift: float = _CLOCK_DRIFT) -> bool:
+    def may_be_due(self, now: float) -> bool:
         """Return whether the next start or end may be due at ``now``, a time of this node's clock."""
-        return self.due_at <= self.reading.time + (now - self.reading.read_at) * drift
+        return self.due_at < inf and self.due_at <= self.reading.latest_time(now)
+
+    def has_read_ahead(self, now: float) -> bool:
+        """Return whether memory has all starts and ends that may be due."""
+        return self.schedule is not None and int(self.reading.latest_time(now)) <= self.schedule.through
 
     def is_within(self, limit_s: float, now: float, reading: HeadReading | None = None) -> bool:
         """Return whether a call that accepts the age ``limit_s`` may use the head, or the given earlier reading."""
-        read_at = (reading or self.reading).read_at
-        return limit_s > 0 and read_at >= max(self.written_at, now - limit_s) and not self.may_be_due(now)
+        if limit_s <= 0 or (reading or self.reading).read_at < max(self.written_at, now - limit_s):
+            return False
+        return not self.may_be_due(now) or self.has_read_ahead(now)
 
     def expiry_of(self, snapshot: Snapshot) -> TokenFault | None:
         """Return why a snapshot has expired; None if it has not."""

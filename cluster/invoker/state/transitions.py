@@ -1,6 +1,6 @@
 """Applies the starts and ends of relationships in the background, each tenant in a task of its own (docs/adr/0020).
 
-Answers do not depend on it. But until it is done, the tenant's checks read from the store, and Watch shows nothing.
+Answers do not depend on it. But until it is done, Watch and the history show nothing.
 """
 
 from __future__ import annotations

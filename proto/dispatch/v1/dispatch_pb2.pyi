@@ -247,12 +247,14 @@ class WarmRequest(_message.Message):
     def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[int] = ..., most: _Optional[int] = ...) -> None: ...
 
 class WarmAnswers(_message.Message):
-    __slots__ = ("answers", "tenants")
+    __slots__ = ("answers", "tenants", "all_tenants")
     ANSWERS_FIELD_NUMBER: _ClassVar[int]
     TENANTS_FIELD_NUMBER: _ClassVar[int]
+    ALL_TENANTS_FIELD_NUMBER: _ClassVar[int]
     answers: _containers.RepeatedCompositeFieldContainer[KeptAnswer]
     tenants: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, answers: _Optional[_Iterable[_Union[KeptAnswer, _Mapping[str, object]]]] = ..., tenants: _Optional[_Iterable[str]] = ...) -> None: ...
+    all_tenants: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, answers: _Optional[_Iterable[_Union[KeptAnswer, _Mapping[str, object]]]] = ..., tenants: _Optional[_Iterable[str]] = ..., all_tenants: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class KeptAnswer(_message.Message):
     __slots__ = ("key", "depth", "outcome")
@@ -400,8 +402,10 @@ class Silence(_message.Message):
     def __init__(self, address: _Optional[str] = ..., reason: _Optional[str] = ..., zone: _Optional[str] = ...) -> None: ...
 
 class LeaveRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("all_tenants",)
+    ALL_TENANTS_FIELD_NUMBER: _ClassVar[int]
+    all_tenants: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, all_tenants: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class LeaveResponse(_message.Message):
     __slots__ = ()

@@ -20,6 +20,7 @@ from ringward.config.postgres_warnings import store_warnings
 from ringward.config.security_checks import security_problems, security_warnings
 from ringward.config.setting import Value
 from ringward.config.settings_table import SETTINGS_BY_KEY
+from ringward.model.caller import is_tenant_pattern
 from ringward.model.errors import Misconfigured
 from ringward.telemetry.destinations import BadValue, Destination, ExporterValues, Signal
 from ringward.text.value_forms import parse_number, parse_port
@@ -61,6 +62,7 @@ def check_together(values: Mapping[str, Value], places: Mapping[str, str]) -> tu
         *_collection_problems(values),
         *security_problems(values),
         *_cluster_problems(values),
+        *_preload_problems(values),
         *_telemetry_problems(values, places),
         *_decision_log_problems(values, places),
         *_profiler_problems(values, places),
@@ -211,6 +213,13 @@ def _warnings(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterato
         is_unused = not setting.has_effect and key != "server.http.grpc_target_host"
         if is_unused and values[key] != setting.default_value:
             yield f"{place}: {key}: has no effect in this version"
+
+
+def _preload_problems(values: Mapping[str, Value]) -> Iterator[str]:
+    patterns = values["service.preload"]
+    for pattern in patterns if isinstance(patterns, tuple) else ():
+        if not is_tenant_pattern(pattern):
+            yield f"service.preload: expected a tenant id, a prefix such as 'acme-*', or '*', got {pattern!r}"
 
 
 def _cluster_problems(values: Mapping[str, Value]) -> Iterator[str]:

@@ -220,6 +220,8 @@ def node_settings(configuration: Configuration) -> NodeSettings:
         cluster=_cluster_settings(configuration),
         drain_s=configuration.seconds("server.drain_delay"),
         slow_call_s=configuration.seconds("logger.slow_calls"),
+        preload=configuration.items("service.preload"),
+        warm_up_s=configuration.seconds("distributed.warm_up"),
         staleness=StalenessBound(
             configuration.seconds("service.max_staleness"), configuration.seconds("service.max_outage_staleness")
         ),
@@ -471,7 +473,6 @@ def _cluster_settings(configuration: Configuration) -> ClusterSettings | None:
         release=installed_version(),
         is_zonal=configuration.text("distributed.scope") == "zone",
         forwards_all=configuration.text("distributed.forward") == "all",
-        warm_up_s=configuration.seconds("distributed.warm_up"),
         key=access.key,
         tls=access.tls,
         server_name=access.server_name,

@@ -461,6 +461,12 @@ SETTINGS: tuple[Setting, ...] = (
         "0s",
         minimum=0,
     ),
+    Setting(
+        "service.preload",
+        "Tenants to load into memory at the start: ids, prefixes such as acme-*, or *. In a cluster, a node loads "
+        "those that are placed on it.",
+        ValueKind.LIST,
+    ),
     # database
     Setting(
         "database.engine",
@@ -636,8 +642,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "distributed.warm_up",
-        "How long a starting node may spend loading its busy tenants into memory before it serves; 0s turns the "
-        "warm-up off.",
+        "How long a starting node may spend loading tenants into memory before it serves, also outside a cluster. The "
+        "rest loads in the background. With 0s, it takes over no tenants from running peers.",
         ValueKind.DURATION,
         "1m0s",
     ),

@@ -13,6 +13,7 @@ from ringward.cluster.invoker.follower import Follower
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.invoker import Flights, Invoker
 from ringward.cluster.invoker.own_writes import OwnWrites
+from ringward.cluster.invoker.preload import Preloader
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
@@ -40,6 +41,7 @@ class CheckStack:
     follower: Follower
     commit_wait: CommitWait
     room: Room
+    preloader: Preloader
 
     @classmethod
     def over(
@@ -62,6 +64,7 @@ class CheckStack:
             # The heads and the indexes need each other, so the lambda looks ``indexes`` up only when it is called.
             is_held=lambda name: indexes.holds(name),  # noqa: PLW0108 - see above
             replica=replica_of(storage, settings.database),
+            max_silence_s=settings.staleness.outage_s,
         )
         # A node that answers cheap checks itself also benefits from tenants that are placed on other nodes.
         fills_room = settings.cluster is not None and not settings.cluster.forwards_all
@@ -75,6 +78,7 @@ class CheckStack:
             fills_room=fills_room,
             room=room,
             snapshot_lifetime_s=collection.window_s if collection else inf,
+            max_age_s=max(settings.staleness),
         )
         catalog = SchemaCatalog(
             storage.schemas,
@@ -96,7 +100,28 @@ class CheckStack:
         writes = OwnWrites(heads, catalog, indexes, reads_all_back=accepts_staleness)
         follower = Follower(heads, catalog, indexes, follows_tenants=accepts_staleness)
         commit_wait = CommitWait(heads, is_needed=storage.lease is not None)
-        return cls(heads, catalog, resolver, indexes, cache, Flights(), evaluator, writes, follower, commit_wait, room)
+        preloader = Preloader(
+            heads,
+            indexes,
+            catalog=catalog,
+            schemas=storage.schemas,
+            patterns=settings.preload,
+            is_placed_here=is_placed_here,
+        )
+        return cls(
+            heads,
+            catalog,
+            resolver,
+            indexes,
+            cache,
+            Flights(),
+            evaluator,
+            writes,
+            follower,
+            commit_wait,
+            room,
+            preloader,
+        )
 
     def size_bytes(self) -> int:
         """Return the estimated memory of the index and the caches."""

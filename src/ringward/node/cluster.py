@@ -31,7 +31,7 @@ from ringward.cluster.peers.admin import NodeCounts, RemoteClusterAdmin
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.forwarding import Forwarder
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
-from ringward.cluster.peers.node_info import LEAVE, PROTOCOLS, NodeInfo, NodeState
+from ringward.cluster.peers.node_info import PROTOCOLS, NodeInfo, NodeState
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.service import PeerService
 from ringward.cluster.peers.settings import PeerSettings
@@ -61,6 +61,7 @@ _PROBE_ADDRESSES = (
 _MAX_TAKEN_OVER = 20_000  # hot questions, of all owners together
 _LEAVING_S = 1.0  # the timeout for notifying the other members of a leave
 _MAX_TENANTS = 2_000  # busy tenants that are considered for a joining node
+_MAX_HANDED_OVER = 50_000  # so many of the longest tenant ids fit into a message
 
 
 class RingView:
@@ -85,6 +86,7 @@ class RingView:
             cluster.engine, PeerTls(cluster.server_name) if cluster.tls else None, peer_port=cluster.port
         )
         self.settings = cluster
+        self.warm_up_s = settings.warm_up_s
         self.info = NodeInfo(key.digest, PROTOCOLS, me, NodeState.SERVING)
         self.handshake = Handshake(me.address, key, PROTOCOLS)
         self.transport = transports.peers(PEER_SETTINGS, cluster, wanted_address(settings.host, cluster.port), tls)
@@ -120,6 +122,8 @@ class Cluster:
         settings = view.settings
         me = view.info.member
         self._settings = settings
+        self._warm_up_s = view.warm_up_s
+        self._preloader = check_stack.preloader
         self._reach = reach
         self.own_share_ratio = 1.0
         self._state = NodeState.JOINING
@@ -178,6 +182,7 @@ class Cluster:
             on_leave=self.member_tracker.member_left,
             hot_entries=self._hot_entries_for,
             holdings=self._holdings,
+            take_over=self._preloader.take_over,
             admin=self.admin,
         )
         self.warm_up = WarmUp(check_stack.cache, check_stack.indexes, local)
@@ -206,7 +211,7 @@ class Cluster:
                 self.peers.running(),
                 kept_running(
                     self.member_tracker.run,
-                    self._drop_departed_peers,
+                    self._follow_ring,
                     self._track_own_share,
                     partial(self.router.handover.run, self._peer_client.fetch_holdings),
                 ),
@@ -235,14 +240,16 @@ class Cluster:
         log.info("leaving the cluster", address=self.address)
 
     async def _confirm_leave(self) -> None:
-        """Notify every member that this node leaves, and whether it was drained.
+        """Notify every member that this node leaves, which tenants it has held, and whether it was drained.
 
         A member without a stream to this node has missed the announcement, and would take its end for a crash.
         """
+        tenants = self._preloader.to_hand_over()[:_MAX_HANDED_OVER]
+        other_zones = {each.address for each in self.member_tracker.members if not self._shares_ring(each)}
 
         async def tell(address: str) -> None:
             with suppress(NoAnswer):  # also raised if the peer's release does not have this call
-                await self._peer_client.request(address, LEAVE, b"")
+                await self._peer_client.tell_leave(address, () if address in other_zones else tenants)
                 if self.admin.is_drained:
                     await RemoteClusterAdmin(self._peer_client, address).dismiss(self.address)
 
@@ -262,17 +269,19 @@ class Cluster:
         except TimeoutError:
             log.warning("nothing was heard of the other nodes yet", waited_s=self._settings.joining_s)
         self._reach(NodeStatus.WARMING_UP)
+        serve_at = self._heads.now() + self._warm_up_s
         await self._take_over()
+        await self._preloader.load(serve_at - self._heads.now())
         self._state = NodeState.SERVING
         log.info("joined the cluster", address=self.address, members=len(self.member_tracker.members))
 
     async def _take_over(self) -> None:
         """Load the busy tenants that this node will hold and evaluate its hottest questions, within the time limit."""
         others = [member.address for member in self.member_tracker.ring.members if member.address != self.address]
-        if not others or not self._settings.warm_up_s:
+        if not others or not self._warm_up_s:
             return
         try:
-            async with asyncio.timeout(self._settings.warm_up_s):
+            async with asyncio.timeout(self._warm_up_s):
                 found = await all_results(self._fetch(other, _MAX_TAKEN_OVER // len(others)) for other in others)
                 tenants = dict.fromkeys(name for each in found for name in each.tenants)
                 tenants |= dict.fromkeys(request.tenant for each in found for request in each.questions)
@@ -283,29 +292,33 @@ class Cluster:
                     self.router.handover.watch(name)
                 await self.warm_up.load(tenants)
                 log.info("tenants were loaded", wanted=len(tenants), complete=self._indexes.tenants["complete"])
-                for address, (_, questions) in zip(others, found, strict=True):
+                for address, (_, questions, _) in zip(others, found, strict=True):
                     await self.warm_up.take_over(questions)
                     log.info("answers were taken over", peer=address, answers=len(questions))
         except TimeoutError:
-            log.warning("the warm-up was cut short", waited_s=self._settings.warm_up_s)
+            log.warning("the warm-up was cut short", waited_s=self._warm_up_s)
         except AuthzError as error:
             log.warning("the warm-up failed", reason=str(error))
 
     async def _fetch(self, address: str, limit: int) -> HotEntries:
-        """Return a peer's hot entries for this node; none if the peer does not answer."""
+        """Return a peer's hot entries for this node, or none if it does not answer, and note all its tenants."""
         try:
-            return await self._peer_client.fetch_hot_entries(address, self._info.member, limit)
+            found = await self._peer_client.fetch_hot_entries(address, self._info.member, limit)
         except NoAnswer as error:
             log.warning("no answers were taken over", peer=address, reason=str(error))
-            return HotEntries([], [])
+            return HotEntries([], [], [])
+        self._preloader.take_over(found.all_tenants)
+        return found
+
+    def _shares_ring(self, member: Member) -> bool:
+        return not self._settings.is_zonal or member.zone == self._info.member.zone
 
     async def _hot_entries_for(self, newcomer: Member, limit: int) -> HotEntries:
         """Return the busy tenants and hot questions of this node that a joining node will own."""
         ring = self.member_tracker.ring
-        me = self._info.member
         placement = self.router.placement
-        if self._settings.is_zonal and newcomer.zone != me.zone:
-            return HotEntries([], [])
+        if not self._shares_ring(newcomer):
+            return HotEntries([], [], [])
         others = [member for member in ring.members if member.address != newcomer.address]
         # The newcomer is not in the ring yet, so build the ring as it will be.
         after = await asyncio.to_thread(Ring.of, [*others, newcomer], known=ring)
@@ -315,7 +328,8 @@ class Cluster:
 
         busy = self._indexes.busy[:_MAX_TENANTS]
         tenants = [name for name in busy if placement.is_placed_on(name, newcomer.address, after)]
-        return HotEntries(tenants, await self.warm_up.hottest(is_needed, min(limit, _MAX_TAKEN_OVER)))
+        questions = await self.warm_up.hottest(is_needed, min(limit, _MAX_TAKEN_OVER))
+        return HotEntries(tenants, questions, self._preloader.to_hand_over()[:_MAX_HANDED_OVER])
 
     def _holdings(self, tenants: Sequence[str]) -> Holdings:
         holdings = self.router.handover.holdings(tenants)
@@ -330,12 +344,13 @@ class Cluster:
             self._info = replace(self._info, database=event.database)
             self.member_tracker.use_database(event.database)
 
-    async def _drop_departed_peers(self) -> None:
-        """Drop the peers that are no longer members whenever the ring changes."""
+    async def _follow_ring(self) -> None:
+        """Whenever the ring changes, drop the peers that have left, and load the tenants that are now placed here."""
         ring = self.member_tracker.ring
         while True:
             ring = await self.member_tracker.changed(ring)
             self.peers.keep_only({member.address for member in self.member_tracker.members})
+            self._preloader.review()
 
     async def _track_own_share(self) -> None:
         """Update ``own_share_ratio`` whenever the ring changes."""

@@ -100,6 +100,7 @@ class LoadReporter:
             tenant_count=len(held),
             partial_tenants=[_partial_to_proto(name, loaded) for name, loaded in listed],
             partial_tenant_count=len(partial),
+            unfit_preload_count=sum(map(is_wanted, self._checks.preloader.unfit)),
             index_needed_bytes=indexes.needed_bytes,
             index_limit_bytes=indexes.max_bytes,
             index_bytes=indexes.size_bytes,

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from ringward.api.auth.keys import is_token_subject, opened_authenticator
 from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost
-from ringward.api.health import Health
+from ringward.api.health import Health, NodeStatus
 from ringward.api.limits.admission import AdmissionControl
 from ringward.api.limits.background import BackgroundCalls
 from ringward.api.limits.cluster_limit import opened_cluster_limit
@@ -40,6 +40,7 @@ from ringward.api.rpc.watch import WatchService
 from ringward.api.services import Services, StreamEndpoint
 from ringward.api.tls import ListenerTls
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.preload import Preloader
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.watch.tails import Tails
 from ringward.insight.erasure import ErasureService
@@ -214,6 +215,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             check_stack.heads.watch_writer,
             check_stack.follower.keep_renewing,
             check_stack.indexes.run,
+            check_stack.preloader.run,
             *(some.follow_files for some in tls.values()),
         ]
         background.append(partial(check_stack.heads.transitions.run, storage.schedule))
@@ -253,7 +255,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         async with (
             measuring(measured, parts, settings),
             kept_running(authenticator.keep_current, playground.serve, load.activity.run, faults.run, *background),
-            cluster.running() if cluster else nullcontext(),
+            cluster.running() if cluster else _preloaded(check_stack.preloader, health, settings),
             _listening(hosts, health, settings.grace_s),
             garbage_collected(storage, settings.database.garbage_collection, collections, check_stack.room),
             tails.running(),  # ends before the listeners, which would otherwise wait for the watchers
@@ -323,6 +325,15 @@ def _rest_host(settings: NodeSettings, api_context: ApiContext, tls: ListenerTls
         ssl_context=tls.http_context() if tls else None,
         connection_age_s=settings.connection_age_s,
     )
+
+
+@asynccontextmanager
+async def _preloaded(preloader: Preloader, health: Health, settings: NodeSettings) -> AsyncIterator[None]:
+    """Begin the context once a single node has loaded the tenants of ``service.preload``, or run out of time."""
+    if settings.preload:
+        health.reach(NodeStatus.WARMING_UP)
+        await preloader.load(settings.warm_up_s)
+    yield
 
 
 @asynccontextmanager

@@ -105,7 +105,6 @@ class ClusterSettings:
         is_zonal: Whether each zone has a ring of its own.
         key: A secret that all nodes of the cluster share. Without one, anybody who can connect to the port is accepted.
         joining_s: How long the start waits for the list of members.
-        warm_up_s: How long the node may then load tenants and take over answers.
         grace_s: How long calls from peers may go on once the node is told to stop.
         tls: The encryption of the peer port. Its ``client_ca`` signs the certificates of all nodes.
         server_name: The name in the peers' certificates, if that is not their address.
@@ -121,7 +120,6 @@ class ClusterSettings:
     is_zonal: bool = False
     key: str = field(default="", repr=False)
     joining_s: float = 10.0
-    warm_up_s: float = 60.0
     grace_s: float = 5.0
     tls: TlsSettings | None = None
     server_name: str = ""
@@ -160,6 +158,8 @@ class NodeSettings:
         decisions: The decision log; None records nothing.
         advances_tokens: Whether checks and lookups with a snap token are answered at the newest state.
         slow_call_s: Calls that take this long are logged; 0 logs none.
+        preload: Ids and prefixes of the tenants to load at the start.
+        warm_up_s: How long the node may load tenants and take over answers before it serves.
     """
 
     host: str = ""
@@ -192,3 +192,5 @@ class NodeSettings:
     decisions: DecisionLogSettings | None = None
     advances_tokens: bool = False
     slow_call_s: float = 1.0
+    preload: tuple[str, ...] = ()
+    warm_up_s: float = 60.0

@@ -24,7 +24,7 @@ def now():
     return asyncio.get_running_loop().time()
 
 
-class _InPlace(Executor):
+class InPlace(Executor):
     """Replaces SQLite's writer thread, since time must not leap while a thread is at work."""
 
     def submit(self, work, /, *arguments):
@@ -47,7 +47,7 @@ class LeasedDatabase:
 
     @classmethod
     async def open(cls):
-        with patch.object(writer, "ThreadPoolExecutor", lambda **_: _InPlace()):
+        with patch.object(writer, "ThreadPoolExecutor", lambda **_: InPlace()):
             return cls(await SqliteStorage.open(None, clock=now))
 
     def __getattr__(self, name):

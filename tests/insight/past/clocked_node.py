@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from unittest.mock import patch
 
 from ringward.api.services import StreamEndpoint
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.cluster.invoker.state.transitions import Transitions
 from ringward.convert import time_to_proto
 from ringward.model.caller import ALL_ROLES, Caller, set_caller
 from ringward.model.current_call import REQUEST_ID, CurrentCall, RequestIds, set_call
@@ -103,7 +103,7 @@ async def clocked_node(databases):
         try:
             with (
                 patch("ringward.node.node.opened_storage", lambda _: nullcontext(storage)),
-                patch.object(HeadTracker, "after_transition", _without_waiting),
+                patch.object(Transitions, "start", _without_starting),
             ):
                 async with open_services(NodeSettings(database=database)) as services:
                     yield ClockedNode(services, storage, clock)
@@ -121,9 +121,8 @@ def _clock_of(databases):
         yield clock
 
 
-async def _without_waiting(_tracker, tenant):
+def _without_starting(_transitions, _tenant):
     """Keep checks from starting transitions, whose task would race with the test's clock."""
-    return tenant
 
 
 class _RequestIdHeader:

@@ -1,6 +1,7 @@
 """Nodes answer for all their tenants through a failover, and afterwards by what the new primary has."""
 
 import asyncio
+import time
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -15,7 +16,9 @@ from ringward.bench.workloads.small_tenants import ADD_PAST
 from ringward.cluster.peers.node_info import NodeState
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
 from ringward.proto.base.v1.service_pb2 import DataDeleteRequest
+from tests.integration.timed.grants import apply, timed
 from tests.support.client import Client, check_request
+from tests.support.database_clock import START
 from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.patience import NEVER_S
@@ -47,6 +50,7 @@ class Installation:
     standby: PostgresServer
     clients: dict[str, Client]
     metrics_ports: dict[str, int]
+    nodes: dict[str, ClusterNode]
 
     async def fill(self, tenants):
         """Create tenants in which only ann may view the document."""
@@ -130,13 +134,13 @@ async def installation(folder, *options):
             return ClusterNode(name, folder, f"--database-uri={uri}", *metrics, *options, *own)
 
         ring = stack.enter_context(fleet_of([node(name) for name in RING]))
-        alone = stack.enter_context(fleet_of([node("sidecar", "--distributed-enabled=false")]))
+        alone = stack.enter_context(fleet_of([node("sidecar", "--distributed-enabled=false", "--service-preload=*")]))
         await ring.begins_anew(RING)
         await alone.begins_anew(["sidecar"])
         clients = {}
         for each in (*ring.nodes, *alone.nodes):
             clients[each.name] = Client(await stack.enter_async_context(grpc.aio.insecure_channel(each.client_address)))
-        yield Installation(primary, standby, clients, ports)
+        yield Installation(primary, standby, clients, ports, {each.name: each for each in (*ring.nodes, *alone.nodes)})
         assert not ring.troubles()
         assert not alone.troubles()
 
@@ -195,6 +199,43 @@ async def test_each_node_of_a_ring_answers_for_tenants_that_one_node_was_asked_a
             assert await site.clients[node].can("doc:1#view@user:ann", tenant=tenant)
         await site.wait_until_loaded()
         await check_through_failover(site, fault=fault, nodes=RING, expected=ONLY_ANN)
+
+
+async def test_quiet_tenants_tokens_and_temporary_grants_survive_a_rollout_and_a_failover(tmp_path):
+    async with installation(tmp_path, ACCEPTS_STALENESS) as site:
+        await site.fill([*TENANTS, "t1"])
+        token = await site.clients["a"].write("doc:2#owner@user:ann", tenant=TENANTS[0])
+        await site.clients["a"].write("doc:2#owner@user:bob", tenant=TENANTS[0])
+        for tenant in (*TENANTS, "t1"):
+            assert await site.clients["a"].can("doc:1#view@user:ann", tenant=tenant)
+        # Each tenant has one holder, which leaves before its successor starts.
+        for name, node in site.nodes.items():
+            assert await asyncio.to_thread(node.end) == 0
+            node.start()
+            await node.serves(members=len(RING) if name in RING else 1)
+        for name in site.nodes:
+            await site.wait_for_metric(name, "index_tenants", len(TENANTS) + 1, state="complete")
+            await eventually(partial(site.is_exact, name, "t1"))
+        soon = int(time.time()) + 3 - START
+        for client in site.clients.values():
+            await apply(client, timed("doc:1#owner@user:ann", end=soon), timed("doc:1#owner@user:bob", start=soon))
+
+        async def has_changed(name):
+            return await site.viewers(name, "t1") == {"bob"}
+
+        with crashed(site.primary):
+            for name, client in site.clients.items():
+                for tenant in TENANTS:
+                    assert await site.viewers(name, tenant) == {"ann"}
+                for user in ("ann", "bob"):
+                    assert await client.can(f"doc:2#view@user:{user}", tenant=TENANTS[0], snap_token=token) == (
+                        user == "ann"
+                    )
+                await eventually(partial(has_changed, name))
+            await site.promote()
+            for name in site.nodes:
+                await eventually(partial(site.is_exact, name, "t1"))
+                assert await has_changed(name)
 
 
 async def test_a_node_that_starts_in_an_outage_joins_the_ring_only_after_it(tmp_path):

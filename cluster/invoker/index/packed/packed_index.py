@@ -7,11 +7,11 @@ the one place that its hash selects.
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from ringward.cluster.invoker.index.packed.packed_rows import OTHER_VALUE, TRUE, PackedArrays, PackedRows
-from ringward.cluster.invoker.index.tenant_index import IndexedListing, TenantIndex
+from ringward.cluster.invoker.index.tenant_index import IndexedListing, TenantIndex, slot_listed_by
 from ringward.cluster.invoker.index.versioned_records import untrack
 from ringward.engine.records import EntityKey, Record, merge_records, slot_of
 from ringward.model.snapshot import Snapshot
@@ -116,20 +116,35 @@ class PackedIndex:
 
     def runs(self, listing: IndexedListing, beyond: EntityKey, limit: int) -> Iterator[Sequence[EntityKey]]:
         """See ``TenantIndex``."""
-        rows = self.rows.arrays.by_subject
-        if isinstance(listing, WithAttribute):
-            slot = listing.name
-            keys = iter([TRUE] if listing.is_true else [TRUE, OTHER_VALUE])
-        else:
-            slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
-            if isinstance(listing, SubjectsHeld):
-                rows = self.rows.arrays.by_entity
-                keys = iter([f"{listing.entity_type}:{listing.entity_id}"])
-            else:
-                keys = map(f"{listing.subject_type}:".__add__, listing.subject_ids)
-        yield from self.rows.runs(rows, slot, keys, beyond=beyond, limit=limit)
+        arrays = self.rows.arrays
+        rows = arrays.by_entity if isinstance(listing, SubjectsHeld) else arrays.by_subject
+        yield from self.rows.runs(rows, slot_listed_by(listing), _keys_of(listing), beyond=beyond, limit=limit)
         if self.changes.size_bytes:
             yield from self.changes.runs(listing, beyond, limit)
+
+    def former_runs(self, snapshot: Snapshot, listing: IndexedListing) -> Iterator[Sequence[EntityKey] | None]:
+        """See ``TenantIndex``."""
+        arrays = self.rows.arrays
+        if arrays.dropped >= snapshot.xmin:
+            yield None
+        if self.rows.last_removal >= snapshot.xmin or (arrays.newest >= snapshot.xmin and self.expired_rows):
+            slot = slot_listed_by(listing)
+            for key in _keys_of(listing):
+                yield self.rows.former(snapshot, slot, key, is_entity=isinstance(listing, SubjectsHeld))
+        yield from self.changes.former_runs(snapshot, listing)
+
+    def has_gained(self, snapshot: Snapshot, listing: IndexedListing) -> bool:
+        """See ``TenantIndex``."""
+        return self.rows.arrays.newest >= snapshot.xmin or self.changes.has_gained(snapshot, listing)
+
+    def is_unchanged(self, snapshot: Snapshot, entity: EntityKey) -> bool:
+        """See ``TenantIndex``."""
+        rows = self.rows
+        if not self.changes.is_unchanged(snapshot, entity):
+            return False
+        if max(rows.arrays.newest, rows.last_removal) < snapshot.xmin:
+            return True
+        return rows.last_change(rows.keys.number(entity)) < snapshot.xmin
 
     def apply(self, versions: Versions) -> None:
         """See ``TenantIndex``."""
@@ -203,6 +218,15 @@ class PackedIndex:
         if entry := self._decoded[place]:
             self._decoded[place] = None
             self._room_bytes += entry[3]
+
+
+def _keys_of(listing: IndexedListing) -> Iterable[EntityKey]:
+    """Return the keys whose rows a listing reads."""
+    if isinstance(listing, WithAttribute):
+        return [TRUE] if listing.is_true else [TRUE, OTHER_VALUE]
+    if isinstance(listing, SubjectsHeld):
+        return [f"{listing.entity_type}:{listing.entity_id}"]
+    return map(f"{listing.subject_type}:".__add__, listing.subject_ids)
 
 
 def _emptied(decoded: list[_Decoded | None]) -> Iterator[None]:

@@ -255,6 +255,27 @@ class PackedRows:
         edges = chain(live.edges[start:end][:limit], former.edges[places.start : places.stop])  # removed ones too
         return [self.keys.key(edge - first) for edge in edges if low <= edge < high]
 
+    def former(self, snapshot: Snapshot, slot: str, key: EntityKey, *, is_entity: bool) -> list[EntityKey] | None:
+        """Return the other ends of a key's rows in a slot that may have expired since a snapshot; None if many."""
+        first = self._first_edges.get(slot)
+        number = self.subject_number(key)
+        if first is None or number == MISSING:
+            return []
+        live = self.arrays.by_entity if is_entity else self.arrays.by_subject
+        expired = self.arrays.expired_by_entity if is_entity else self.arrays.expired_by_subject
+        if (places := expired.since(number, snapshot)) is None:
+            return None
+        high = first + self.keys.count
+        edges = [edge for edge in expired.edges[places.start : places.stop] if first <= edge < high] if places else []
+        if self.last_removal >= snapshot.xmin:
+            place, end = live.find(number, first, high)
+            while (place := live.removed.find(b"\1", place, end)) >= 0:
+                if len(edges) > _ROWS_AT_ONCE:
+                    return None
+                edges.append(live.edges[place])
+                place += 1
+        return [self.keys.key(edge - first) for edge in edges]
+
     def runs(
         self, rows: LiveRows, slot: str, keys: Iterable[EntityKey], *, beyond: EntityKey, limit: int
     ) -> Iterator[Sequence[EntityKey]]:

@@ -148,6 +148,7 @@ def status_tables(found: NodeResults) -> Sequence[TextTable]:
         counters,
         _peers_table(found),
         _partial_table(found),
+        _unfit_table(found),
         unreachable_table(found),
         _minute_table(found),
         busiest_table(_called_node(found).busiest_tenants),
@@ -298,6 +299,17 @@ def _partial_table(found: NodeResults) -> TextTable:
     return TextTable(heading, rows, right_aligned=frozenset({4, 5}))
 
 
+def _unfit_table(found: NodeResults) -> TextTable:
+    rows = [
+        (one.address, str(one.load.unfit_preload_count), _mib(one.load.index_limit_bytes))
+        for one in _reports(found)
+        if one.load and one.load.unfit_preload_count
+    ]
+    return TextTable(
+        ("NODE", "PRELOADED TENANTS THAT DID NOT FIT", "BUDGET MIB"), rows, right_aligned=frozenset({1, 2})
+    )
+
+
 def _type_names(tenant: PartialTenant) -> tuple[str, str]:
     """Return the names of the held and of the missing entity types, each ending in dots if it may be incomplete."""
     held = [each.name for each in tenant.types if each.state == "held"]
@@ -358,6 +370,7 @@ def _index_json(load: NodeLoad) -> Mapping[str, object]:
     return {
         "limit_bytes": load.index_limit_bytes,
         "needed_bytes": load.index_needed_bytes,
+        "unfit_preload_count": load.unfit_preload_count,
         "partial_tenant_count": load.partial_tenant_count,
         "partial_tenants": [
             {

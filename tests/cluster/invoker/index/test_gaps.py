@@ -202,10 +202,8 @@ async def test_a_stale_answer_before_a_gap_shows_no_change_that_has_overtaken_it
             assert await pipeline.can("ann", "bob") == [True, False]
         at = await pipeline.invoker.resolver.resolve(StateRequest("t1", bound=IN_OUTAGE))
         listing = EntitiesHolding("group", "member", "user", "", ["bob"])
-        with pytest.raises(Unavailable):
-            await IndexReader(pipeline.store, pipeline.indexes, at).list_ids(
-                "t1", at.snapshot, [listing], beyond="", about=9
-            )
+        reader = IndexReader(pipeline.store, pipeline.indexes, at)
+        assert await reader.list_ids("t1", at.snapshot, [listing], beyond="", about=9) == [([], None)]
         vars(pipeline.store).pop("read_head")
 
 

@@ -16,6 +16,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntitiesHolding, EntityRead, KnownEntities, SubjectsHeld, Wanted, WithAttribute
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.packing import force_packing
 from tests.support.pipeline import SCHEMA, Pipeline, write
 from tests.support.seeds import seeded
 from tests.support.writes import write_to
@@ -67,8 +68,11 @@ async def paged(reader, tenant, snapshot, listing, about):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("keeps_history", [True, False])
-async def test_reads_and_paged_listings_equal_those_of_the_store(storage, monkeypatch, keeps_history):
+@pytest.mark.parametrize("kind", ["records", "packed", "without history"])
+async def test_reads_and_paged_listings_equal_those_of_the_store(storage, monkeypatch, kind):
+    keeps_history = kind != "without history"
+    if kind == "packed":
+        force_packing(monkeypatch, merged_bytes=15_000)
     monkeypatch.setattr(versioned_records, "MAX_NARROW", 2)
     monkeypatch.setattr(tenant_index, "_ROWS_PER_SHARD", 10)
     for seed in range(6):
@@ -89,11 +93,13 @@ async def test_reads_and_paged_listings_equal_those_of_the_store(storage, monkey
             reader = IndexReader(pipeline.store, pipeline.indexes, at)
             found, stored = [await one.read(tenant, at.snapshot, READS) for one in (reader, storage)]
             assert list(map(plain, found)) == list(map(plain, stored)), seed
-            for listing, about in product(LISTINGS, (1, 2, 100)) if head is heads[-1] else [(LISTINGS[0], 100)]:
+            for listing, about in (
+                product(LISTINGS, (1, 2, 100)) if head is heads[-1] else product(chance.sample(LISTINGS, 3), [2])
+            ):
                 expected = await paged(storage, tenant, at.snapshot, listing, 100)
                 pipeline.store.calls[:] = [call for call in pipeline.store.calls if call != "list_ids"]
                 assert await paged(reader, tenant, at.snapshot, listing, about) == expected, (seed, listing)
-                is_indexed = head is heads[-1] and not isinstance(listing, KnownEntities)
+                is_indexed = (keeps_history or head is heads[-1]) and not isinstance(listing, KnownEntities)
                 assert not (is_indexed and "list_ids" in pipeline.store.calls)
         assert ("read" not in pipeline.store.calls) is keeps_history
 

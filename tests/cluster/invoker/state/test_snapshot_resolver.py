@@ -143,9 +143,9 @@ def test_a_request_that_names_its_snapshot_reads_a_head_while_it_can() -> None:
         await asked(resolver, 60.0)
         token = encode_snap_token(Snapshot.at_commit(0))
         wanted = StateRequest(TENANT, token, bound=StalenessBound(60.0, 60.0))
-        assert (await resolver.resolve(wanted)).tenant
+        assert (await resolver.resolve(wanted)).state.age_s is None
         store.is_lost = True
-        assert not (await resolver.resolve(wanted)).tenant
+        assert (await resolver.resolve(wanted)).state.age_s is not None
 
     story(play)
 

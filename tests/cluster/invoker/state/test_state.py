@@ -13,6 +13,7 @@ from base64 import b64encode
 
 import pytest
 
+from ringward.cluster.invoker.state.schedule_window import ScheduleWindow
 from ringward.cluster.invoker.state.state import Known, Missing, PeerTerms, StateRequest, TokenUse, choose_state
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
 from ringward.model.current_call import StalenessBound
@@ -37,7 +38,10 @@ TOKENS = {
     "permify": b64encode(b"15:15:16:15").decode(),
     "malformed": "?",
 }
+READ_AHEAD = ScheduleWindow(HEAD)
+READ_AHEAD.through = 1100
 OF_TENANT = {
+    "ending": {"due_at": 1002, "schedule": READ_AHEAD},
     "erased": {"deleted_by": 18},
     "times": {"timed_by": 12},  # before the token
     "ended": {"timed_by": 18},  # a relationship has ended since the token
@@ -68,7 +72,6 @@ OF_NODE = {
     "outage": {"is_writer_lost": True},
     "read-failed": {"head_error": Unavailable("down")},
     "no-times": {"has_times": False},
-    "waited": {"has_waited": True},
 }
 
 # ADVANCING is a QUESTION with service.snap_tokens: at-least-as-new.
@@ -80,7 +83,7 @@ fresh,token               token     head      head      token        token     t
 fresh,unmarked            token     head      head      token        token     token    token
 fresh,token,times         token     head      head      token        token     token    token
 fresh,token,ended         replaced  head      head      replaced     token     token    replaced
-fresh,token,due,waited    replaced  head      head      replaced     token     token    read:ALL_TRANSITIONS
+fresh,token,due           replaced  head      head      replaced     token     token    read:ALL_TRANSITIONS
 fresh,token,erased        replaced  head      head      expired      expired   expired  expired
 fresh,collected           replaced  head      head      expired      expired   expired  expired
 fresh,collected-epoch     replaced  replaced  replaced  expired      expired   expired  expired
@@ -100,6 +103,7 @@ bound                     stale               stale               stale         
 short-bound               read:HEAD           read:HEAD           read:HEAD           read:HEAD
 bound,wrote               read:HEAD           read:HEAD           read:HEAD           read:HEAD
 bound,due                 read:HEAD           read:HEAD           read:HEAD           read:HEAD
+bound,ending              read:HEAD           read:HEAD           read:HEAD           read:HEAD
 bound,no-schema           read:HEAD           read:HEAD           stale               stale
 outage-bound              read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
 bound,token               read:HEAD           read:HEAD           unconfirmed         read:TIMES
@@ -113,6 +117,7 @@ leased,bound              head      head      head      head
 leased,no-schema          read:HEAD read:HEAD read:HEAD read:HEAD
 leased,token              token     head      head      token
 leased,token,ended        replaced  head      head      replaced
+leased,token,ending       replaced  head      head      replaced
 leased,token,erased       replaced  head      head      read:HEAD
 leased,ahead              read:HEAD read:HEAD read:HEAD read:HEAD
 leased,ahead,version      read:HEAD read:HEAD read:HEAD read:HEAD
@@ -125,9 +130,18 @@ outage                              read:HEAD   read:HEAD   read:HEAD   read:HEA
 outage,read-failed                  unavailable unavailable unavailable unavailable unavailable
 outage,outage-bound                 stale       stale       stale       stale       stale
 outage,outage-bound,unknown         read:HEAD   read:HEAD   read:HEAD   read:HEAD   read:HEAD
-outage,outage-bound,token           read:TIMES  stale       stale       unconfirmed read:TIMES
-outage,outage-bound,token,no-times  unconfirmed stale       stale       unconfirmed unconfirmed
-outage,outage-bound,token,times     unavailable stale       stale       unconfirmed read:HEAD
+outage,outage-bound,token           token       stale       stale       token       read:TIMES
+outage,outage-bound,token,no-times  token       stale       stale       token       unconfirmed
+outage,outage-bound,token,times     token       stale       stale       token       read:HEAD
+outage,outage-bound,token,ended     replaced    stale       stale       token       read:HEAD
+outage,outage-bound,token,erased    replaced    stale       stale       read:HEAD   read:TIMES
+outage,outage-bound,collected       replaced    stale       stale       read:HEAD   read:TIMES
+outage,short-bound,token            read:HEAD   read:HEAD   read:HEAD   read:HEAD   read:TIMES
+outage,outage-bound,due             read:HEAD   read:HEAD   read:HEAD   read:HEAD   read:HEAD
+outage,outage-bound,ending          stale       stale       stale       read:HEAD   read:HEAD
+outage,outage-bound,token,ending    replaced    stale       stale       token       read:HEAD
+outage,outage-bound,ahead,times     unavailable unavailable unavailable unconfirmed read:HEAD
+outage,outage-bound,lost-epoch      read:TIMES  read:TIMES  read:TIMES  unconfirmed read:TIMES
 outage,outage-bound,ahead,no-times  unconfirmed unconfirmed read:HEAD   unconfirmed unconfirmed
 outage,outage-bound,lost,no-times   unconfirmed unconfirmed read:HEAD   unconfirmed unconfirmed
 read-failed,token,no-times          unavailable unavailable unavailable unavailable unconfirmed
@@ -158,7 +172,7 @@ any-exact-b,leased            read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
 at-25,leased                  read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
 owner-chooses,fresh,token     head                head
 fresh,token,store-refused     replaced            replaced
-fresh,due                     read:TRANSITION     read:TRANSITION
+fresh,due                     head                head
 """
 
 
@@ -189,7 +203,7 @@ def outcome_of(facts, use):
         return "token" if state.database else "unconfirmed"
     if state.snapshot.xmax != HEAD.xmax:
         return f"commit-{state.snapshot.xmax - 1}"
-    assert state.snapshot.time == (1000 if "due" in facts else 0)
+    assert state.snapshot.time == (1000 if "due" in facts else 1003 if "ending" in facts else 0)
     return "replaced" if state.is_token_replaced else {None: "head", 3: "stale"}[state.age_s]
 
 
