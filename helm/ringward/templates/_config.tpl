@@ -1,7 +1,10 @@
 {{/* The configuration file of the nodes: what the values decide, and `config`. No secret is ever in it. */}}
 {{- define "ringward.config" -}}
 {{- $decided := include "ringward.decided-config" . | fromYaml -}}
-{{- mergeOverwrite $decided (deepCopy .Values.config) | toYaml -}}
+{{- $config := mergeOverwrite $decided (deepCopy .Values.config) -}}
+{{- /* It is a variable instead; see _environment.tpl. */ -}}
+{{- $_ := unset ($config.service | default dict) "preload" -}}
+{{- toYaml $config -}}
 {{- end }}
 
 {{/* What migrations need of it, so that they need nothing else: no zone, no keys, no certificates. */}}

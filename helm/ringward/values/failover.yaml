@@ -4,12 +4,15 @@
 #   helm install ringward helm/ringward -f helm/ringward/values/three-az.yaml -f helm/ringward/values/failover.yaml
 #
 # What you give up: a node that is cut off from the database can miss revocations for those two minutes, and allow what
-# other nodes already deny. While the database responds within a second, answers stay exact.
+# other nodes already deny. That includes changed times: it still starts a grant that you have cancelled since, and still
+# ends a ban that you have extended. While the database responds within a second, answers stay exact.
+#
+# A starting node loads all tenants that fit, so it uses more memory, and takes up to a minute longer to turn ready.
 #
 # Writes still fail during a failover, and so do checks of data that is not in memory. Read README.md,
 # "Database failovers", first.
 config:
-  service: {max_outage_staleness: 2m}
+  service: {max_outage_staleness: 2m, preload: ["*"]}
 
 cluster:
   # A node also loads other nodes' tenants while it has room, so it can answer if those nodes are lost with the database.
