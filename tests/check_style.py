@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import ast
+import gc
 import re
 from collections import defaultdict
 from pathlib import Path
@@ -25,6 +26,7 @@ def modules():
     """The syntax tree of each module that is neither generated nor frozen."""
     paths = [path for folder in FOLDERS for path in folder.rglob("*.py")]
     written = [path for path in paths if not path.stem.endswith("_pb2") and "legacy" not in path.parts]
+    gc.disable()  # the trees live to the end, and visiting them takes longer than parsing them
     return {path: ast.parse(path.read_text("utf-8")) for path in written}
 
 

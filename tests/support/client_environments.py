@@ -17,6 +17,8 @@ from contextlib import contextmanager
 from hashlib import sha256
 from pathlib import Path
 
+from tests.support.installing import install
+
 CLIENTS = Path(__file__).parents[1] / "clients"
 CACHE = CLIENTS.parents[1] / ".venv" / "clients"
 
@@ -25,12 +27,12 @@ _COMPLETE = ".complete"
 
 
 def python_client() -> Path:
-    """The interpreter that has the Python client. Raises CalledProcessError if it cannot be installed."""
+    """The interpreter that has the Python client."""
     return _made("python", ["requirements.txt"], _make_python) / "bin" / "python"
 
 
 def node_client() -> tuple[Path, Path]:
-    """Node.js and the folder of modules with the Node client. Raises CalledProcessError if it cannot be installed."""
+    """Node.js and the folder of modules with the Node client."""
     folder = _made("node", ["requirements.txt", "package.json", "package-lock.json", ".npmrc"], _make_node)
     return folder / "bin" / "node", folder / "node_modules"
 
@@ -52,9 +54,8 @@ def _made(name: str, sources: Sequence[str], make: Callable[[Path, Path], None])
 
 
 def _make_python(source: Path, folder: Path) -> None:
-    _run(sys.executable, "-m", "venv", str(folder))
-    pip = [str(folder / "bin" / "python"), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-    _run(*pip, "--no-deps", "--require-hashes", "--only-binary=:all:", "-r", str(source / "requirements.txt"))
+    _run(sys.executable, "-m", "venv", "--without-pip", str(folder))
+    install(folder, "--no-deps", "--require-hashes", "--only-binary=:all:", "-r", str(source / "requirements.txt"))
 
 
 def _make_node(source: Path, folder: Path) -> None:
