@@ -33,6 +33,7 @@ from tests.support.typescript_projects import TOOLS, pack
 HERE = Path(__file__).parent
 PROGRAMS = sorted(str(path.relative_to(HERE)) for path in HERE.glob("[0-9]*/*") if path.is_file())
 CURRENT = ""
+IN_CI = ("0.1.0-1", "0.1.0-2", *list(releases.RELEASES)[-2:])  # the oldest and the newest
 KNOWN_BREAKS = {  # the one failure that a program reports on the current code; each is in docs/reference/upgrades.md
     # Checks rows one by one after get_queryset(), which by then has had to choose between view and change.
     "0.3.0/django_views.py": "post /documents/each/ as guest: [], expected [1]",
@@ -111,6 +112,7 @@ def run(program, *, release, home, addresses):
 def case(program, on):
     is_extended = on == "own-release" or (on == "new-server" and program.endswith((".sh", "django_views.py")))
     is_extended |= needs(program, "DATABASE", "GO_CLIENT", "TYPESCRIPT_CLIENT")
+    is_extended |= Path(program).parent.name not in IN_CI
     return pytest.param(program, on, marks=pytest.mark.extended if is_extended else pytest.mark.slow)
 
 

@@ -77,6 +77,13 @@ async def connect(request, ringward_tenant):
         await client.close()
 
 
+def pytest_itemcollected(item):
+    """CI runs these files on SQLite alone. What differs by database is in the tests of the outbox and its triggers."""
+    is_on_postgres = hasattr(item, "callspec") and item.callspec.params.get("application_uri") == "postgres"
+    if is_on_postgres and item.path.name in ("test_declared.py", "test_mass_deletion.py"):
+        item.add_marker(pytest.mark.extended)
+
+
 @pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.slow)])
 def application_uri(request, tmp_path):
     """An empty database of an application, as SQLAlchemy names it."""

@@ -263,14 +263,14 @@ def row(name, cause, sign=None, *, tier="slow", **fields):
 extended_row = partial(row, tier="extended")
 _NO_GROUPS, _COSTLY = ["--database-group-commit=false"], ["--distributed-forward=costly"]
 FAULTS = [
-    row("killed backend", killed_backend),
+    extended_row("killed backend", killed_backend),
     extended_row("killed backend behind a pooler", killed_backend, has_pooler=True),
     extended_row("held lock", held_lock, WRITES),
     extended_row("held lock and not_after", partial(held_lock, limit="not_after"), WRITES),
     extended_row("held lock and hang-ups", partial(held_lock, limit="hang-up"), WRITES),
     extended_row("held lock without groups", partial(held_lock, distance_s=0.05), WRITES, options=_NO_GROUPS),
     extended_row("missing standby", missing_standby, WRITES),
-    row("paused database", paused_database, CHECKS),
+    extended_row("paused database", paused_database, CHECKS),
     extended_row("paused database and a read lease", paused_database_under_lease, ANY_CALLS),
     extended_row("paused database and grpcio", paused_database, CHECKS, options=["--grpc-transport=grpcio"]),
     extended_row("restarted database", restarted_database),

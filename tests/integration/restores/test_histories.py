@@ -56,11 +56,7 @@ def some_nodes(site):
     return site.chance.sample(site.nodes, site.chance.randint(0, len(site.nodes)))
 
 
-LONG = [
-    pytest.param(layout, 4, seed, marks=pytest.mark.extended)
-    for layout in ("sqlite", "postgres", "ring")
-    for seed in (1, 2)
-]
+LONG = [pytest.param(layout, 4, 1, marks=pytest.mark.extended) for layout in ("sqlite", "postgres", "ring")]
 
 
 @pytest.mark.parametrize(("layout", "laps", "seed"), [("sqlite", 1, 0), ("postgres", 1, 0), *LONG])

@@ -124,6 +124,7 @@ def test_ids_from_missing_values(project, node):
     assert_passes(project, "missing-ids", ADDRESS=node.http)
 
 
+@pytest.mark.extended
 def test_require_beside_import(project):
     run(*TSC, "copies.test.cts", cwd=project)
     assert_file_passes(project / "copies.test.cjs")
