@@ -26,7 +26,6 @@ from ringward.bench.operations import (
     Dataset,
     Feature,
     Request,
-    RequestFailed,
     Write,
 )
 from ringward.bench.priorities import usual_priority
@@ -287,8 +286,8 @@ async def send_all(connection: BenchConnection, requests: Iterator[Request]) -> 
         async with asyncio.TaskGroup() as group:
             for _ in range(_CALLERS):
                 group.create_task(send_some())
-    except* RequestFailed as failed:
-        # Callers catch a plain RequestFailed, not an exception group.
+    except ExceptionGroup as failed:
+        # Callers catch a plain RequestFailed. Raised in ``except*``, Python 3.11.2 would wrap it in a group again.
         raise failed.exceptions[0] from None
 
 
