@@ -15,7 +15,6 @@ from math import inf
 
 import pytest
 
-from ringward.api import acknowledgement
 from ringward.cluster.invoker import commit_wait
 from ringward.cluster.invoker.commit_wait import CommitWait
 from ringward.cluster.invoker.results import completed
@@ -321,8 +320,8 @@ def _ignoring_failovers(self, stored, *, record_read=LeaseTracker.record_read, *
 
 
 MUTATIONS = {
-    "writes": partial(_without_wait_in, "_wait_after"),
-    "refusals": _replacing(acknowledgement, "_ERRORS_ABOUT_STATE", ()),
+    "writes": partial(_without_wait_in, "unary_with_wait.<locals>.handle"),
+    "refusals": partial(_without_wait_in, "WaitOnError.__aexit__"),
     "commands": partial(_without_wait_in, "LeaseService.wait"),
     "watched commits": partial(_without_wait_in, "VisibleCommits.advance"),
     "watched schemas": partial(_without_wait_in, "FeedOptions._wait_until_visible"),
