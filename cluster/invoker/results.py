@@ -57,7 +57,10 @@ class PeerCall(Protocol[T_co]):
         """
 
     def result(self) -> T_co | None:
-        """Return the result of a call that has ended; None if this node must answer."""
+        """Return the result of a call that has ended; None if this node must answer.
+
+        Raises the ClockUncertain of a peer if this node cannot answer instead.
+        """
 
     def cancel(self) -> None:
         """Tell the peer to stop, unless the call has ended."""

@@ -17,7 +17,7 @@ from google.protobuf.message import DecodeError, Message
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall
 from ringward.cluster.invoker.state import outage
 from ringward.cluster.invoker.state.offers import Offer, state_of_answer
-from ringward.cluster.invoker.state.state import State
+from ringward.cluster.invoker.state.state import ClockUncertain, State
 from ringward.cluster.peers.peer import Peer
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.stream import Ask
@@ -28,6 +28,7 @@ from ringward.model.current_call import (
     current_call,
     wants_reasons,
 )
+from ringward.model.errors import ErrorCode
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
 from ringward.model.tuples import EntityRef, SubjectRef
@@ -218,6 +219,10 @@ class _OutgoingCall(Ask, Generic[T]):
             if self.failure:
                 span.set_error(self.failure)
             span.end()
+        offer = self._offer
+        if self.details and self.details.is_clock_uncertain and offer and not (offer.state or offer.has_fallback):
+            # This node has neither the writer nor the tenant, and other holders are as uncertain.
+            raise ClockUncertain(self.failure, ErrorCode.EXECUTION)
         return result
 
     def _answered_at(self) -> State:

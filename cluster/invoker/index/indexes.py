@@ -106,7 +106,6 @@ class Indexes:
         self._schedules = ScheduleReader(heads, budget, max_age_s)
         self._lanes = loader.loading, loader.packing, self._gaps.lane, self._schedules.lane, chores
         self.read_ahead = self._schedules.read
-        self.now = heads.now
         self.hot = budget.hot
         self.shrink_hot = budget.shrink_hot
         self.retry_interrupted = loader.retry_interrupted
@@ -183,6 +182,10 @@ class Indexes:
         """The loaded tenants that are not idle, the most recently used first."""
         heads = [loaded.head for loaded in self._loaded.values() if not self._is_idle(loaded)]
         return [head.name for head in sorted(heads, key=lambda head: -head.used_at)]
+
+    def now(self) -> float:
+        """Return the time by the clock of head reads."""
+        return self._heads.now()
 
     def find(self, tenant: TenantHead) -> LoadedTenant | None:
         """Return a tenant if it is loaded and follows this head, and start loading whatever it lacks.

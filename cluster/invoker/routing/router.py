@@ -125,8 +125,8 @@ class Router:
         return None if self._avoids(holder) else holder
 
     def other_holders(self, tenant: str) -> Sequence[str]:
-        """Return the peers on which this node depends for a tenant in an outage; none if it holds the tenant itself."""
-        if self._indexes.holds(tenant):
+        """Return the peers on which this node depends for a tenant in an outage; none if it holds all of it."""
+        if self._indexes.holds_all_of(tenant):
             return ()
         return [each for each in self.placement.usual_holders(tenant) if each != self._me]
 

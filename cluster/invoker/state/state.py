@@ -286,7 +286,8 @@ def clock_wait_s(
     if wait_s > min(uncertainty.max_wait_s, inf if left_s is None else left_s):
         raise ClockUncertain(
             "the answer depends on a relationship that starts or ends about now, and the time of the database is"
-            f" uncertain; try again in {wait_s:.1f} s"
+            f" uncertain; try again in {wait_s:.1f} s",
+            ErrorCode.EXECUTION,
         )
     return wait_s
 
@@ -542,7 +543,7 @@ def _unless_timed(wanted: StateRequest, known: Known, state: State) -> State | M
     if has_times is None:
         return Missing.TIMES
     if has_times and state.age_s is not None:
-        raise Unavailable("the writer cannot be reached, which a snap token needs in a tenant with times")
+        raise Unavailable("the writer cannot be reached, and the node's last head does not include the snap token")
     return _missing_head(wanted, known) if has_times or wanted.use is TokenUse.AT_LEAST else state
 
 

@@ -109,7 +109,7 @@ class Answers(_message.Message):
     def __init__(self, ids: _Optional[_Iterable[int]] = ..., responses: _Optional[_Iterable[bytes]] = ..., details: _Optional[_Iterable[_Union[AnswerDetails, _Mapping[str, object]]]] = ..., farewell: _Optional[bool] = ...) -> None: ...
 
 class AnswerDetails(_message.Message):
-    __slots__ = ("id", "refusal", "cause", "staleness_s", "is_token_replaced", "snapshot", "schema_version", "reasons", "is_loading")
+    __slots__ = ("id", "refusal", "cause", "staleness_s", "is_token_replaced", "snapshot", "schema_version", "reasons", "is_loading", "is_clock_uncertain")
     class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CAUSE_UNSPECIFIED: _ClassVar[AnswerDetails.Cause]
@@ -129,6 +129,7 @@ class AnswerDetails(_message.Message):
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     REASONS_FIELD_NUMBER: _ClassVar[int]
     IS_LOADING_FIELD_NUMBER: _ClassVar[int]
+    IS_CLOCK_UNCERTAIN_FIELD_NUMBER: _ClassVar[int]
     id: int
     refusal: str
     cause: AnswerDetails.Cause
@@ -138,7 +139,8 @@ class AnswerDetails(_message.Message):
     schema_version: str
     reasons: _containers.RepeatedCompositeFieldContainer[Reason]
     is_loading: bool
-    def __init__(self, id: _Optional[int] = ..., refusal: _Optional[str] = ..., cause: _Optional[_Union[AnswerDetails.Cause, str]] = ..., staleness_s: _Optional[float] = ..., is_token_replaced: _Optional[bool] = ..., snapshot: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., reasons: _Optional[_Iterable[_Union[Reason, _Mapping[str, object]]]] = ..., is_loading: _Optional[bool] = ...) -> None: ...
+    is_clock_uncertain: bool
+    def __init__(self, id: _Optional[int] = ..., refusal: _Optional[str] = ..., cause: _Optional[_Union[AnswerDetails.Cause, str]] = ..., staleness_s: _Optional[float] = ..., is_token_replaced: _Optional[bool] = ..., snapshot: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., reasons: _Optional[_Iterable[_Union[Reason, _Mapping[str, object]]]] = ..., is_loading: _Optional[bool] = ..., is_clock_uncertain: _Optional[bool] = ...) -> None: ...
 
 class Reason(_message.Message):
     __slots__ = ("facts", "is_cached")

@@ -1,6 +1,7 @@
 """An owner answers at the state that the called node has chosen, or refuses."""
 
 import asyncio
+import time
 from dataclasses import replace
 from unittest.mock import AsyncMock
 
@@ -9,7 +10,7 @@ import pytest
 from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker.results import completed
 from ringward.cluster.invoker.state import outage
-from ringward.cluster.invoker.state.state import PeerTerms
+from ringward.cluster.invoker.state.state import PeerTerms, StateRequest
 from ringward.cluster.peers.breaker import BreakerSettings
 from ringward.cluster.task_group import kept_running
 from ringward.model.check import PermissionsRequest, Verdict
@@ -17,13 +18,16 @@ from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import OutcomeUnknown, Unavailable
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
+from ringward.model.periods import Period
 from ringward.model.snapshot import Snapshot, encode_snap_token
-from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
+from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.patience import NEVER_S
 from tests.support.pipeline import Pipeline, request, write
 from tests.support.two_stacks import ME, PEER, TwoStacks
+from tests.support.writes import write_to
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  relation editor @user  permission view = viewer }"
 GRANT, ANN, DOC = "doc:1#viewer@user:ann", SubjectRef("user", "ann"), EntityRef("doc", "1")
@@ -142,7 +146,7 @@ async def test_in_an_outage_a_node_takes_no_older_answer_than_it_has_in_memory(s
     await write(storage, deleted=[GRANT])
     node.now_s += 1
     await node.local.heads.read(["t1"])
-    node.local.resolver.is_in_memory = node.local.indexes.holds = bool
+    node.local.resolver.is_in_memory = node.local.indexes.holds_all_of = bool
     node.store.trouble = node.peer_store.trouble = "refuses"
     assert not await views(node, "check", IN_OUTAGE)
 
@@ -271,3 +275,32 @@ async def test_a_holder_that_is_far_behind_answers_only_if_none_is_current(stora
         await current.peer.heads.read_unless_lost([])
         await lose_writer(lacking)
         assert await views(lacking, method, IN_OUTAGE) is not is_other_current
+
+
+async def load_tenant(stack):
+    stack.indexes.find((await stack.resolver.resolve(StateRequest("t1"))).tenant)
+    async with kept_running(stack.indexes.run):
+        await stack.indexes.settled()
+
+
+async def test_in_an_outage_a_node_that_lacks_a_type_asks_the_other_holders(storage, method):
+    async with TwoStacks(storage).connected() as node:
+        node.routed.placement.place = lambda *_: ME
+        await load_tenant(node.local)
+        dict(node.local.indexes.loaded)["t1"].drop_type("doc")
+        node.store.trouble = "refuses"
+        await node.local.heads.read_unless_lost([])
+        assert await views(node, method, IN_OUTAGE)
+        assert failures(node) == [""]
+
+
+async def test_the_caller_learns_that_the_holder_is_uncertain_of_the_time(storage, node, method):
+    row = RelationTuple.parse(GRANT)
+    await write_to(storage, "t1", [Changeset([row], periods={row: Period(None, int(time.time()) + 250)})])
+    node.peer.indexes._schedules._ahead_s = 400
+    await node.invoker.plan("t1", "")
+    await load_tenant(node.peer)
+    node.now_s += 250
+    node.store.trouble = node.peer_store.trouble = "refuses"
+    with pytest.raises(Unavailable, match="refused" if method == "subject_permission" else "starts or ends about now"):
+        await views(node, method, IN_OUTAGE)

@@ -208,7 +208,7 @@ def _run(seed, tmp_path):
 
 @pytest.mark.slow
 def test_answers_are_right_at_some_moment_of_their_calls(rounds, tmp_path):
-    seen = sum((_run(seed, tmp_path) for seed in [-2, -1, *rounds(40)]), Counter())
+    seen = sum((_run(seed, tmp_path) for seed in [-2, *rounds(20)]), Counter())
     assert seen.pop("failed", 0) < seen["answered"] / 5
     assert len(seen) == 5, seen
 

@@ -28,7 +28,7 @@ from ringward.api.rpc.reads import ReadHandler
 from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import REQUEST_ERRORS, CheckResults
-from ringward.cluster.invoker.state.state import State, has_reached
+from ringward.cluster.invoker.state.state import ClockUncertain, State, has_reached
 from ringward.cluster.peers.request_handler import Reply
 from ringward.cluster.peers.wire import decode_terms
 from ringward.model.current_call import (
@@ -252,11 +252,11 @@ class _IncomingCall(BatchedCall):
         if not isinstance(error, AuthzError):
             log.exception("a forwarded call failed", exc_info=error)
         refusal = error_text(error).encode(errors="replace").decode() or "an error"
-        details = pb.AnswerDetails(refusal=refusal)
+        details = pb.AnswerDetails(refusal=refusal, is_clock_uncertain=isinstance(error, ClockUncertain))
         # If neither node reaches the writer, this one is not at fault. An open breaker would keep the called node from
         # the tenants that this one can still answer for.
         is_common_outage = isinstance(error, Unavailable) and self._terms is not None and not self._terms.schema_version
-        if not (isinstance(error, LimitExceeded) or is_common_outage):
+        if not (isinstance(error, LimitExceeded | ClockUncertain) or is_common_outage):
             details.cause = details.CAUSE_REQUEST if isinstance(error, REQUEST_ERRORS) else details.CAUSE_FAILURE
         drop_tracebacks(error)
         self._end(b"", details)
