@@ -20,7 +20,7 @@ from ringward.cluster.invoker.index.listings import ListingTest
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.cluster.invoker.index.part import Part
-from ringward.cluster.invoker.index.tenant_index import IndexedListing, Smallest, TenantIndex
+from ringward.cluster.invoker.index.tenant_index import IndexedListing, NewerKeys, Smallest, TenantIndex
 from ringward.cluster.invoker.state.schedule_window import DueChanges
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import clock_wait_s
@@ -190,13 +190,14 @@ class IndexReader:
         if index is None:
             return None
         smallest: Smallest[str] = Smallest(limit)
-        for run in index.runs(listing, after, limit):
+        doubtful: set[EntityKey] = set()
+        for run in index.runs(listing, after, limit, None if self._is_current() else NewerKeys(at.snapshot, doubtful)):
             if run:
                 smallest.add(run)
             if self._is_turn_over(3 + len(run) // 4) and not await self._pause(listing, index):
                 return None
-        # Decide this only now, since a change may have arrived during a pause.
-        is_current = at.tenant is not None and at.step == at.tenant.log.step
+        # Ask again, since a change may have arrived during a pause.
+        is_current = self._is_current()
         if is_current and at.due is None:
             return _range_of(smallest.sorted(), limit)
         added = set() if is_current else await self._former_keys(listing, index)
@@ -206,7 +207,7 @@ class IndexReader:
         added.update(test.started)
         smallest.add(sorted(key for key in added if key > after))
         candidates = _range_of(smallest.sorted(), limit)
-        kept = await self._passing(candidates.ids, listing, test, index=index, added=added)
+        kept = await self._passing(candidates.ids, listing, test, index=index, doubtful=doubtful | added)
         return None if kept is None else IdRange(kept, candidates.through)
 
     async def _former_keys(self, listing: IndexedListing, index: _Index) -> set[EntityKey] | None:
@@ -228,33 +229,33 @@ class IndexReader:
         test: ListingTest,
         *,
         index: _Index,
-        added: Set[EntityKey],
+        doubtful: Set[EntityKey],
     ) -> Sequence[EntityKey] | None:
         """Return the candidates that are in a listing; None if a record is not in memory.
 
         Args:
-            added: The candidates that are not from the reverse index.
+            doubtful: Candidates that must be tested, beside those that ``newer_among`` finds.
         """
-        snapshot = self._at.snapshot
-        has_gained = index.has_gained(snapshot, listing)
-        if not (has_gained or added or test.has_due):
-            return keys
-        kept = []
+        failed = set()
         for start in range(0, len(keys), _KEYS_PER_TURN):
+            # A key that left the index during a pause has a changed record, so ``newer_among`` still finds it.
             if start and not await self._pause(listing, index):
                 return None
+            some = keys[start : start + _KEYS_PER_TURN]
+            newer = index.newer_among(some, self._at.snapshot, listing)
+            tested = some if test.has_due else {*newer, *filter(doubtful.__contains__, some)}
+            if not tested:
+                continue
             peek = self._stored_records()
             own = peek(test.entity) if test.entity else None
-            for key in keys[start : start + _KEYS_PER_TURN]:
+            for key in tested:
                 entity = test.entity or key
-                if test.has_due or key in added or (has_gained and not index.is_unchanged(snapshot, entity)):
-                    record = own or peek(entity)
-                    if record is None:
-                        return None
-                    if not test.passes(key, self._at_time(entity, record)):
-                        continue
-                kept.append(key)
-        return kept
+                record = own or peek(entity)
+                if record is None:
+                    return None
+                if not test.passes(key, self._at_time(entity, record)):
+                    failed.add(key)
+        return [key for key in keys if key not in failed] if failed else keys
 
     async def _pause(self, listing: IndexedListing, index: _Index) -> bool:
         """Yield to the event loop, and return whether the index still has the listing's type."""
@@ -351,6 +352,11 @@ class IndexReader:
         snapshot = self._at.snapshot
         tenant = self._at.tenant
         return bool(tenant and part.horizon and snapshot.covers(part.horizon) and snapshot.sees(tenant.deleted_by))
+
+    def _is_current(self) -> bool:
+        """Return whether the tenant has not changed since the request's snapshot."""
+        at = self._at
+        return at.tenant is not None and at.step == at.tenant.log.step
 
     def _part_of(self, entity_type: str) -> Part | None:
         at = self._at

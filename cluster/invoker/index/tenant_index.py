@@ -86,6 +86,16 @@ class Smallest(Generic[T]):
         return sorted(self._items)[: self._limit]
 
 
+class NewerKeys(NamedTuple):
+    """Collects the keys of a listing whose packed rows a snapshot may not see.
+
+    They are found while they are decoded, since finding the rows of a key again would cost ten times as much.
+    """
+
+    snapshot: Snapshot
+    keys: set[EntityKey]
+
+
 class TypeSize(NamedTuple):
     """The share of one entity type in an index."""
 
@@ -167,7 +177,9 @@ class TenantIndex:
         former = self._former[hash(subject) % self._shards].since(snapshot, holders_key(entity_type, slot, subject))
         return None if former is None else [*former, *self.holders(entity_type, slot, subject, limit)]
 
-    def runs(self, listing: IndexedListing, beyond: EntityKey, limit: int) -> Iterator[Sequence[EntityKey]]:
+    def runs(
+        self, listing: IndexedListing, beyond: EntityKey, limit: int, _newer: NewerKeys | None = None, /
+    ) -> Iterator[Sequence[EntityKey]]:
         """Yield sorted keys of a listing that are greater than ``beyond``, among them the ``limit`` smallest."""
         slot = slot_listed_by(listing)
         if isinstance(listing, SubjectsHeld):
@@ -192,13 +204,19 @@ class TenantIndex:
                 former = self._former[hash(subject) % self._shards]
                 yield former.since(snapshot, holders_key(listing.entity_type, slot, subject))
 
-    def has_gained(self, snapshot: Snapshot, listing: IndexedListing) -> bool:
-        """Return whether a listing may have keys that a snapshot does not see."""
-        return self._last_creation.get((listing.entity_type, slot_listed_by(listing)), 0) >= snapshot.xmin
-
-    def is_unchanged(self, snapshot: Snapshot, entity: EntityKey) -> bool:
-        """Return True only if a snapshot sees all changes of an entity; this is cheaper than ``record_at``."""
-        return last_change(self.record(entity)) < snapshot.xmin and self.dropped < snapshot.xmin
+    def newer_among(
+        self, keys: Sequence[EntityKey], snapshot: Snapshot, listing: IndexedListing
+    ) -> Sequence[EntityKey]:
+        """Return those keys of ``runs`` that may have entered a listing since a snapshot."""
+        xmin = snapshot.xmin
+        if self._last_creation.get((listing.entity_type, slot_listed_by(listing)), 0) < xmin:
+            return ()
+        if self.dropped >= xmin:
+            return keys
+        if isinstance(listing, SubjectsHeld):
+            return keys if last_change(self.record(f"{listing.entity_type}:{listing.entity_id}")) >= xmin else ()
+        records = zip(keys, map(self.record, keys), strict=True)
+        return [key for key, record in records if record and last_change(record) >= xmin]
 
     def apply(self, versions: Versions) -> None:
         """Apply row versions.

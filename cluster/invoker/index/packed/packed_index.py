@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from ringward.cluster.invoker.index.packed.packed_rows import OTHER_VALUE, TRUE, PackedArrays, PackedRows
-from ringward.cluster.invoker.index.tenant_index import IndexedListing, TenantIndex, slot_listed_by
+from ringward.cluster.invoker.index.tenant_index import IndexedListing, NewerKeys, TenantIndex, slot_listed_by
 from ringward.cluster.invoker.index.versioned_records import untrack
 from ringward.engine.records import EntityKey, Record, merge_records, slot_of
 from ringward.model.snapshot import Snapshot
@@ -114,11 +114,15 @@ class PackedIndex:
             return None
         return [*packed, *changed]
 
-    def runs(self, listing: IndexedListing, beyond: EntityKey, limit: int) -> Iterator[Sequence[EntityKey]]:
+    def runs(
+        self, listing: IndexedListing, beyond: EntityKey, limit: int, newer: NewerKeys | None = None, /
+    ) -> Iterator[Sequence[EntityKey]]:
         """See ``TenantIndex``."""
         arrays = self.rows.arrays
         rows = arrays.by_entity if isinstance(listing, SubjectsHeld) else arrays.by_subject
-        yield from self.rows.runs(rows, slot_listed_by(listing), _keys_of(listing), beyond=beyond, limit=limit)
+        yield from self.rows.runs(
+            rows, slot_listed_by(listing), _keys_of(listing), beyond=beyond, limit=limit, newer=newer
+        )
         if self.changes.size_bytes:
             yield from self.changes.runs(listing, beyond, limit)
 
@@ -133,18 +137,15 @@ class PackedIndex:
                 yield self.rows.former(snapshot, slot, key, is_entity=isinstance(listing, SubjectsHeld))
         yield from self.changes.former_runs(snapshot, listing)
 
-    def has_gained(self, snapshot: Snapshot, listing: IndexedListing) -> bool:
-        """See ``TenantIndex``."""
-        return self.rows.arrays.newest >= snapshot.xmin or self.changes.has_gained(snapshot, listing)
-
-    def is_unchanged(self, snapshot: Snapshot, entity: EntityKey) -> bool:
-        """See ``TenantIndex``."""
-        rows = self.rows
-        if not self.changes.is_unchanged(snapshot, entity):
-            return False
-        if max(rows.arrays.newest, rows.last_removal) < snapshot.xmin:
-            return True
-        return rows.last_change(rows.keys.number(entity)) < snapshot.xmin
+    def newer_among(
+        self, keys: Sequence[EntityKey], snapshot: Snapshot, listing: IndexedListing
+    ) -> Sequence[EntityKey]:
+        """See ``TenantIndex``; ``runs`` reports the packed holders."""
+        if isinstance(listing, SubjectsHeld):
+            entity = self.rows.subject_number(f"{listing.entity_type}:{listing.entity_id}")
+            if self.rows.last_change(entity) >= snapshot.xmin:
+                return keys
+        return self.changes.newer_among(keys, snapshot, listing)
 
     def apply(self, versions: Versions) -> None:
         """See ``TenantIndex``."""

@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 
 from ringward.cluster.invoker.index import versioned_records
 from ringward.cluster.invoker.index.packed.packed_keys import MISSING, PackedKeys, zeroed
-from ringward.cluster.invoker.index.tenant_index import Smallest
+from ringward.cluster.invoker.index.tenant_index import NewerKeys, Smallest
 from ringward.engine.records import EntityKey, Record, merge_records
 from ringward.model.attributes import AttributeKind, AttributeValue
 from ringward.model.snapshot import Snapshot
@@ -277,7 +277,14 @@ class PackedRows:
         return [self.keys.key(edge - first) for edge in edges]
 
     def runs(
-        self, rows: LiveRows, slot: str, keys: Iterable[EntityKey], *, beyond: EntityKey, limit: int
+        self,
+        rows: LiveRows,
+        slot: str,
+        keys: Iterable[EntityKey],
+        *,
+        beyond: EntityKey,
+        limit: int,
+        newer: NewerKeys | None,
     ) -> Iterator[Sequence[EntityKey]]:
         """Yield as ``TenantIndex.runs`` does, for the other ends of the keys' rows in a slot.
 
@@ -296,7 +303,18 @@ class PackedRows:
         for _, _, smallest in found:
             edges = smallest.sorted()
             for start in range(0, len(edges), _ROWS_AT_ONCE):
-                yield self.keys.keys(edges[start : start + _ROWS_AT_ONCE], first)
+                some = edges[start : start + _ROWS_AT_ONCE]
+                if newer is not None and rows is self.arrays.by_subject:
+                    self._note_newer(newer, [edge - first for edge in some])
+                yield self.keys.keys(some, first)
+
+    def _note_newer(self, newer: NewerKeys, entities: Sequence[int]) -> None:
+        offsets = self.arrays.by_entity.offsets
+        xmin = newer.snapshot.xmin
+        for entity in entities if self.arrays.newest >= xmin else ():
+            created = self.arrays.created[offsets[entity] : offsets[entity + 1]]
+            if len(created) > _ROWS_AT_ONCE or max(created) >= xmin:
+                newer.keys.add(self.keys.key(entity))
 
     def remove(self, entity: EntityKey, slot: str, subject: EntityKey | None, created: int, expired: int) -> bool:
         """Flag the row that the transaction ``created`` wrote as expired; return False if it is not here.
