@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 from collections.abc import Iterator
@@ -24,6 +25,12 @@ SECTIONS = {title: steps for title, text in zip(PARTS[::2], PARTS[1::2], strict=
 START = SECTIONS.pop("Start a node")
 [CURL] = SECTIONS.pop("Plain HTTP")
 
+# Java's programs end before its optimizing compiler pays off, which would take half of their CPU time.
+QUICK_JAVA = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+VARIABLES = {"npm_config_ignore_scripts": "true"} | {
+    name: f"{os.environ.get(name, '')} {QUICK_JAVA}" for name in ("MAVEN_OPTS", "JAVA_OPTS")
+}
+
 AFTER: dict[str, list[Command | File]] = {
     "gRPC with buf": [
         Command("npm install typescript@5.9.3 @types/node@24.10.1; npx tsc --strict --noEmit -m nodenext *.mts")
@@ -40,7 +47,7 @@ AFTER: dict[str, list[Command | File]] = {
 def session(tmp_path: Path) -> Iterator[Session]:
     """A shell after the page's first section."""
     shutil.copytree(ROOT / "proto", tmp_path / "proto")
-    with toolchain_session(tmp_path, {"npm_config_ignore_scripts": "true"}) as started:
+    with toolchain_session(tmp_path, VARIABLES) as started:
         for step in [Command(f'PATH="{node_client()[0].parent}:$PATH"'), *START]:
             started.do(step)
         yield started
