@@ -175,7 +175,13 @@ class Preloader:
             self._unfit.discard(tenant.name)
             if self._named.pop(tenant.name) == inf:
                 log.warning("a tenant of service.preload has no schema, and is not loaded", tenant=tenant.name)
-        await self._catalog.prefetch(latest)
+        try:
+            await self._catalog.prefetch(latest)
+        except AuthzError:
+            raise
+        except Exception:
+            # A bug that one tenant's schema triggers must not keep the node from starting.
+            log.exception("schemas could not be compiled in the background")
         return [tenant.name for tenant in tenants if tenant.name in self._named]
 
     def _finish(self, name: str) -> None:

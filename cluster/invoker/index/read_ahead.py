@@ -68,7 +68,7 @@ class ScheduleReader:
             self._timed[tenant.name] = _Scans()
             self._has_timed.set()
         if self._needs_scan(tenant, self._timed[tenant.name]):
-            self.lane.add(tenant.name, partial(self._read_in_background, tenant.name))
+            self.lane.add(tenant.name, partial(self._read_in_background, tenant.name, self._timed[tenant.name]))
 
     async def read(self, name: str) -> None:
         """Extend a tenant's window now, if it is too short.
@@ -119,12 +119,12 @@ class ScheduleReader:
     def _needed_through(self, tenant: TenantHead) -> int:
         return int(tenant.reading.time + self._ahead_s)
 
-    async def _read_in_background(self, name: str) -> None:
+    async def _read_in_background(self, name: str, scans: _Scans) -> None:
         try:
             await self.read(name)
         except AuthzError as error:
             log.warning("starts and ends could not be read ahead", tenant=name, reason=str(error))
-            self._timed[name].next_at = self._heads.now() + _ROUND_S
+            scans.next_at = self._heads.now() + _ROUND_S
 
     async def _scan(self, loaded: LoadedTenant, scans: _Scans) -> None:
         now = self._heads.now

@@ -642,8 +642,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "distributed.warm_up",
-        "How long a starting node may spend loading tenants into memory before it serves, also outside a cluster. The "
-        "rest loads in the background. With 0s, it takes over no tenants from running peers.",
+        "How long a starting node may spend loading tenants into memory before it serves, also outside a cluster; 0s "
+        "turns the warm-up off.",
         ValueKind.DURATION,
         "1m0s",
     ),

@@ -16,9 +16,8 @@ from ringward.bench.workloads.small_tenants import ADD_PAST
 from ringward.cluster.peers.node_info import NodeState
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
 from ringward.proto.base.v1.service_pb2 import DataDeleteRequest
-from tests.integration.timed.grants import apply, timed
-from tests.support.client import Client, check_request
-from tests.support.database_clock import START
+from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
+from tests.support.client import Client, check_request, tuple_message
 from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.patience import NEVER_S
@@ -216,9 +215,11 @@ async def test_quiet_tenants_tokens_and_temporary_grants_survive_a_rollout_and_a
         for name in site.nodes:
             await site.wait_for_metric(name, "index_tenants", len(TENANTS) + 1, state="complete")
             await eventually(partial(site.is_exact, name, "t1"))
-        soon = int(time.time()) + 3 - START
+        soon = {"seconds": int(time.time()) + 3}
+        ends = {"tuple": tuple_message("doc:1#owner@user:ann"), "ends_at": soon}
+        starts = {"tuple": tuple_message("doc:1#owner@user:bob"), "starts_at": soon}
         for client in site.clients.values():
-            await apply(client, timed("doc:1#owner@user:ann", end=soon), timed("doc:1#owner@user:bob", start=soon))
+            await client.call("Changes.Apply", ApplyRequest(tenant_id="t1", relationships=[ends, starts]))
 
         async def has_changed(name):
             return await site.viewers(name, "t1") == {"bob"}
