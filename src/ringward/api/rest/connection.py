@@ -16,6 +16,7 @@ import math
 import random
 import socket
 from collections.abc import Callable
+from contextvars import Context
 from typing import NamedTuple, cast
 
 from ringward.api.rest.listener import OpenConnections
@@ -290,7 +291,8 @@ class HttpConnection(asyncio.Protocol):
         if at_s < self._timer_at_s:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = self._loop.call_at(at_s, self._check_deadline)
+            # Even a cancelled timer keeps its context, and that of a call refers back to this connection.
+            self._timer = self._loop.call_at(at_s, self._check_deadline, context=Context())
             self._timer_at_s = at_s
 
     def _check_deadline(self) -> None:
