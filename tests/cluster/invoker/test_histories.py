@@ -498,10 +498,9 @@ class FolderHistory(History):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("seeds", [60, 200])
-def test_answers_are_exact_while_grants_change(runner: asyncio.Runner, seeds: int) -> None:
+def test_answers_are_exact_while_grants_change(runner: asyncio.Runner, rounds) -> None:
     seen: Counter[str] = Counter()
-    for seed in range(seeds):
+    for seed in {*range(60), *rounds(200)}:
         history = FolderHistory(seed)
         runner.run(history.run())
         seen += history.seen
