@@ -500,7 +500,8 @@ class FolderHistory(History):
 @pytest.mark.extended
 def test_answers_are_exact_while_grants_change(runner: asyncio.Runner, rounds) -> None:
     seen: Counter[str] = Counter()
-    for seed in {*range(60), *rounds(200)}:
+    seeds = max(60, len(rounds(200)))
+    for seed in range(seeds):
         history = FolderHistory(seed)
         runner.run(history.run())
         seen += history.seen
