@@ -115,12 +115,10 @@ class IndexReader:
 
     def _last_uncertain(self, listing: Listing) -> int:
         at = self._at
-        is_known = at.due is not None
-        return (
-            ListingTest(listing, at.due).last_uncertain
-            if is_known and isinstance(listing, IndexedListing)
-            else at.snapshot.time
-        )
+        # Without the due rows, or for a list of all ids, any start or end may matter.
+        if at.due is None or not isinstance(listing, IndexedListing):
+            return at.snapshot.time
+        return ListingTest(listing, at.due).last_uncertain
 
     async def _wait_until(self, second: int) -> None:
         """Wait until the database's clock has certainly reached a second; raises as ``clock_wait_s``."""

@@ -17,8 +17,8 @@ from collections.abc import Collection, Iterable
 
 from ringward.engine.decisions import ANY_ENTITY, holders_key
 from ringward.engine.records import EntityKey, slot_of
-from ringward.model.tuples import WILDCARD
-from ringward.storage.versions import Versions
+from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.storage.versions import TupleVersion, Versions
 
 MAX_KEYS = 100_000
 """The number of changes that all logs together remember, at about 200 bytes each; a tuple makes up to five."""
@@ -26,10 +26,17 @@ MAX_KEYS = 100_000
 MAX_GAP_ROWS = 20_000
 """A larger gap invalidates everything, since its entities would push the others out of the log."""
 
-_ALL_CHECKS = ""  # the aspect of usersets, wildcards and attributes
+ALL_CHECKS = ""  # the aspect of usersets, wildcards and attributes
 
 _Key = EntityKey | tuple[EntityKey, str]
 """An entity, alone or with an aspect."""
+
+
+def aspects_of(row: RelationTuple | TupleVersion) -> tuple[str, ...]:
+    """Return the aspects of its entity that a tuple changes."""
+    # A userset or a wildcard can stand for any subject.
+    is_set = row[5] or row[4] == WILDCARD
+    return (ALL_CHECKS,) if is_set else (row[2], f"{row[3]}:{row[4]}")
 
 
 class LogBudget:
@@ -80,10 +87,9 @@ class InvalidationLog:
         """Add a step with its changes."""
         self.step += 1
         for row in changes.tuples:
-            # A userset or a wildcard can stand for any subject. See ``TupleVersion`` for the columns.
-            is_set = row[5] or row[4] == WILDCARD
+            # See ``TupleVersion`` for the columns.
             subject = f"{row[3]}:{row[4]}"
-            self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if is_set else (row[2], subject))
+            self._record(f"{row[0]}:{row[1]}", aspects_of(row))
             # A new tuple (its last column has no expiry) also invalidates pruned results, which depend on the entities
             # that hold its subject.
             if not row[-1]:
@@ -105,7 +111,7 @@ class InvalidationLog:
         more.
         """
         for entity in entities:
-            self._record(entity, (_ALL_CHECKS,))
+            self._record(entity, (ALL_CHECKS,))
         self._budget.add(self, len(self._changes) - self._counted)
         self._counted = len(self._changes)
 
@@ -151,7 +157,7 @@ class InvalidationLog:
         for entity in entities:
             # Test the entity first: most are unchanged, and then no aspect needs a lookup.
             if last(entity, 0) > step and (
-                entity.startswith("@") or any(last((entity, one), 0) > step for one in (_ALL_CHECKS, subject, *arrows))
+                entity.startswith("@") or any(last((entity, one), 0) > step for one in (ALL_CHECKS, subject, *arrows))
             ):
                 return False
         return True

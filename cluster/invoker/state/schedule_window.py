@@ -15,15 +15,15 @@ from itertools import chain, filterfalse
 from typing import NamedTuple
 from weakref import WeakSet
 
+from ringward.cluster.invoker.state.invalidation_log import ALL_CHECKS, aspects_of
 from ringward.engine.decisions import ANY_ENTITY, holders_key
 from ringward.engine.records import EntityKey, Record, slot_of
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import WILDCARD, RelationTuple, SubjectRef
+from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.reads import EntityRead
 from ringward.storage.versions import ScheduleVersion
 
 _ROW_BYTES = 1_400  # with its places in three tables, and without the characters of its ids
-_ALL_CHECKS = ""  # the aspect of usersets and wildcards, as in ``invalidation_log.py``
 
 _Rows = dict[tuple[RelationTuple, int], ScheduleVersion]  # by relationship and the transaction that created the row
 
@@ -160,7 +160,7 @@ class DueChanges:
             aspects = self.of(key).aspects
             if aspects and key.startswith("@"):
                 return True
-            if any(each in aspects for each in (_ALL_CHECKS, f"{subject.type}:{subject.id}", *arrows)):
+            if any(each in aspects for each in (ALL_CHECKS, f"{subject.type}:{subject.id}", *arrows)):
                 return True
         return False
 
@@ -184,8 +184,7 @@ class DueChanges:
             if holds:
                 started.append(row)
             slots[_slot_of(row)][subject] = holds
-            is_set = row.subject_relation or row.subject_id == WILDCARD
-            aspects.update((_ALL_CHECKS,) if is_set else (row.relation, subject))
+            aspects.update(aspects_of(row))
             second = due_at if holds else period.ends_at
             if second is not None and second > self.certain_through:
                 uncertain[row] = second
