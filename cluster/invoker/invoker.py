@@ -29,19 +29,20 @@ from ringward.cluster.invoker.results import (
     REQUEST_ERRORS,
     Checked,
     CheckResults,
+    PeerCall,
     PendingResult,
     completed,
 )
-from ringward.cluster.invoker.routing.holders import newest_answer
+from ringward.cluster.invoker.routing.route import Route, forward
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.single_flight import SingleFlight
+from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, SnapshotResolver
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
 from ringward.engine.decisions import Decision
 from ringward.engine.plan import Plan
-from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question
+from ringward.model.check import CheckRequest, PermissionsRequest, Question
 from ringward.model.current_call import EXACT, StalenessBound, time_left_s, wants_reasons
-from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.model.turns import as_check, give_way
 from ringward.telemetry.spans import current_span, set_attribute
 
@@ -49,6 +50,8 @@ T = TypeVar("T")
 
 CHEAP_STEPS = 100
 """The number of search steps that cost about as much as forwarding a check to an owner that has it cached."""
+
+_CHEAP = Route("cheap")
 
 _RUSHED_S = 0.02
 """An owner gets half of a caller's time. If less than this is left after that, even a healthy owner may be too late."""
@@ -99,7 +102,7 @@ class Invoker:
         self.refresh = resolver.refresh
         self.plan = resolver.plan
         self.plan_for_write = resolver.plan_for_write
-        self._router = router
+        self.router = router
         self._cache = cache
         self._flights = flights
         self._evaluator = evaluator
@@ -127,31 +130,26 @@ class Invoker:
         at = self.resolver.resolve_now(wanted, arrived)
         if at is None:
             return PendingResult(partial(self.rerouting, bound, partial(self._resolve_later, request, wanted, arrived)))
-        results = self._route(request, wanted, at) if self._router else self._answer(request, at)
+        results = self._route(request, wanted, at) if self.router else self._answer(request, at)
         if isinstance(results, CheckResults):
             return results
         # The state can become unusable while the check waits, so the rest runs inside the resolver's retry loop.
         return PendingResult(partial(self._resume, request, wanted, arrived, at, results.here), results.peer)
 
     def _route(self, request: CheckRequest, wanted: StateRequest, at: ResolvedRequest) -> Checked:
-        """Forward a request to its owner, unless that is this node, or answering it here costs less."""
-        router = self._router
+        """Answer a request where the router says."""
+        router = self.router
         if router is None:
             return self._answer(request, at)
-        if at.state.is_writer_lost and router.other_holders(request.tenant):
-            return self._route_in_outage(request, wanted, partial(self._answer, request, at))
-        owner = router.other_owner(request)
-        if owner is None:
-            return self._answer(request, at)
-        results = self._answer_cheaply(request, at) if router.tries_here_first(at) else None
-        # The terms for an owner cannot say that the time is uncertain. In an outage, the owner chooses its own.
-        has_terms = at.state.uncertainty is None or at.state.is_writer_lost
-        if results is None and has_terms and router.should_forward(owner, request):
-            return self._forward(owner, request, wanted, at.state, partial(self._answer, request, at))
-        # Another node is the owner, but the check was cheap, the question is hot, or the owner is slow.
-        results = results or self._answer(request, at)
-        router.counts.near += 1
-        set_attribute(CACHE, "near")
+        route = router.route(request, wanted.bound, at)
+        results = self._answer_cheaply(request, at) if route.tries_cheaply_first else None
+        if results is not None:
+            route = _CHEAP
+        elif route.peers:
+            results = self._forward(route, request, wanted, at.state, partial(self._answer, request, at))
+        else:
+            results = self._answer(request, at)
+        router.record_check(route)
         return results
 
     def _answer(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
@@ -208,35 +206,14 @@ class Invoker:
         self, request: CheckRequest, wanted: StateRequest, arrived: float | None
     ) -> PendingResult[CheckResults]:
         """Return the pending result of a check whose state cannot be resolved without a read."""
-        if self._router is None or not self.resolver.heads.outage.is_lost:
+        if self.router is None or not self.resolver.heads.outage.is_lost:
             return PendingResult(partial(self._retrying, wanted, arrived, partial(self._route, request, wanted)))
         # This node has lost the writer, but the owner may still reach it. So forward without a state, and resolve one
         # here only if the owner gives no answer.
         here = PendingResult(partial(self._retrying, wanted, arrived, partial(self._answer, request)))
-        return self._route_in_outage(request, wanted, lambda: here)
-
-    def _route_in_outage(
-        self, request: CheckRequest, wanted: StateRequest, here: Callable[[], Checked]
-    ) -> PendingResult[CheckResults]:
-        assert self._router is not None, "only a node in a ring has peers"
-        return PendingResult(partial(self._ask_holders, self._router.other_owner(request), request, wanted, here))
-
-    async def _ask_holders(
-        self, owner: str | None, request: CheckRequest, wanted: StateRequest, here: Callable[[], Checked]
-    ) -> CheckResults:
-        """Try the owner, then the tenant's other holders, and then this node; each peer chooses the state itself."""
-        router = self._router
-        assert router is not None, "only a node in a ring has peers"
-        if owner is not None:
-            router.counts.passed_on += 1
-        peers = self.peers_in_outage(owner, wanted, request.context)
-        calls = (router.peers.check(each, request, self.resolver.offer(wanted, None)) for each in peers)
-        if results := await newest_answer(calls, self.resolver.heads, state_of=lambda each: each.state):
-            return results
-        results = await completed(here())
-        if owner is not None and not _is_bad_request(results):
-            router.counts.unanswered += 1
-        return results
+        route = self.router.route(request, wanted.bound)
+        self.router.record_check(route)
+        return self._forward(route, request, wanted, None, lambda: here) if route.peers else here
 
     def _resume(
         self,
@@ -272,10 +249,15 @@ class Invoker:
             return await self.resolver.answer(wanted, lambda at: completed(attempt(at)), arrived=arrived, first=first)
 
     def _forward(
-        self, owner: str, request: CheckRequest, wanted: StateRequest, state: State, here: Callable[[], Checked]
+        self,
+        route: Route,
+        request: CheckRequest,
+        wanted: StateRequest,
+        state: State | None,
+        here: Callable[[], Checked],
     ) -> PendingResult[CheckResults]:
-        """Prepare the call to an owner, with ``here`` as the fallback if the owner gives no answer."""
-        router = self._router
+        """Prepare the calls to a route's peers, with ``here`` as the fallback if none gives an answer."""
+        router = self.router
         assert router is not None, "only a node in a ring has peers"
 
         async def answer_instead() -> CheckResults:
@@ -289,8 +271,10 @@ class Invoker:
                     router.unanswered_rushed += 1
             return results
 
-        router.counts.passed_on += 1
-        return PendingResult(answer_instead, router.peers.check(owner, request, self.resolver.offer(wanted, state)))
+        def call(peer: str, offer: Offer | None) -> PeerCall[CheckResults]:
+            return router.peers.check(peer, request, offer)
+
+        return forward(route, self.resolver, wanted=wanted, state=state, call=call, here=answer_instead)
 
     async def _await_evaluation(
         self,
@@ -325,9 +309,8 @@ class Invoker:
         questions = sum([len(request.questions) for request in requests])
         self._cache.answers.asked += questions
         self._cache.answers.given += questions
-        if self._router is not None:
-            for request in requests:
-                self._router.count_replayed(request)
+        if self.router is not None:
+            self.router.record_replayed(requests)
 
     async def permissions(
         self, request: PermissionsRequest, wanted: StateRequest, at: ResolvedRequest
@@ -341,36 +324,25 @@ class Invoker:
         """
         together = checks_of_all(request, at.plan)
         here = partial(self._answer, together, at)
-        holder = None
-        if together.questions:
-            holder = self.holder_of(request.tenant, request.subject, request.context)
-        if holder:
+        router = self.router
+        if router is None or not together.questions:
+            return together, await completed(here())
+        route = router.route(request, wanted.bound)
+        if route.peers:
+            router.record_check(route)
             sent = replace(together, snap_token=request.snap_token, schema_version=request.schema_version)
-            if at.state.is_writer_lost:
-                results = await self._ask_holders(holder, sent, wanted, here)
-            else:
-                results = await self._forward(holder, sent, wanted, at.state, here)
+            results = await self._forward(route, sent, wanted, at.state, here)
             # In an outage the holder may use another schema version than the one that the questions came from.
             if results.state.schema_version == at.state.schema_version:
                 return together, results
-        if self._router is not None:
-            self._router.placement.count_unrouted(request.tenant)
+        else:
+            router.record(route)
+        router.placement.count_unrouted(request.tenant)
         return together, await completed(here())
-
-    def holder_of(self, tenant: str, about: SubjectRef | EntityRef, context: Context) -> str | None:
-        """See ``Router.holder_of``."""
-        return self._router.holder_of(tenant, about, context) if self._router else None
-
-    def peers_in_outage(self, owner: str | None, wanted: StateRequest, context: Context) -> Sequence[str]:
-        """Return the owner, if that is a peer, and then ``Router.holders_in_outage`` if a stale answer will do."""
-        peers = [owner] if owner else []
-        if self._router is not None and wanted.bound != EXACT:
-            peers += [each for each in self._router.holders_in_outage(wanted.tenant, context) if each != owner]
-        return peers
 
     def rerouting(self, bound: StalenessBound, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Run work that routes and answers a call, and run it again if only peers may be able to answer by now."""
-        return self.resolver.heads.outage.retry_on_outage(work) if self._router and bound.outage_s else work()
+        return self.resolver.heads.outage.retry_on_outage(work) if self.router and bound.outage_s else work()
 
 
 def checks_of_all(request: PermissionsRequest, plan: Plan) -> CheckRequest:

@@ -9,20 +9,17 @@ from typing import NamedTuple
 from ringward.cluster.invoker.cache import AnswerCache, scope_of
 from ringward.cluster.invoker.evaluator import Evaluator, RequestMemory
 from ringward.cluster.invoker.lookup_cache import LookupCache
-from ringward.cluster.invoker.routing.router import Router
+from ringward.cluster.invoker.routing.router import RoutedRequest, Router
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.engine.expand import expand
 from ringward.engine.lookup.columns import ColumnCandidates
 from ringward.engine.lookup.entities import lookup_entities
 from ringward.engine.lookup.filters import filter_of
 from ringward.engine.lookup.subjects import SubjectList, lookup_subject_list, lookup_subjects
-from ringward.model.check import CheckRequest, PermissionsRequest
 from ringward.model.conditions import Condition
 from ringward.model.expand import ExpandRequest, Expansion
 from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
 from ringward.model.snapshot import encode_snap_token
-
-Request = CheckRequest | PermissionsRequest | ExpandRequest | EntitiesRequest | SubjectsRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +118,7 @@ class Lookups:
         )
         return found, self._lookup(at, found.ids)
 
-    def memory(self, at: ResolvedRequest, request: Request) -> RequestMemory:
+    def memory(self, at: ResolvedRequest, request: RoutedRequest) -> RequestMemory:
         """Return the source of facts and cached sub-checks for evaluating a request on this node."""
         if self._router is not None:
             self._router.placement.count_unrouted(request.tenant)

@@ -41,6 +41,13 @@ class CheckResults(NamedTuple):
         return self.reasons[number] if self.reasons else None
 
 
+class ReadResult(NamedTuple, Generic[T]):
+    """The response to a lookup or an expansion, with its state."""
+
+    response: T
+    state: State
+
+
 class PeerCall(Protocol[T_co]):
     """A call to another node.
 

@@ -14,7 +14,7 @@ from typing import Any, Generic, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall
+from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall, ReadResult
 from ringward.cluster.invoker.state import outage
 from ringward.cluster.invoker.state.offers import Offer, state_of_answer
 from ringward.cluster.invoker.state.state import ClockUncertain, State
@@ -84,7 +84,7 @@ class Forwarder:
         method: pb.Method,
         message: Callable[[], Message],
         response_type: type[M],
-    ) -> PeerCall[tuple[M, State]]:
+    ) -> PeerCall[ReadResult[M]]:
         """Create the call for a lookup or an expansion, without sending it.
 
         Args:
@@ -98,7 +98,7 @@ class Forwarder:
             method,
             request,
             lambda _: message(),
-            lambda call, at: (response_type.FromString(call.response), at),
+            lambda call, at: ReadResult(response_type.FromString(call.response), at),
         )
 
     def read_back(self, address: str, tenant: str, offer: Offer) -> PeerCall[State]:

@@ -18,6 +18,7 @@ from typing import Protocol
 
 from ringward.cluster.hashring.ring import Ring, position_of
 from ringward.cluster.invoker.routing.recent_counts import RecentCounts
+from ringward.cluster.invoker.routing.route import RouteReason
 from ringward.cluster.invoker.routing.subject_spread import EVERYWHERE, SubjectSpread
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, SubjectRef
@@ -62,8 +63,8 @@ class Placement:
         self._received = RecentCounts[str]()
         self._cache_for(rings.ring)
 
-    def place(self, tenant: str, question: Question) -> str:
-        """Count a caller's question, and return the address of its owner."""
+    def place(self, tenant: str, question: Question) -> tuple[str, RouteReason]:
+        """Count a caller's question, and return the address of its owner, with the rule that has chosen it."""
         ring = self._rings.ring
         # The second argument is the share of all requests that the owners of the first placement keys should get.
         tenant_parts = self._tenants.count(tenant, PLACEMENT_KEYS / len(ring.members))
@@ -71,7 +72,10 @@ class Placement:
         subject = routing_key(tenant, question.subject)
         owner = _owner_of(subject, ring, owners)
         parts = self._subjects.count(subject, ring.fair_share(owner))
-        return owner if parts == 1 else _owner_of(_part_key(subject, question.entity, parts), ring, owners)
+        if parts > 1:
+            return _owner_of(_part_key(subject, question.entity, parts), ring, owners), "busy_subject"
+        is_spread = tenant_parts > 1 and len(ring.members) > PLACEMENT_KEYS
+        return owner, "busy_tenant" if is_spread else "owner"
 
     def owner(self, tenant: str, question: Question, ring: Ring) -> str:
         """Return the address of the member of a ring that owns a question, without counting the question."""

@@ -7,20 +7,30 @@ Without the writer no tenant can be loaded, so a node that lacks one tries each 
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ringward.cluster.invoker.index.indexes import Indexes
-from ringward.cluster.invoker.results import (
-    PeerChecks,
-)
+from ringward.cluster.invoker.results import PeerChecks
 from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.invoker.routing.placement import Placement
 from ringward.cluster.invoker.routing.recent_counts import RecentCounts
+from ringward.cluster.invoker.routing.route import Route, RouteReason
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
-from ringward.model.check import NO_CONTEXT, CheckRequest, Context
+from ringward.model.check import NO_CONTEXT, CheckRequest, Context, PermissionsRequest
+from ringward.model.current_call import EXACT, StalenessBound
+from ringward.model.expand import ExpandRequest
+from ringward.model.lookup import EntitiesRequest, SubjectsRequest
 from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.telemetry.spans import set_attribute
+
+RoutedRequest = CheckRequest | PermissionsRequest | ExpandRequest | EntitiesRequest | SubjectsRequest
+
+_IN_PLACE_OF_OWNER: frozenset[RouteReason] = frozenset(
+    {"loading_owner", "slow_owner", "uncertain_time", "hot", "cheap"}
+)
 
 _HOT_AT = 4
 """How often a question is forwarded within the recent requests before it is answered and cached here.
@@ -62,6 +72,7 @@ class Router:
         forwards_all: Whether to forward even the checks that are cheap to answer here.
 
     Attributes:
+        reasons: The number of calls, by where they were tried first ("here" or "peer"), and why.
         unanswered_rushed: How many of ``counts.unanswered`` had a deadline that even a healthy peer could miss.
     """
 
@@ -80,6 +91,7 @@ class Router:
         self.handover = handover
         self.peers = peers
         self.counts = RoutingCounts()
+        self.reasons: defaultdict[tuple[str, RouteReason], int] = defaultdict(int)
         self.unanswered_rushed = 0
         self._me = me
         self._heads = heads
@@ -87,42 +99,72 @@ class Router:
         self._forwards_all = forwards_all
         self._passed_on_recently = RecentCounts[int]()
 
-    def other_owner(self, request: CheckRequest) -> str | None:
-        """Return the peer that currently answers for a request.
+    def route(  # noqa: C901, PLR0911, PLR0912 - the whole policy, on one screen
+        self, request: RoutedRequest, bound: StalenessBound, at: ResolvedRequest | None = None
+    ) -> Route:
+        """Return where to try a call, and why. Pass the route that is taken to ``record``.
 
-        Returns None if this node does, and then counts the request as owned or near.
+        Args:
+            at: The state of a check, unless this node cannot resolve it. Other reads are routed before they have one.
         """
         if request.context is not NO_CONTEXT and _is_large(request.context):
-            owner = node = self._me
+            return Route("large_context")
+
+        if isinstance(request, CheckRequest):
+            about: SubjectRef | EntityRef = request.questions[0].subject
+            owner, reason = self.placement.place(request.tenant, request.questions[0])
+        elif self._is_in_memory(request.tenant):
+            # No owner's cache has the answer to a lookup, so any holder is as good as another.
+            return Route("holder")
         else:
-            question = request.questions[0]
-            owner = self.placement.place(request.tenant, question)
-            node = self.handover.node_for(owner, request.tenant, question.subject)
-        if node != self._me:
-            return node
-        if owner == node:
-            self.counts.owned += 1
-        else:
+            about = request.subject if isinstance(request, EntitiesRequest | PermissionsRequest) else request.entity
+            owner = self.placement.holder(request.tenant, about, me=self._me) or self._me
+            reason = "holder"
+
+        node = self.handover.node_for(owner, request.tenant, about)
+        if node != owner:
+            reason = "loading_owner"
+        if self._depends_on_peers(request.tenant, at):
+            return Route("outage", self._peers_in_outage(node, request, bound))
+        if node == self._me:
+            return Route(reason)
+        if self._avoids(node):
+            return Route("slow_owner")
+        if at is None or not isinstance(request, CheckRequest):
+            return Route(reason, (node,))
+
+        # The terms for an owner cannot say that the time is uncertain. In an outage, the owner chooses its own.
+        if at.state.uncertainty is not None and not at.state.is_writer_lost:
+            return Route("uncertain_time")
+        if len(request.questions) == 1 and self._is_hot(request):
+            return Route("hot")
+        return Route(reason, (node,), self._tries_cheaply_first(request.tenant))
+
+    def record(self, route: Route) -> None:
+        """Count the route of a call, and add its reason to the call's span."""
+        self.reasons["peer" if route.peers else "here", route.reason] += 1
+        set_attribute("ringward.route", route.reason)
+
+    def record_check(self, route: Route) -> None:
+        """Do as ``record`` does, and add a check to ``counts``."""
+        self.record(route)
+        if route.peers:
+            self.counts.passed_on += 1
+        elif route.reason in _IN_PLACE_OF_OWNER:
             self.counts.near += 1
-        return None
+            set_attribute("ringward.cache", "near")
+        else:
+            self.counts.owned += 1
 
-    def tries_here_first(self, at: ResolvedRequest) -> bool:
-        """Return whether to try a request of another owner here first, in case it is cheap."""
-        return not self._forwards_all and at.tenant is not None and self._indexes.is_complete(at.tenant)
-
-    def should_forward(self, owner: str, request: CheckRequest) -> bool:
-        """Return whether to forward a request: not if the owner is slow, or the question is hot."""
-        return not self._avoids(owner) and (len(request.questions) > 1 or not self._is_hot(request))
-
-    def holder_of(self, tenant: str, about: SubjectRef | EntityRef, context: Context) -> str | None:
-        """Return a peer that holds the tenant, for a read that no cache answers; None to answer on this node."""
-        known = self._heads.known(tenant)
-        if _is_large(context) or (known is not None and self._indexes.is_complete(known)):
-            return None
-        holder = self.handover.node_for(self.placement.holder(tenant, about, me=self._me) or self._me, tenant, about)
-        if holder == self._me:
-            return next(iter(self.holders_in_outage(tenant, context)), None)
-        return None if self._avoids(holder) else holder
+    def record_replayed(self, requests: Sequence[CheckRequest]) -> None:
+        """Count requests whose responses were sent again without ``route``."""
+        self.reasons["here", "replayed"] += len(requests)
+        for request in requests:
+            owner, _ = self.placement.place(request.tenant, request.questions[0])
+            if owner == self._me:
+                self.counts.owned += 1
+            else:
+                self.counts.near += 1
 
     def other_holders(self, tenant: str) -> Sequence[str]:
         """Return the peers on which this node depends for a tenant in an outage; none if it holds all of it."""
@@ -130,18 +172,28 @@ class Router:
             return ()
         return [each for each in self.placement.usual_holders(tenant) if each != self._me]
 
-    def holders_in_outage(self, tenant: str, context: Context) -> Sequence[str]:
-        """Return the peers to try before answering a request here; none unless the writer is lost."""
-        if not self._heads.outage.is_lost or _is_large(context):
-            return ()
-        return self.other_holders(tenant)
+    def _depends_on_peers(self, tenant: str, at: ResolvedRequest | None) -> bool:
+        """Return whether this node has lost the writer, and has no state for a call or lacks its tenant."""
+        if at is None:
+            return self._heads.outage.is_lost
+        return at.state.is_writer_lost and bool(self.other_holders(tenant))
 
-    def count_replayed(self, request: CheckRequest) -> None:
-        """Count a request whose response was sent again without ``Invoker.submit``."""
-        if self.placement.place(request.tenant, request.questions[0]) == self._me:
-            self.counts.owned += 1
-        else:
-            self.counts.near += 1
+    def _peers_in_outage(self, owner: str, request: RoutedRequest, bound: StalenessBound) -> Sequence[str]:
+        """Return the owner, if that is a peer, and then the tenant's other holders."""
+        owners = [] if owner == self._me else [owner]
+        peers = owners + [each for each in self.other_holders(request.tenant) if each != owner]
+        if bound != EXACT:
+            return peers
+        # An exact answer needs the writer. One peer may still reach it, but asking all would delay each failure.
+        return owners if isinstance(request, CheckRequest) else peers[:1]
+
+    def _tries_cheaply_first(self, tenant: str) -> bool:
+        return not self._forwards_all and self._is_in_memory(tenant)
+
+    def _is_in_memory(self, tenant: str) -> bool:
+        """Return whether memory can answer for a tenant, and otherwise start loading it if it belongs here."""
+        known = self._heads.known(tenant)
+        return known is not None and self._indexes.is_complete(known)
 
     def _avoids(self, owner: str) -> bool:
         """Return whether to skip a slow owner."""

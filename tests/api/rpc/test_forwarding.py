@@ -16,10 +16,12 @@ from ringward.api.rpc.pages import cursor_of
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.results import NoAnswer
+from ringward.cluster.invoker.routing.route import Route
 from ringward.cluster.member import Member
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Verdict
 from ringward.model.current_call import (
+    EXACT,
     CurrentCall,
     StalenessBound,
     current_call,
@@ -311,4 +313,4 @@ async def test_an_overloaded_owner_evaluates_nothing_and_is_then_avoided(node, m
     assert (len(node.sent), node.peer.evaluator.rounds.count) == (2, 0)
     assert [line["reason"] for line in logs if line["log_level"] == "warning"] == ["it is overloaded"]
     assert current_call().peer == node.asked[-1]
-    assert node.invoker.holder_of("t1", ANN, CONTEXT) is None
+    assert node.routed.route(EntitiesRequest("t1", "doc", "view", ANN, 20), EXACT) == Route("slow_owner")

@@ -65,7 +65,9 @@ other_storage = pytest.fixture(filled_store, name="other_storage")
 async def node(storage):
     """A node that forwards every call."""
     async with TwoStacks(storage).connected() as node:
-        node.routed.holder_of = node.routed.placement.place = lambda *_: PEER
+        node.routed.placement.place = lambda *_: (PEER, "owner")
+        node.routed.placement.holder = lambda *_, **__: PEER
+        node.routed._is_in_memory = lambda _: False
         yield node
 
 
@@ -190,7 +192,7 @@ async def lacking(storage, monkeypatch):
     """A node that owns every check, but only its peer holds the tenant."""
     monkeypatch.setattr("ringward.api.rpc.peer_calls._READ_BACK_S", NEVER_S)
     async with TwoStacks(storage, staleness=IN_OUTAGE).connected() as node:
-        node.routed.placement.place = lambda *_: ME
+        node.routed.placement.place = lambda *_: (ME, "owner")
         await node.peer.invoker().check(request("eve"))
         async with kept_running(node.peer.indexes.run):
             await node.peer.indexes.settled()
@@ -285,7 +287,7 @@ async def load_tenant(stack):
 
 async def test_in_an_outage_a_node_that_lacks_a_type_asks_the_other_holders(storage, method):
     async with TwoStacks(storage).connected() as node:
-        node.routed.placement.place = lambda *_: ME
+        node.routed.placement.place = lambda *_: (ME, "owner")
         await load_tenant(node.local)
         dict(node.local.indexes.loaded)["t1"].drop_type("doc")
         node.store.trouble = "refuses"

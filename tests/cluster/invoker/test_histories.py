@@ -123,9 +123,9 @@ def thresholds_for_small_data() -> Iterator[None]:
 class PlacementByQuestion(Placement):
     """Hashes the whole question, as nodes of the first release do."""
 
-    def place(self, tenant: str, question: Question) -> str:
+    def place(self, tenant: str, question: Question) -> tuple[str, str]:
         parts = (tenant, *question.entity, question.permission, *question.subject)
-        return self._rings.ring.owner("\0".join(parts).encode())
+        return self._rings.ring.owner("\0".join(parts).encode()), "owner"
 
 
 class Node:

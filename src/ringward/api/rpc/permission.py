@@ -243,8 +243,8 @@ class PermissionService:
         """
         wanted, size = await parsed_off_loop(request, _entities_request, request.ByteSize())
         # While a peer has the tenant's data and this node does not, fetch the stream from that peer in parts.
-        while holder := self.entity_stream_part.holder_of(wanted):
-            part = await self.entity_stream_part.ask(holder, PageOf(wanted, min(size, MAX_ITEMS)))
+        while route := self.entity_stream_part.route(wanted):
+            part = await self.entity_stream_part.ask(route, PageOf(wanted, min(size, MAX_ITEMS)))
             for response in part.responses:
                 yield response
             size -= len(part.responses)

@@ -12,9 +12,10 @@ from google.protobuf.message import Message
 from ringward.api.headers import note_state, staleness_bound
 from ringward.api.rpc.pages import PageCursor
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.lookups import Request
-from ringward.cluster.invoker.results import PeerCall, PendingResult
-from ringward.cluster.invoker.routing.holders import newest_answer
+from ringward.cluster.invoker.results import PeerCall, ReadResult
+from ringward.cluster.invoker.routing.route import Route, forward
+from ringward.cluster.invoker.routing.router import RoutedRequest
+from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.cluster.peers.forwarding import Forwarder, common_fields, fields_of
@@ -55,57 +56,60 @@ class ReadHandler(Generic[R, M]):
 
         Raises AuthzError.
         """
-        return await self.invoker.rerouting(staleness_bound(), lambda: self.ask(self.holder_of(request), request))
+        return await self.invoker.rerouting(staleness_bound(), lambda: self.ask(self.route(request), request))
 
-    def holder_of(self, request: R) -> str | None:
-        """See ``Invoker.holder_of``."""
-        asked = request.of if isinstance(request, PageOf) else request
-        about = asked.subject if isinstance(asked, EntitiesRequest) else asked.entity
-        return self.invoker.holder_of(asked.tenant, about, asked.context)
+    def route(self, request: R) -> Route | None:
+        """Choose and record the route of a call; return None if this node answers it."""
+        router = self.invoker.router
+        if router is None:
+            return None
+        route = router.route(request.of if isinstance(request, PageOf) else request, staleness_bound())
+        router.record(route)
+        return route if route.peers else None
 
-    async def ask(self, holder: str | None, request: R) -> M:
-        """Answer the call of a client through a peer, if one is given."""
-        if holder is None or self.forwarder is None:
+    async def ask(self, route: Route | None, request: R) -> M:
+        """Answer the call of a client through the peers of a route, if one is given."""
+        if route is None or self.forwarder is None:
             response, state = await self.answer(request, staleness_bound())
         else:
-            response, state = await self._forward(self.forwarder, holder, request, staleness_bound())
+            response, state = await self._forward(self.forwarder, route, request, staleness_bound())
         note_state(state)
         return response
 
-    async def answer(self, request: R, bound: StalenessBound, terms: PeerTerms | None = None) -> tuple[M, State]:
+    async def answer(self, request: R, bound: StalenessBound, terms: PeerTerms | None = None) -> ReadResult[M]:
         """Answer on this node."""
         wanted = state_request(request, bound, terms)
         return await self.invoker.resolver.answer_lookup(wanted, partial(self._work, request))
 
-    async def _forward(self, forwarder: Forwarder, holder: str, request: R, bound: StalenessBound) -> tuple[M, State]:
+    async def _forward(self, forwarder: Forwarder, route: Route, request: R, bound: StalenessBound) -> ReadResult[M]:
         resolver = self.invoker.resolver
         wanted = state_request(request, bound)
         arrived = self.invoker.now()
         asked = request.of if isinstance(request, PageOf) else request
         message = partial(_message_of, request)
 
-        def call(peer: str, state: State | None) -> PeerCall[tuple[M, State]]:
-            offer = resolver.offer(wanted, state)
+        def call(peer: str, offer: Offer | None) -> PeerCall[ReadResult[M]]:
             response_type = self.response_type
             return forwarder.read(peer, asked, offer, method=self.method, message=message, response_type=response_type)
 
+        send = partial(forward, resolver=resolver, wanted=wanted, call=call)
         await resolver.refresh([wanted.tenant], bound)
-        if resolver.heads.outage.is_lost:
-            # This node cannot read the head, so it offers no state and lets the peer choose one.
-            calls = (call(each, None) for each in self.invoker.peers_in_outage(holder, wanted, asked.context))
-            answer = await newest_answer(calls, resolver.heads, state_of=lambda each: each[1])
-            return answer or await self.answer(request, bound)
+        if resolver.heads.outage.is_lost != (route.reason == "outage"):
+            # That read has found the writer lost, or back, so the route is outdated.
+            route = self.route(request) or route._replace(peers=())
+        if route.reason == "outage":
+            return await send(route, state=None, here=partial(self.answer, request, bound))
         return await resolver.answer_lookup(
-            wanted, lambda at: PendingResult(partial(self._work, request, at), call(holder, at.state)), arrived=arrived
+            wanted, lambda at: send(route, state=at.state, here=partial(self._work, request, at)), arrived=arrived
         )
 
-    async def _work(self, request: R, at: ResolvedRequest) -> tuple[M, State]:
+    async def _work(self, request: R, at: ResolvedRequest) -> ReadResult[M]:
         # Without this, all lookups that have shared a head read would begin in one turn of the event loop.
         await give_way()
-        return await self.work(request, at), at.state
+        return ReadResult(await self.work(request, at), at.state)
 
 
-def state_request(request: Request | Read, bound: StalenessBound, terms: PeerTerms | None = None) -> StateRequest:
+def state_request(request: RoutedRequest | Read, bound: StalenessBound, terms: PeerTerms | None = None) -> StateRequest:
     """Return the state that a request about permissions asks for."""
     asked = request.of if isinstance(request, PageOf) else request
     use = TokenUse.QUESTION

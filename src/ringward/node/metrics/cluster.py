@@ -24,6 +24,12 @@ def _declare_routing(metrics: Metrics, cluster: Cluster) -> None:
         return {("own",): counts.owned, ("near",): counts.near, ("passed_on",): counts.passed_on}
 
     metrics.counters("ringward_checks_routed_total", "Checks of clients, by route.", ("route",), routed)
+    metrics.counters(
+        "ringward_routing_decisions_total",
+        "Checks and lookups of clients, by where they were sent and why.",
+        ("to", "reason"),
+        lambda: {(to, reason): count for (to, reason), count in cluster.router.reasons.items()},
+    )
     metrics.counter(
         "ringward_checks_fallen_back_total",
         "Checks answered locally because their owner did not answer.",

@@ -5,9 +5,12 @@ import pytest
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.handover import Handover, Holdings
+from ringward.cluster.invoker.routing.route import Route
 from ringward.cluster.member import Member
 from ringward.cluster.task_group import kept_running
-from ringward.model.check import NO_CONTEXT, Context
+from ringward.model.check import Context
+from ringward.model.current_call import EXACT
+from ringward.model.lookup import EntitiesRequest
 from ringward.model.tuples import RelationTuple, SubjectRef
 from tests.support.pipeline import request
 from tests.support.two_stacks import ME, PEER, TwoStacks
@@ -115,4 +118,4 @@ async def test_a_large_context_stays_on_a_loading_node(nodes):
 async def test_lookups_go_to_a_holder(nodes, owner, placed):
     nodes.routed.placement.holder = lambda *_, **__: placed
     await start_loading(nodes, owner)
-    assert nodes.invoker.holder_of("t1", ANN, NO_CONTEXT) == THIRD
+    assert nodes.routed.route(EntitiesRequest("t1", "doc", "view", ANN, 20), EXACT) == Route("loading_owner", (THIRD,))

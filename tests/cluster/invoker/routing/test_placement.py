@@ -31,7 +31,7 @@ class Node:
 
     def places(self, user: str, documents: Iterable[str] = DOCUMENTS) -> list[str]:
         """Who is asked about documents."""
-        return [self.placement.place("t1", question(user, document)) for document in documents]
+        return [self.placement.place("t1", question(user, document))[0] for document in documents]
 
     def owner(self, user: str, document: str) -> str:
         """Who owns a question, without anybody asking."""
@@ -142,7 +142,7 @@ def test_a_tenant_is_in_several_zones(zones: str) -> None:
 @pytest.mark.slow
 def test_small_tenants_load_nodes_by_weight(zones: str) -> None:
     node = Node(Member(f"node-{number}:5000", zone, 1 + number % 2) for number, zone in enumerate(zones))
-    asked = Counter(node.placement.place(tenant, question("ann", "d1")) for tenant in TENANTS)
+    asked = Counter(node.placement.place(tenant, question("ann", "d1"))[0] for tenant in TENANTS)
     for member in node.ring.members:
         assert asked[member.address] / len(TENANTS) == pytest.approx(node.ring.fair_share(member.address), rel=0.15)
 
@@ -150,10 +150,10 @@ def test_small_tenants_load_nodes_by_weight(zones: str) -> None:
 def test_a_newcomer_moves_no_small_tenant_between_others() -> None:
     node, asked = Node(members(9)), question("ann", "d1")
     after = Ring.of([*members(9), Member(NEWCOMER)])
-    before = [node.placement.place(tenant, asked) for tenant in TENANTS]
+    before = [node.placement.place(tenant, asked)[0] for tenant in TENANTS]
     predicted = [node.placement.owner(tenant, asked, after) for tenant in TENANTS]
     node.ring = after
-    assert [node.placement.place(tenant, asked) for tenant in TENANTS] == predicted
+    assert [node.placement.place(tenant, asked)[0] for tenant in TENANTS] == predicted
     assert {new for old, new in zip(before, predicted, strict=True) if old != new} == {NEWCOMER}
 
 
@@ -173,7 +173,7 @@ def test_a_tenant_spreads_with_its_share_of_requests() -> None:
 def test_a_tenant_on_all_nodes_has_the_owners_of_earlier_releases(many: int, tenant: str) -> None:
     node = Node(members(many))
     for asked in (question(f"u{number}", "d1") for number in range(100)):
-        assert node.placement.place(tenant, asked) == node.ring.owner(routing_key(tenant, asked.subject))
+        assert node.placement.place(tenant, asked)[0] == node.ring.owner(routing_key(tenant, asked.subject))
 
 
 def test_a_tenant_is_placed_here_while_peers_send_it() -> None:

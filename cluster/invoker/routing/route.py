@@ -1,0 +1,98 @@
+"""Defines a route, which says where to try a call and why, and sends a call along one.
+
+Usually a route has one peer, which answers at the state that this node has chosen. In an outage it may have several,
+and each chooses a state itself. One may be far behind: it was cut off earlier, or is not set to follow the database.
+Its answer is within the call's bound, but could bring back access that this node has just denied. So it is used only if
+no other is newer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
+from math import inf
+from typing import Literal, NamedTuple, Protocol, TypeVar
+
+from ringward.cluster.invoker.results import PeerCall, PendingResult, peer_answer
+from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.cluster.invoker.state.offers import Offer
+from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
+from ringward.cluster.invoker.state.state import State, StateRequest
+
+RouteReason = Literal[
+    "owner",
+    "busy_subject",
+    "busy_tenant",
+    "holder",
+    "loading_owner",
+    "slow_owner",
+    "hot",
+    "cheap",
+    "replayed",
+    "large_context",
+    "uncertain_time",
+    "outage",
+]
+"""Why a call takes its route. Metrics and spans show these values, and docs/design/scaling.md explains them."""
+
+_MAX_LAG_S = 2.0  # of a holder that follows the database, behind this node's last head read
+
+
+class Route(NamedTuple):
+    """Where to try a call: on each of the peers in order, and last on this node.
+
+    Attributes:
+        tries_cheaply_first: Whether to search a few steps in this node's memory before asking a peer.
+    """
+
+    reason: RouteReason
+    peers: Sequence[str] = ()
+    tries_cheaply_first: bool = False
+
+
+class _HasState(Protocol):
+    @property
+    def state(self) -> State: ...
+
+
+T = TypeVar("T", bound=_HasState)
+
+
+def forward(
+    route: Route,
+    resolver: SnapshotResolver,
+    *,
+    wanted: StateRequest,
+    state: State | None,
+    call: Callable[[str, Offer | None], PeerCall[T]],
+    here: Callable[[], Awaitable[T]],
+) -> PendingResult[T]:
+    """Return the pending answer of a route's peers, or else of this node.
+
+    Args:
+        state: The state that this node has chosen, if it could.
+        call: Creates the call to the peer at an address.
+    """
+    if not route.peers:
+        return PendingResult(here)
+    if route.reason != "outage":
+        return PendingResult(here, call(route.peers[0], resolver.offer(wanted, state)))
+    calls = (call(peer, resolver.offer(wanted, None)) for peer in route.peers)
+    return PendingResult(partial(_newest_answer, calls, resolver.heads, here=here))
+
+
+async def _newest_answer(calls: Iterable[PeerCall[T]], heads: HeadTracker, *, here: Callable[[], Awaitable[T]]) -> T:
+    """Send one call after another until an answer is recent, and return the newest."""
+    newest = None
+    newest_at = -inf
+    for call in calls:
+        answer = await peer_answer(call)
+        if answer is None:
+            continue
+        read_at = heads.now() - (answer.state.age_s or 0.0)
+        if read_at >= heads.read_at - _MAX_LAG_S:
+            return answer
+        if read_at > newest_at:
+            newest = answer
+            newest_at = read_at
+    return newest or await here()
