@@ -33,7 +33,7 @@ from dataclasses import dataclass, replace
 from ringward.cluster.hashring.ring import MAX_WEIGHT
 from ringward.cluster.member import Member
 from ringward.cluster.membership.absences import HELD_OUT, Absence, LostMembers
-from ringward.cluster.membership.node_record import NEVER_S, OTHER_DATABASE_S, STAY_S, NodeRecord
+from ringward.cluster.membership.node_record import NEVER_S, STAY_S, MemberState, NodeRecord
 from ringward.cluster.peers.node_info import NodeInfo, NodeState
 from ringward.model.snapshot import DatabaseId
 
@@ -48,6 +48,7 @@ _LEAVING_S = 2.0
 _TIMED_OUT_S = 0.5  # doubled with each timeout
 _MAX_TIMED_OUT_S = 5.0
 _REFUSED_S = 30.0  # a node of another cluster
+_OTHER_DATABASE_S = 3.0
 _UNLISTED_S = 3.0  # a member that is not listed
 _RENEWAL_S = 60.0  # any other member, give or take a quarter; each node sends one probe per member in this time
 
@@ -106,12 +107,12 @@ class MemberTable:
     @property
     def on_other_databases(self) -> list[str]:
         """The refused addresses that belong to this cluster, but use another database or timeline."""
-        return [address for address in self.refused if self._nodes[address].differs_since_s is not None]
+        return [address for address in self.refused if self._nodes[address].state is MemberState.OTHER_DATABASE]
 
     @property
     def is_settled(self) -> bool:
         """Whether the backend has listed its nodes, each was probed, and the resulting members are published."""
-        is_probed = all(node.was_probed for node in self._nodes.values())
+        is_probed = all(node.probes.has_result for node in self._nodes.values())
         return self._has_view and is_probed and self._decided() == self._members
 
     @property
@@ -128,10 +129,10 @@ class MemberTable:
         """Return by address the nodes that are expected in the ring, but are neither in it nor refused."""
         found = {address: loss.absence(now_s) for address, loss in self._lost.unresolved.items()}
         for node in self._nodes.values():
-            if node.listed is None or not node.was_probed:
+            if node.listed is None or not node.probes.has_result:
                 continue
             # A node that answers or is refused has not vanished. For a silent one, the earlier entry says more.
-            if node.silent_since_s is None:
+            if node.probes.silent_since_s is None:
                 found.pop(node.known_as, None)
             if not node.refusal:
                 found.setdefault(node.known_as, node.absence(now_s))
@@ -143,7 +144,7 @@ class MemberTable:
         """Return by address the members and absent nodes whose last probe has timed out."""
         members = {member.address for member in self._members} - {self._me.member.address}
         # A member that is listed under several names needs to answer under only one.
-        silent = members - {node.known_as for node in self._nodes.values() if node.silent_since_s is None}
+        silent = members - {node.known_as for node in self._nodes.values() if node.probes.silent_since_s is None}
         found = {node.known_as: node.absence(now_s) for node in self._nodes.values() if node.known_as in silent}
         return found | {address: absence for address, absence in self.absent(now_s).items() if absence.reason}
 
@@ -157,16 +158,16 @@ class MemberTable:
             node = self._nodes.setdefault(address, NodeRecord())
             if node.listed != member:
                 node.listed = member
-                node.timeouts = 0
-                node.probe_by(now_s)
+                node.probes.timeouts = 0
+                node.probes.schedule(now_s)
         for address in self._nodes.keys() - listed.keys():
             node = self._nodes[address]
             # The list is only a hint, so a node that is no longer listed is probed and not removed.
             if node.listed is not None:
                 node.listed = None
-                node.timeouts = 0
-                node.refusal = ""
-                node.probe_by(now_s)
+                node.probes.timeouts = 0
+                node.forget_refusal(now_s)
+                node.probes.schedule(now_s)
 
     def backend_lost(self) -> None:
         """Record that the backend is unreachable."""
@@ -177,36 +178,37 @@ class MemberTable:
         node, probed_at_s = self._probed(address)
         if node is None:
             return
-        node.answered(now_s)
-        node.refusal = ""
+        node.probes.answered(now_s)
         self._answered_at_s = now_s
-        objection = self._refusal_reason(info)
         differed_at_s = node.differs_since_s
         node.differs_since_s = None
-        if not objection:
-            node.described = info.member
-            # An answer to a probe from before the node announced its leave is out of date.
-            node.has_left = info.state is NodeState.LEAVING or probed_at_s <= node.left_at_s
-            node.is_drained = node.is_drained and node.has_left
-        if objection:
+        if objection := self._refusal_reason(info):
             self._refuse(node, objection, now_s)
-        elif info.member.address == self._me.member.address:  # the backend lists this node under another name
-            node.leave(now_s)
-            node.probe_by(now_s + _REFUSED_S)
-        elif node.has_left:
+            return
+        node.described = info.member
+        # An answer to a probe from before the node announced its leave is out of date.
+        has_left = info.state is NodeState.LEAVING or probed_at_s <= node.left_at_s
+        node.is_drained = node.is_drained and has_left
+        if info.member.address == self._me.member.address:
+            node.move_to(MemberState.THIS_NODE, now_s)
+            node.probes.schedule(now_s + _REFUSED_S)
+        elif has_left:
             self._lost.left(info.member.address)
-            node.leave(now_s)
-            node.probe_by(now_s + _LEAVING_S)
+            node.move_to(MemberState.LEFT, now_s)
+            node.probes.schedule(now_s + _LEAVING_S)
         elif reason := _other_database(info.database, self._me.database):
             node.differs_since_s = now_s if differed_at_s is None else differed_at_s
             # Nodes notice a failover one after the other, so a member is removed only if the difference lasts.
-            node.refuse_for_database(reason, now_s, is_confirmed=now_s >= node.differs_since_s + OTHER_DATABASE_S)
+            if node.state is not MemberState.SERVING or now_s >= node.differs_since_s + _OTHER_DATABASE_S:
+                node.move_to(MemberState.OTHER_DATABASE, now_s, refusal=reason)
+            node.probes.schedule(now_s + _OTHER_DATABASE_S)
         elif info.state is NodeState.JOINING:
-            node.leave(now_s)
-            node.probe_by(now_s + _JOINING_S)
-        elif now_s < node.kept_out_until_s:
-            node.refusal = f"has come and gone {node.short_stays} times within {STAY_S:g} s{HELD_OUT}"
-            node.probe_by(node.kept_out_until_s)
+            node.move_to(MemberState.JOINING, now_s)
+            node.probes.schedule(now_s + _JOINING_S)
+        elif now_s < node.damping.kept_out_until_s:
+            reason = f"has come and gone {node.damping.short_stays} times within {STAY_S:g} s{HELD_OUT}"
+            node.move_to(MemberState.FLAPPING, now_s, refusal=reason)
+            node.probes.schedule(node.damping.kept_out_until_s)
         else:
             self._enter(node, info.member, now_s)
 
@@ -214,7 +216,7 @@ class MemberTable:
         """Record that a probed node has refused this node, since it belongs to another cluster."""
         node, _ = self._probed(address)
         if node is not None:
-            node.answered(now_s)
+            node.probes.answered(now_s)
             self._answered_at_s = now_s
             self._refuse(node, reason, now_s)
 
@@ -223,22 +225,18 @@ class MemberTable:
         node, _ = self._probed(address)
         if node is None:
             return
-        if not node.timeouts:
-            node.first_timeout_at_s = now_s
-        if node.silent_since_s is None:
-            node.silent_since_s = now_s
-        node.timeouts += 1
-        node.refusal = ""
-        doublings = min(node.timeouts - 1, 10)
-        node.probe_by(now_s + min(_TIMED_OUT_S * 2**doublings, _MAX_TIMED_OUT_S))
+        silent_since_s = node.probes.timed_out(now_s)
+        node.forget_refusal(now_s)
+        doublings = min(node.probes.timeouts - 1, 10)
+        node.probes.schedule(now_s + min(_TIMED_OUT_S * 2**doublings, _MAX_TIMED_OUT_S))
         if node.member is None:
             return
         if self._is_dead(node):
             member = node.member
-            node.leave(now_s)
+            node.move_to(MemberState.UNKNOWN, now_s)
             # It may still be a member under another of its listed names.
             if all(other.address != member.address for other in self._nodes.values()):
-                self._lost.lost(member, node.silent_since_s)
+                self._lost.lost(member, silent_since_s)
             if node.is_drained:
                 self._lost.drained(member.address)
         elif node.listed is not None and not self._is_backend_lost:
@@ -254,9 +252,8 @@ class MemberTable:
         for listed_as, node in self._nodes.items():
             if address in {listed_as, node.known_as}:
                 node.left_at_s = now_s
-                node.has_left = True
-                node.leave(now_s)
-                node.probe_by(now_s + _LEAVING_S)
+                node.move_to(MemberState.LEFT, now_s)
+                node.probes.schedule(now_s + _LEAVING_S)
         if address != self._me.member.address:
             self._remove(address)
 
@@ -270,20 +267,20 @@ class MemberTable:
         for node in self._nodes.values():
             if node.known_as == address:
                 node.is_drained = True
-                node.probe_by(now_s)
+                node.probes.schedule(now_s)
         return was_unreachable
 
     def suspect(self, address: str, now_s: float) -> None:
         """Probe a member that did not answer a request, unless it is being probed or has timed out already."""
         for node in self._nodes.values():
-            if node.address == address and not node.timeouts and node.probed_at_s is None:
-                node.probe_by(now_s)
+            if node.address == address and not node.probes.timeouts and node.probes.began_at_s is None:
+                node.probes.schedule(now_s)
 
     def use_database(self, database: DatabaseId, now_s: float) -> None:
         """Record this node's database and timeline, and probe all others again to compare theirs."""
         self._me = replace(self._me, database=database)
         for node in self._nodes.values():
-            node.probe_by(now_s)
+            node.probes.schedule(now_s)
 
     def leave(self) -> None:
         """Remove this node from its own members, unless it is the only one."""
@@ -296,8 +293,8 @@ class MemberTable:
         self._lost.advance({node.known_as for node in self._nodes.values() if node.listed}, now_s)
         due = {address: node for address, node in self._nodes.items() if node.is_due(now_s)}
         for node in due.values():
-            node.probed_at_s = now_s
-            node.probe_at_s = None
+            node.probes.began_at_s = now_s
+            node.probes.due_at_s = None
         self._settle(now_s)
         is_changed = self._members != self._published
         self._published = self._members
@@ -313,11 +310,11 @@ class MemberTable:
         The node is None if it was not being probed, or has been forgotten since.
         """
         node = self._nodes.get(address)
-        if node is None or node.probed_at_s is None:
+        if node is None or node.probes.began_at_s is None:
             return None, NEVER_S
-        probed_at_s = node.probed_at_s
-        node.probed_at_s = None
-        node.was_probed = True
+        probed_at_s = node.probes.began_at_s
+        node.probes.began_at_s = None
+        node.probes.has_result = True
         return node, probed_at_s
 
     def _refusal_reason(self, info: NodeInfo) -> str:
@@ -334,14 +331,13 @@ class MemberTable:
         return ""
 
     def _refuse(self, node: NodeRecord, reason: str, now_s: float) -> None:
-        node.leave(now_s)
-        node.refusal = reason
-        node.probe_by(now_s + _REFUSED_S)
+        node.move_to(MemberState.INCOMPATIBLE, now_s, refusal=reason)
+        node.probes.schedule(now_s + _REFUSED_S)
 
     def _enter(self, node: NodeRecord, member: Member, now_s: float) -> None:
-        node.enter(member, now_s)
+        node.move_to(MemberState.SERVING, now_s)
         renewal_s = _RENEWAL_S * (0.75 + 0.5 * self._chance())
-        node.probe_by(now_s + (renewal_s if node.listed else _UNLISTED_S))
+        node.probes.schedule(now_s + (renewal_s if node.listed else _UNLISTED_S))
         is_new = self._lost.served(member, now_s)
         if is_new:
             self._call_roll(now_s)
@@ -353,8 +349,8 @@ class MemberTable:
         """
         pause_s = len(self._nodes) / _MAX_ROLL_CALL_RATE
         for node in self._nodes.values():
-            if node.member and node.answered_at_s < now_s and node.probed_at_s is None:
-                node.probe_by(max(now_s, node.answered_at_s + pause_s))
+            if node.member and node.probes.answered_at_s < now_s and node.probes.began_at_s is None:
+                node.probes.schedule(max(now_s, node.probes.answered_at_s + pause_s))
 
     def _is_dead(self, node: NodeRecord) -> bool:
         if node.is_drained:
@@ -363,8 +359,8 @@ class MemberTable:
         if self._is_backend_lost:
             return False
         if node.listed is None:
-            return node.timeouts >= _UNLISTED_TIMEOUTS
-        return node.timeouts >= _TIMEOUTS and self._answered_at_s > node.first_timeout_at_s
+            return node.probes.timeouts >= _UNLISTED_TIMEOUTS
+        return node.probes.timeouts >= _TIMEOUTS and self._answered_at_s > node.probes.first_timeout_at_s
 
     def _probe_another(self, now_s: float) -> None:
         """Probe the member that is due next at once, to find out whether this node is cut off.
@@ -372,15 +368,17 @@ class MemberTable:
         Members that have timed out are left out: they are probed soon anyway, and two of them would trigger each other.
         """
         others = [
-            (node.probe_at_s, address) for address, node in self._nodes.items() if node.member and not node.timeouts
+            (node.probes.due_at_s, address)
+            for address, node in self._nodes.items()
+            if node.member and not node.probes.timeouts
         ]
         waiting = [(at_s, address) for at_s, address in others if at_s is not None]  # else it is being probed now
         if waiting:
-            self._nodes[min(waiting)[1]].probe_by(now_s)
+            self._nodes[min(waiting)[1]].probes.schedule(now_s)
 
     def _forget(self, now_s: float) -> None:
         for address, node in tuple(self._nodes.items()):
-            if node.is_unused and now_s >= node.remembered_until_s:
+            if node.is_unused and now_s >= node.damping.remembered_until_s:
                 del self._nodes[address]
 
     def _settle(self, now_s: float) -> None:
