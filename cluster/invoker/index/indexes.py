@@ -82,10 +82,11 @@ class Indexes:
         max_age_s: float,
     ) -> None:
         self._heads = heads
+        self._pinned_until: dict[str, float] = {}
         self._chores = chores = Chores()
         self._budget = budget = IndexBudget(
             max_bytes,
-            is_placed_here=is_placed_here,
+            is_placed_here=lambda name: is_placed_here(name) or self._is_pinned(name),
             is_idle=self._is_idle,
             was_used=self._was_used,
             on_drop=self._on_drop,
@@ -233,6 +234,10 @@ class Indexes:
         """Return whether a tenant is being loaded, or is queued for that."""
         return name in self._wanted
 
+    def pin(self, name: str, for_s: float = IDLE_S) -> None:
+        """Treat a tenant as in use and placed on this node for some time, while its calls still go to peers."""
+        self._pinned_until[name] = max(self._heads.now() + for_s, self._pinned_until.get(name, -inf))
+
     async def catch_up_in_outage(self, tenant: TenantHead) -> bool:
         """While the writer is lost, wait until a tenant's fetched changes are applied; return whether it waited."""
         has_waited = False
@@ -257,14 +262,19 @@ class Indexes:
                 lane.start(group)
             await self._schedules.run()
 
+    def _is_pinned(self, name: str) -> bool:
+        return name in self._pinned_until and self._heads.now() < self._pinned_until[name]
+
     def _was_used(self, name: str) -> bool:
         tenant = self._heads.known(name)
-        return tenant is None or tenant.used_at > -inf
+        return tenant is None or tenant.used_at > -inf or self._is_pinned(name)
 
     def _is_idle(self, loaded: LoadedTenant) -> bool:
         """Return whether a tenant has been unused for ``IDLE_S``."""
         # A long load counts as use, since other nodes may answer the tenant's calls meanwhile.
-        return loaded.head.name not in self._wanted and loaded.head.used_at <= self._heads.now() - IDLE_S
+        if loaded.head.name in self._wanted or self._is_pinned(loaded.head.name):
+            return False
+        return loaded.head.used_at <= self._heads.now() - IDLE_S
 
     # --- following changes ---
 
@@ -294,6 +304,7 @@ class Indexes:
                 self._drop_for_reload(loaded)
             case HeadDropped():
                 self._loader.forget(tenant.name)
+                self._pinned_until.pop(tenant.name, None)
                 if loaded:
                     self._budget.drop(loaded)
 

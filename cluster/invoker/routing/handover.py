@@ -79,13 +79,16 @@ class Handover:
         return max(holders, key=lambda one: position_of(one.encode() + routing_key(tenant, about)))
 
     def holdings(self, tenants: Collection[str]) -> Holdings:
-        """Return which of these tenants this node holds or is loading."""
+        """Return which of these tenants this node holds or is loading.
+
+        The latter are pinned, since the node that asks will send their calls elsewhere.
+        """
         held = set()
         loading = set()
         for tenant in filter(None, map(self._heads.known, tenants)):
             if self._indexes.is_loading(tenant.name):
                 loading.add(tenant.name)
-                tenant.used_at = self._heads.now()  # its calls go elsewhere, but it must not be evicted as idle
+                self._indexes.pin(tenant.name)
             elif self._indexes.find(tenant) is not None:
                 held.add(tenant.name)
         return Holdings(held, loading)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -17,8 +17,9 @@ from ringward.api.health import NodeStatus
 from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.tls import ListenerTls
 from ringward.cluster.hashring.ring import Ring
+from ringward.cluster.invoker.index.indexes import IDLE_S
 from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.invoker.routing.handover import Handover, Holdings
+from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.invoker.routing.placement import Placement
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.state.events import DatabaseChanged, HeadEvent
@@ -152,11 +153,10 @@ class Cluster:
         )
         # This invoker has no router, so a forwarded check is never forwarded again.
         local = check_stack.invoker()
-        count_received = view.placement.count_received
         calls = PeerCalls(
             local,
             me=me.address,
-            count_received=count_received,
+            count_received=view.placement.count_received,
             is_loading=self._indexes.is_loading,
             holds=self._indexes.holds,
             tracer=tracer,
@@ -181,7 +181,7 @@ class Cluster:
             info=self._current_info,
             on_leave=self.member_tracker.member_left,
             hot_entries=self._hot_entries_for,
-            holdings=self._holdings,
+            holdings=handover.holdings,
             take_over=self._preloader.take_over,
             admin=self.admin,
         )
@@ -287,7 +287,7 @@ class Cluster:
                 tenants |= dict.fromkeys(request.tenant for each in found for request in each.questions)
                 for name in tenants:
                     # This node has no counts of its own yet, by which these tenants would be placed here.
-                    self.router.placement.count_received(name)
+                    self._indexes.pin(name, self._warm_up_s + IDLE_S)
                     # Find out who holds it, so that they can answer if loading takes longer than the warm-up.
                     self.router.handover.watch(name)
                 await self.warm_up.load(tenants)
@@ -330,13 +330,6 @@ class Cluster:
         tenants = [name for name in busy if placement.is_placed_on(name, newcomer.address, after)]
         questions = await self.warm_up.hottest(is_needed, min(limit, _MAX_TAKEN_OVER))
         return HotEntries(tenants, questions, self._preloader.to_hand_over()[:_MAX_HANDED_OVER])
-
-    def _holdings(self, tenants: Sequence[str]) -> Holdings:
-        holdings = self.router.handover.holdings(tenants)
-        for name in holdings.loading:
-            # Peers withhold a tenant's checks while it is loading. Count one, or it would cease to be placed here.
-            self.router.placement.count_received(name)
-        return holdings
 
     def _follow_database(self, event: HeadEvent) -> None:
         """Pass a change of the database on to the member tracker."""

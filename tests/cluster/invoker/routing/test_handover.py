@@ -12,7 +12,7 @@ from ringward.model.check import Context
 from ringward.model.current_call import EXACT
 from ringward.model.lookup import EntitiesRequest
 from ringward.model.tuples import RelationTuple, SubjectRef
-from tests.support.pipeline import request
+from tests.support.pipeline import Pipeline, request
 from tests.support.two_stacks import ME, PEER, TwoStacks
 
 THIRD = "third:5000"
@@ -119,3 +119,16 @@ async def test_lookups_go_to_a_holder(nodes, owner, placed):
     nodes.routed.placement.holder = lambda *_, **__: placed
     await start_loading(nodes, owner)
     assert nodes.routed.route(EntitiesRequest("t1", "doc", "view", ANN, 20), EXACT) == Route("loading_owner", (THIRD,))
+
+
+async def test_a_tenant_stays_pinned_while_peers_ask_about_its_load(storage):
+    pipeline = Pipeline(storage, is_placed_here=lambda _: False)
+    handover = Handover(None, ME, heads=pipeline.heads, indexes=pipeline.indexes)
+    pipeline.indexes.pin("t1")
+    await pipeline.can("ann")
+    pipeline.skipped_s = 3600
+    assert handover.holdings(["t1"]).loading == {"t1"}
+    await finish_loading(pipeline)
+    assert (pipeline.indexes.busy, len(pipeline.indexes._budget._evictable())) == (["t1"], 0)
+    pipeline.skipped_s = 7200
+    assert (pipeline.indexes.busy, len(pipeline.indexes._budget._evictable())) == ([], 1)
