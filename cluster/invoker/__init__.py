@@ -14,6 +14,5 @@ snapshot, and errors are never cached. Start at invoker.py, which has the steps 
     follower.py                  keeps tenants current without calls, for outages of the writer, and renews leased heads
     commit_wait.py               delays acknowledgements until the read lease has run out
     own_writes.py                makes stale answers show the writes of this node
-    warm_up.py                   fills the index and the cache of a node that joins
     preload.py                   loads tenants before their first call
 """

@@ -30,9 +30,9 @@ from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.engine.decisions import ANY_ENTITY, MAX_ENTITIES, Decision
 from ringward.engine.lookup.paging import Window
 from ringward.engine.records import EntityKey
-from ringward.model.check import CheckRequest, Question
+from ringward.model.check import Question
 from ringward.model.current_call import wants_reasons
-from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.model.tuples import SubjectRef
 
 CacheKey = str
 """Scope, subject, entity, permission and arguments, separated by NUL, which occurs in no name and no id."""
@@ -75,14 +75,6 @@ def question_key(scope: str, question: Question) -> CacheKey:
     """Return the key of a caller's question, including its arguments."""
     key = cache_key(scope, question.subject, ":".join(question.entity), question.permission)
     return "\0".join((key, *question.arguments)) if question.arguments else key
-
-
-def request_of(key: CacheKey, depth: int) -> CheckRequest | None:
-    """Rebuild the request for a key's question; None if it had a context or an older snapshot."""
-    tenant, version, digest, snapshot, kind, subject_id, relation, entity, name, *arguments = key.split("\0")
-    subject = SubjectRef(kind, subject_id, relation)
-    question = Question(EntityRef._make(entity.split(":", 1)), name, subject, tuple(arguments))
-    return None if digest or snapshot else CheckRequest(tenant, (question,), depth, schema_version=version)
 
 
 @dataclass(frozen=True, slots=True)

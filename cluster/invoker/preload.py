@@ -4,14 +4,16 @@ The names come from ``service.preload``, and from peers: those of a joining node
 loaded once it is placed on this node, which may be only after the next change of the ring. So a node keeps the other
 names for a while, and passes them on with those that it holds.
 
-Such a tenant is idle from the start: it takes only free room, and gives it up for any tenant in use.
+Unless it is pinned, such a tenant is idle from the start. It takes only free room, and gives that up for any tenant in
+use.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from math import inf
+from typing import NamedTuple
 
 import structlog
 
@@ -34,6 +36,18 @@ _RETRY_S = 1.0
 _POLL_S = 0.1
 
 
+class PeerTenants(NamedTuple):
+    """The tenants that a peer names to a joining node.
+
+    Attributes:
+        busy: Those in use that the joining node will hold.
+        all: See ``Preloader.to_hand_over``.
+    """
+
+    busy: list[str]
+    all: list[str]
+
+
 class Preloader:
     """Loads named tenants one at a time, while ``run`` is running.
 
@@ -49,13 +63,12 @@ class Preloader:
         catalog: SchemaCatalog,
         schemas: SchemaStore,
         patterns: Sequence[str],
-        is_placed_here: Callable[[str], bool],
     ) -> None:
         self._heads = heads
         self._indexes = indexes
         self._catalog = catalog
         self._schemas = schemas
-        self._is_placed_here = is_placed_here
+        self._is_placed_here = indexes.is_placed_here
         self._prefixes = [each for each in patterns if each.endswith("*")]  # emptied once they are listed
         # The tenants that are not loaded yet, each with the time until which it is remembered.
         self._named = {each: inf for each in patterns if not each.endswith("*")}
@@ -76,9 +89,14 @@ class Preloader:
         remembered = (name for name, until in self._named.items() if until > now or self._is_placed_here(name))
         return [*dict.fromkeys((*(name for name, _ in held), *self._indexes.loading, *remembered))]
 
-    def take_over(self, names: Iterable[str]) -> None:
-        """Add the tenants of a peer."""
+    def take_over(self, names: Iterable[str], *, first: Iterable[str] = ()) -> None:
+        """Add the tenants of a peer.
+
+        Args:
+            first: Tenants to load before all others.
+        """
         until = self._heads.now() + REMEMBERED_S
+        self._named = dict.fromkeys(first, until) | self._named
         for name in names:
             self._named[name] = max(until, self._named.get(name, until))
         self.review()

@@ -10,9 +10,9 @@ from contextlib import asynccontextmanager
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
+from ringward.cluster.invoker.preload import PeerTenants
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.handover import Holdings
-from ringward.cluster.invoker.warm_up import HotEntries
 from ringward.cluster.member import Member
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult
 from ringward.cluster.peers.node_info import (
@@ -26,11 +26,10 @@ from ringward.cluster.peers.node_info import (
     node_info_from_proto,
 )
 from ringward.cluster.peers.settings import PeerSettings
-from ringward.cluster.peers.wire import hot_question_from_proto
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream, ClientCall, StatusError, TransportClient
 
-_WARM_S = 5.0  # for a peer to choose and send its hottest questions
+_WARM_S = 5.0  # for a peer to choose and send its tenants
 
 
 class PeerClient:
@@ -77,19 +76,18 @@ class PeerClient:
         async with self._timeout(address, extra_s), self._call(address, method, message) as (call, _):
             return await _only_message(call, address)
 
-    async def fetch_hot_entries(self, address: str, me: Member, limit: int) -> HotEntries:
-        """Return a peer's busy tenants and hottest questions that this node will own."""
-        wanted = pb.WarmRequest(address=me.address, zone=me.zone, weight=me.weight, most=limit)
-        found = HotEntries([], [], [])
+    async def fetch_tenants(self, address: str, me: Member) -> PeerTenants:
+        """Return the tenants of a peer, for this node as it joins."""
+        wanted = pb.WarmRequest(address=me.address, zone=me.zone, weight=me.weight)
+        found = PeerTenants([], [])
         async with self._timeout(address, _WARM_S), self._call(address, WARM, wanted.SerializeToString()) as (call, _):
             while (raw := await call.next()) is not None:
                 try:
                     part = pb.WarmAnswers.FromString(raw)
-                    found.tenants.extend(part.tenants)
-                    found.all_tenants.extend(part.all_tenants)
-                    found.questions.extend(filter(None, map(hot_question_from_proto, part.answers)))
-                except (DecodeError, ValueError) as error:
-                    raise NoAnswer(f"{address} has sent answers that cannot be read") from error
+                    found.busy.extend(part.tenants)
+                    found.all.extend(part.all_tenants)
+                except DecodeError as error:
+                    raise NoAnswer(f"{address} has sent tenants that cannot be read") from error
         return found
 
     async def tell_leave(self, address: str, tenants: Collection[str]) -> None:

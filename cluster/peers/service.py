@@ -14,8 +14,8 @@ from cachetools import TTLCache
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
+from ringward.cluster.invoker.preload import PeerTenants
 from ringward.cluster.invoker.routing.handover import Holdings
-from ringward.cluster.invoker.warm_up import HotEntries
 from ringward.cluster.member import Member
 from ringward.cluster.peers.admin import ClusterAdmin, admin_methods
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult, UsedProofs, WrongKey
@@ -33,7 +33,6 @@ from ringward.cluster.peers.node_info import (
 )
 from ringward.cluster.peers.request_handler import NewCall, PeerRequestHandler
 from ringward.cluster.peers.settings import PeerSettings
-from ringward.cluster.peers.wire import hot_question_to_proto
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import SMALL_MESSAGE_BYTES, Handle, Method, MethodKind, ServerCall, StatusError
@@ -44,7 +43,6 @@ log = structlog.get_logger(__name__)
 
 # These must be called by the node's own address. The others may use an alias, since callers learn the address by them.
 _BY_OWN_ADDRESS = frozenset({FORWARD, WARM, HOLDINGS, LEAVE})
-_QUESTIONS_PER_MESSAGE = 100  # to a node that joins; some 10 kB
 _REMEMBERED_S = 60.0
 _MAX_REFUSED = 64  # distinct reasons logged in that time, so that callers with changing addresses cannot flood the log
 _PROBED_S = 120.0  # longer than any node waits between two probes of a member
@@ -63,7 +61,7 @@ class PeerService:
     Args:
         info: Returns the node's current info.
         on_leave: Called with the address of a peer that is about to leave.
-        hot_entries: Returns what a joining member should warm up, with at most the given number of questions.
+        tenants_for: Returns what a joining member should load.
         holdings: See ``Handover.holdings``.
         take_over: Called with the tenants of a peer that leaves.
         admin: Serves ``ringward cluster``; None to leave those methods out.
@@ -77,7 +75,7 @@ class PeerService:
         *,
         info: Callable[[], NodeInfo],
         on_leave: Callable[[str], None],
-        hot_entries: Callable[[Member, int], Awaitable[HotEntries]],
+        tenants_for: Callable[[Member], Awaitable[PeerTenants]],
         holdings: Callable[[Sequence[str]], Holdings] = lambda _: Holdings((), ()),
         take_over: Callable[[Sequence[str]], None] = lambda _: None,
         admin: ClusterAdmin | None = None,
@@ -87,7 +85,7 @@ class PeerService:
         self._settings = settings
         self._info = info
         self._on_leave = on_leave
-        self._hot_entries = hot_entries
+        self._tenants_for = tenants_for
         self._holdings = holdings
         self._take_over = take_over
         self._admin = admin
@@ -113,7 +111,7 @@ class PeerService:
         return (
             _method(FORWARD, self._answer_stream, MethodKind.BIDI_STREAMING),
             _method(CARD, self._send_info),
-            _method(WARM, self._send_hot_entries),
+            _method(WARM, self._send_tenants),
             _method(HOLDINGS, self._send_holdings),
             _method(LEAVE, self._note_leave),
             *(_method(name, partial(self._answer_unary, name, answer)) for name, answer in unary.items()),
@@ -162,16 +160,12 @@ class PeerService:
         self._probers[peer.address] = None
         await call.send(node_info_to_proto(self._info()).SerializeToString())
 
-    async def _send_hot_entries(self, call: ServerCall) -> None:
+    async def _send_tenants(self, call: ServerCall) -> None:
         await self._verify(call, WARM)
         request = pb.WarmRequest.FromString(call.take_message() or b"")
         joining = Member(request.address, request.zone, request.weight)
-        tenants, entries, all_tenants = await self._hot_entries(joining, request.most)
-        await call.send(pb.WarmAnswers(tenants=tenants, all_tenants=all_tenants).SerializeToString())
-        for start in range(0, len(entries), _QUESTIONS_PER_MESSAGE):
-            part = map(hot_question_to_proto, entries[start : start + _QUESTIONS_PER_MESSAGE])
-            await call.send(pb.WarmAnswers(answers=part).SerializeToString())
-        log.info("gave answers to a node that joins", peer=joining.address, answers=len(entries))
+        tenants = await self._tenants_for(joining)
+        await call.send(pb.WarmAnswers(tenants=tenants.busy, all_tenants=tenants.all).SerializeToString())
 
     async def _send_holdings(self, call: ServerCall) -> None:
         await self._verify(call, HOLDINGS)

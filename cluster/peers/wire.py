@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from ringward.cluster.invoker.state.state import PeerTerms
-from ringward.model.check import CheckRequest, Question
+from ringward.model.check import Question
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import (
     AuthzError,
@@ -28,7 +28,6 @@ _KINDS: dict[str, type[AuthzError]] = {
 }
 _CODES = {code.value: code for code in ErrorCode}
 _CACHED_TERMS = 1_000  # the calls of one tenant at one head share theirs
-_DENIED = b"\x08\x02"  # earlier releases require an outcome with a hot question, but never use it
 
 
 @lru_cache(_CACHED_TERMS)
@@ -105,22 +104,3 @@ def error_to_proto(error: AuthzError) -> pb.Error:
 def error_from_proto(message: pb.Error) -> AuthzError:
     """Convert a message to an error; an unknown kind becomes Unavailable."""
     return _KINDS.get(message.kind, Unavailable)(message.message, _CODES.get(message.code))
-
-
-def hot_question_to_proto(request: CheckRequest) -> pb.KeptAnswer:
-    """Convert a request with one hot question to a message."""
-    (question,) = request.questions
-    scope = (request.tenant, request.schema_version, "")  # the last is the digest of a context, which it never has
-    key = (*scope, *question.entity, question.permission, *question.subject, *question.arguments)
-    return pb.KeptAnswer(key=key, depth=request.depth, outcome=_DENIED)
-
-
-def hot_question_from_proto(message: pb.KeptAnswer) -> CheckRequest | None:
-    """Convert a message to the request for a hot question; None if it had a context.
-
-    Raises ValueError for a key with too few parts.
-    """
-    tenant, version, digest, entity_type, entity_id, permission, kind, subject_id, relation, *arguments = message.key
-    subject = SubjectRef(kind, subject_id, relation)
-    question = Question(EntityRef(entity_type, entity_id), permission, subject, tuple(arguments))
-    return None if digest else CheckRequest(tenant, (question,), message.depth, schema_version=version)

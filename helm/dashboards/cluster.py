@@ -218,13 +218,13 @@ _JOINS = PanelRow(
     "Coming and going",
     (
         Panel(
-            "Questions handed over",
-            "Some thousands when a node joins: it evaluates the hottest questions that it will own.",
-            "None at a join: the node starts cold, and its checks are slower for minutes.",
+            "Why calls go where they go",
+            "Mostly owner, holder and replayed; cheap on busy nodes, and loading_owner after a node has joined.",
+            "slow_owner: a node stalls or is overloaded. outage: a node has lost the database.",
             (
                 PanelQuery(
-                    "sum by (direction) (increase(ringward_warm_up_answers_total{<nodes>}[$__rate_interval]))",
-                    "{{direction}}",
+                    "sum by (reason) (rate(ringward_routing_decisions_total{<nodes>}[$__rate_interval]))",
+                    "{{reason}}",
                 ),
             ),
             width=12,

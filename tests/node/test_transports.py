@@ -81,7 +81,7 @@ async def peer(transport: GrpcTransport, tls: ListenerTls) -> AsyncIterator[tupl
     handshake = Handshake(address, KEY, PROTOCOLS)
     info = NodeInfo(KEY.digest, PROTOCOLS, Member(address), NodeState.SERVING)
     service = PeerService(
-        FakeOwn().new_call, handshake, QUICK, info=lambda: info, on_leave=lambda _: None, hot_entries=gives_nothing
+        FakeOwn().new_call, handshake, QUICK, info=lambda: info, on_leave=lambda _: None, tenants_for=gives_nothing
     )
     listener = peers.listener(service.methods())
     await listener.listen(address)

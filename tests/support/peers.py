@@ -14,8 +14,8 @@ from typing import Any
 import grpc
 import trustme
 
+from ringward.cluster.invoker.preload import PeerTenants
 from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.invoker.warm_up import HotEntries
 from ringward.cluster.member import Member
 from ringward.cluster.peers.breaker import BreakerSettings
 from ringward.cluster.peers.client import PeerClient
@@ -151,8 +151,8 @@ class Serving:
         await self.listener.close(grace_s)
 
 
-async def gives_nothing(newcomer: Member, most: int) -> HotEntries:  # noqa: ARG001
-    return HotEntries([], [], [])
+async def gives_nothing(newcomer: Member) -> PeerTenants:  # noqa: ARG001
+    return PeerTenants([], [])
 
 
 @asynccontextmanager
@@ -174,7 +174,7 @@ async def serving(
     info = NodeInfo(key.digest, protocols, Member(own_address, "north", 3, "1.2"), state)
     handshake = Handshake(own_address, key, protocols)
     service = PeerService(
-        own.new_call, handshake, settings, info=lambda: info, on_leave=farewells.append, hot_entries=gives_nothing
+        own.new_call, handshake, settings, info=lambda: info, on_leave=farewells.append, tenants_for=gives_nothing
     )
     listener = CARRIERS.serving.transport.listener(service.methods(), settings.bounds)
     if tls:

@@ -107,6 +107,7 @@ class Indexes:
         self._schedules = ScheduleReader(heads, budget, max_age_s)
         self._lanes = loader.loading, loader.packing, self._gaps.lane, self._schedules.lane, chores
         self.read_ahead = self._schedules.read
+        self.is_placed_here = budget.is_placed_here
         self.hot = budget.hot
         self.shrink_hot = budget.shrink_hot
         self.retry_interrupted = loader.retry_interrupted

@@ -106,7 +106,6 @@ class CheckStack:
             catalog=catalog,
             schemas=storage.schemas,
             patterns=settings.preload,
-            is_placed_here=is_placed_here,
         )
         return cls(
             heads,

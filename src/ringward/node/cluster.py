@@ -18,12 +18,12 @@ from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.tls import ListenerTls
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.index.indexes import IDLE_S
+from ringward.cluster.invoker.preload import PeerTenants
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.invoker.routing.placement import Placement
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.state.events import DatabaseChanged, HeadEvent
-from ringward.cluster.invoker.warm_up import HotEntries, WarmUp
 from ringward.cluster.member import Member
 from ringward.cluster.membership.backends import membership_of
 from ringward.cluster.membership.base import PeerTls
@@ -38,7 +38,6 @@ from ringward.cluster.peers.service import PeerService
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.service_url import joined_address
 from ringward.cluster.task_group import all_results, kept_running
-from ringward.model.check import CheckRequest
 from ringward.model.errors import AuthzError
 from ringward.node.activity import PeerTraffic
 from ringward.node.check_stack import CheckStack
@@ -59,7 +58,6 @@ _PROBE_ADDRESSES = (
     ("192.0.2.1", socket.AF_INET),
     ("2001:db8::1", socket.AF_INET6),
 )
-_MAX_TAKEN_OVER = 20_000  # hot questions, of all owners together
 _LEAVING_S = 1.0  # the timeout for notifying the other members of a leave
 _MAX_TENANTS = 2_000  # busy tenants that are considered for a joining node
 _MAX_HANDED_OVER = 50_000  # so many of the longest tenant ids fit into a message
@@ -101,7 +99,7 @@ class Cluster:
     """A node's part in a cluster: it joins when ``running`` is entered, and leaves on ``leave`` or at its end.
 
     Args:
-        check_stack: The pipeline that answers checks locally, and whose hot entries joining nodes receive.
+        check_stack: The pipeline that answers checks locally.
         reach: Called with each status that the node reaches while it joins.
         stop: Called when an operator drains the node.
         tracer: Continues the traces of calls from peers.
@@ -180,12 +178,11 @@ class Cluster:
             PEER_SETTINGS,
             info=self._current_info,
             on_leave=self.member_tracker.member_left,
-            hot_entries=self._hot_entries_for,
+            tenants_for=self._tenants_for,
             holdings=handover.holdings,
             take_over=self._preloader.take_over,
             admin=self.admin,
         )
-        self.warm_up = WarmUp(check_stack.cache, check_stack.indexes, local)
         self._transport = view.transport
         self._listener = view.transport.listener(self._service.methods())
 
@@ -272,64 +269,49 @@ class Cluster:
         serve_at = self._heads.now() + self._warm_up_s
         await self._take_over()
         await self._preloader.load(serve_at - self._heads.now())
+        for name in self._indexes.loading:
+            # Its load outlasts the warm-up, so find a member that can answer meanwhile.
+            self.router.handover.watch(name)
         self._state = NodeState.SERVING
         log.info("joined the cluster", address=self.address, members=len(self.member_tracker.members))
 
     async def _take_over(self) -> None:
-        """Load the busy tenants that this node will hold and evaluate its hottest questions, within the time limit."""
-        others = [member.address for member in self.member_tracker.ring.members if member.address != self.address]
-        if not others or not self._warm_up_s:
+        """Learn the tenants of the other members, within the time limit."""
+        if not self._warm_up_s:
             return
+        others = [member.address for member in self.member_tracker.ring.members if member.address != self.address]
         try:
             async with asyncio.timeout(self._warm_up_s):
-                found = await all_results(self._fetch(other, _MAX_TAKEN_OVER // len(others)) for other in others)
-                tenants = dict.fromkeys(name for each in found for name in each.tenants)
-                tenants |= dict.fromkeys(request.tenant for each in found for request in each.questions)
-                for name in tenants:
-                    # This node has no counts of its own yet, by which these tenants would be placed here.
-                    self._indexes.pin(name, self._warm_up_s + IDLE_S)
-                    # Find out who holds it, so that they can answer if loading takes longer than the warm-up.
-                    self.router.handover.watch(name)
-                await self.warm_up.load(tenants)
-                log.info("tenants were loaded", wanted=len(tenants), complete=self._indexes.tenants["complete"])
-                for address, (_, questions, _) in zip(others, found, strict=True):
-                    await self.warm_up.take_over(questions)
-                    log.info("answers were taken over", peer=address, answers=len(questions))
+                await all_results(map(self._take_over_from, others))
         except TimeoutError:
             log.warning("the warm-up was cut short", waited_s=self._warm_up_s)
-        except AuthzError as error:
-            log.warning("the warm-up failed", reason=str(error))
 
-    async def _fetch(self, address: str, limit: int) -> HotEntries:
-        """Return a peer's hot entries for this node, or none if it does not answer, and note all its tenants."""
+    async def _take_over_from(self, address: str) -> None:
         try:
-            found = await self._peer_client.fetch_hot_entries(address, self._info.member, limit)
+            tenants = await self._peer_client.fetch_tenants(address, self._info.member)
         except NoAnswer as error:
-            log.warning("no answers were taken over", peer=address, reason=str(error))
-            return HotEntries([], [], [])
-        self._preloader.take_over(found.all_tenants)
-        return found
+            log.warning("no tenants were taken over", peer=address, reason=str(error))
+            return
+        for name in tenants.busy:
+            # This node has no counts of its own yet, by which these tenants would be placed here.
+            self._indexes.pin(name, self._warm_up_s + IDLE_S)
+        self._preloader.take_over(tenants.all, first=tenants.busy)
 
     def _shares_ring(self, member: Member) -> bool:
         return not self._settings.is_zonal or member.zone == self._info.member.zone
 
-    async def _hot_entries_for(self, newcomer: Member, limit: int) -> HotEntries:
-        """Return the busy tenants and hot questions of this node that a joining node will own."""
+    async def _tenants_for(self, newcomer: Member) -> PeerTenants:
+        """Return the tenants of this node, for one that joins."""
         ring = self.member_tracker.ring
         placement = self.router.placement
         if not self._shares_ring(newcomer):
-            return HotEntries([], [], [])
+            return PeerTenants([], [])
         others = [member for member in ring.members if member.address != newcomer.address]
         # The newcomer is not in the ring yet, so build the ring as it will be.
         after = await asyncio.to_thread(Ring.of, [*others, newcomer], known=ring)
-
-        def is_needed(request: CheckRequest) -> bool:
-            return placement.owner(request.tenant, request.questions[0], after) == newcomer.address
-
         busy = self._indexes.busy[:_MAX_TENANTS]
         tenants = [name for name in busy if placement.is_placed_on(name, newcomer.address, after)]
-        questions = await self.warm_up.hottest(is_needed, min(limit, _MAX_TAKEN_OVER))
-        return HotEntries(tenants, questions, self._preloader.to_hand_over()[:_MAX_HANDED_OVER])
+        return PeerTenants(tenants, self._preloader.to_hand_over()[:_MAX_HANDED_OVER])
 
     def _follow_database(self, event: HeadEvent) -> None:
         """Pass a change of the database on to the member tracker."""

@@ -3,9 +3,8 @@
 import pytest
 
 from ringward.cluster.invoker.cache import GhostFilter
-from ringward.cluster.invoker.warm_up import WarmUp
 from tests.cluster.invoker.small_cache import Cache
-from tests.support.pipeline import Pipeline, request, write
+from tests.support.pipeline import Pipeline, write
 
 PROBATION = 60
 
@@ -85,10 +84,3 @@ async def test_answers_of_many_steps_stay(storage):
     pipeline = await loaded(storage)
     await pipeline.can(*range(100))
     assert pipeline.cache.counts.answers == 100
-
-
-async def test_answers_that_are_taken_over_stay(storage):
-    pipeline = await loaded(storage)
-    await WarmUp(pipeline.cache, pipeline.indexes, pipeline.invoker).take_over([request(user) for user in range(100)])
-    await pipeline.can(*range(100, 200))
-    assert all((await pipeline.invoker.check(request(*range(100)))).cached)

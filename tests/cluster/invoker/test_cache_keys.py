@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.cluster.invoker.cache import question_key, request_of, scope_of
+from ringward.cluster.invoker.cache import question_key, scope_of
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import State
 from ringward.model.attributes import Attribute
-from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
+from ringward.model.check import NO_CONTEXT, Context, Question
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
@@ -31,8 +31,9 @@ def test_a_key_determines_its_request(tenant, version, question):
     head, older = (ResolvedRequest(State(None, Snapshot.at_commit(1), version), None) for _ in range(2))
     head.step = 0
     scopes = scope_of(tenant, head, ""), scope_of(tenant, head, "digest"), scope_of(tenant, older, "")
-    requests = [request_of(question_key(scope, question), 5) for scope in scopes]
-    assert requests == [CheckRequest(tenant, (question,), 5, schema_version=version), None, None]
+    assert len(set(scopes)) == 3
+    parts = [tenant, version, "", "", *question.subject, ":".join(question.entity), question.permission]
+    assert question_key(scopes[0], question).split("\0") == [*parts, *question.arguments]
 
 
 def test_older_snapshots_have_short_and_distinct_scopes():

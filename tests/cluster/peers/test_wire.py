@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 
 from ringward.cluster.member import Member
 from ringward.cluster.peers.node_info import NodeInfo, NodeState, Protocols, node_info_from_proto, node_info_to_proto
-from ringward.cluster.peers.wire import error_from_proto, error_to_proto, hot_question_from_proto, hot_question_to_proto
-from ringward.model.check import CheckRequest, Question
+from ringward.cluster.peers.wire import error_from_proto, error_to_proto, question_from_proto, question_to_proto
+from ringward.model.check import Question
 from ringward.model.errors import ErrorCode, InvalidRequest, LimitExceeded, NotFound, RuleFailed, Unavailable
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
@@ -22,13 +22,9 @@ questions = st.builds(
 )
 
 
-@given(questions, texts, texts)
-def test_hot_questions_arrive_unchanged(question, tenant, version):
-    sent = CheckRequest(tenant, (question,), 7, schema_version=version)
-    message = hot_question_to_proto(sent)
-    assert hot_question_from_proto(message) == sent
-    message.key[2] = "digest of a context"
-    assert hot_question_from_proto(message) is None
+@given(QUESTIONS)
+def test_questions_arrive_unchanged(question):
+    assert question_from_proto(question_to_proto(question)) == question
 
 
 @pytest.mark.parametrize(

@@ -14,20 +14,17 @@ from tests.support.fleet import Fleet, addresses
 
 
 @pytest.mark.extended
-async def test_a_node_that_joins_has_taken_over_answers_before_it_serves(fleet: Fleet) -> None:
+async def test_a_node_that_joins_has_loaded_its_tenants_before_it_serves(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load, client_of(fleet["a"].client_address) as client:
         await load.goes_on("a", "b", "c", more=100)
         for _ in range(35):  # enough to spread the tenant over all nodes, and for the new node to own some questions
             await asyncio.gather(*(client.can(f"doc:1#view@user:{user}") for user in range(80)))
         fleet["d"].start()
         await fleet["d"].serves(members=4)
-        taken = [event["answers"] for event in fleet["d"].events("answers were taken over")]
-        assert len(taken) == 3
-        assert sum(taken) > 0
-        (loaded,) = fleet["d"].events("tenants were loaded")
-        assert (loaded["wanted"], loaded["complete"]) == (1, 1)
+        (loaded,) = fleet["d"].events("tenants were preloaded")
+        assert loaded["complete"] == 1
         order = [event["event"] for event in fleet["d"].events()]
-        assert order.index("answers were taken over") < order.index("joined the cluster") < order.index("node started")
+        assert order.index("tenants were preloaded") < order.index("joined the cluster") < order.index("node started")
         for name in "abc":
             await fleet[name].serves(members=4)
         await ensure_soon(load, "a", "b", "c")

@@ -107,9 +107,8 @@ async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet
             mixed[joining].start()
             for name in running + joining:
                 await mixed[name].serves(members=len(running) + 1)
-            taken = {event["peer"]: event["answers"] for event in mixed[joining].events("answers were taken over")}
-            assert joining == "b" or taken[mixed["a"].address] > 0  # among four, the tenant may not be placed on b
-            assert taken[mixed["o"].address] + taken.get(mixed["p"].address, 0) > 0
+            for failure in ("no answers were taken over", "no tenants were taken over"):
+                assert not mixed[joining].events(failure)
             await ensure_viewers(mixed, joining + running, f"doc:{joining}", USERS)
         async with load_on(addresses(mixed, "pb"), beside=load):
             await load.goes_on(*"abop", more=150)

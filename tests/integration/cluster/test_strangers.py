@@ -87,7 +87,7 @@ async def test_a_node_of_another_protocol_is_kept_out_and_asked_nothing(fleet: F
         PeerSettings(),
         info=lambda: info,
         on_leave=lambda _: None,
-        hot_entries=gives_nothing,
+        tenants_for=gives_nothing,
     )
     listener = GrpcioTransport().listener(service.methods(), PeerSettings().bounds)
     async with load_on(addresses(fleet)) as load:

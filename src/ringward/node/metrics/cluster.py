@@ -37,9 +37,9 @@ def _declare_routing(metrics: Metrics, cluster: Cluster) -> None:
     )
     metrics.counters(
         "ringward_warm_up_answers_total",
-        "Cached answers received from peers when joining, and sent to joining peers.",
+        "Always 0: since 0.8.0, a joining node takes over tenants, but no cached answers.",
         ("direction",),
-        lambda: {("taken",): cluster.warm_up.taken, ("given",): cluster.warm_up.given},
+        lambda: {("taken",): 0, ("given",): 0},
     )
 
 

@@ -12,7 +12,6 @@ from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import invoker
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.state import outage
-from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.member import Member
 from ringward.cluster.peers import forwarding
 from ringward.cluster.task_group import kept_running
@@ -276,19 +275,6 @@ async def test_many_unrouted_requests_place_their_tenant_here(node: TwoStacks) -
             PermissionsRequest("t1", EntityRef("doc", "1"), SubjectRef("user", "1"), 20, with_relations=False)
         )
     assert node.routed.placement.is_placed_here("t1", me=ME)
-
-
-@pytest.mark.usefixtures("version")
-async def test_warm_up_caches_repeated_questions_and_then_recent_ones(node: TwoStacks) -> None:
-    for doc in "aabcde":
-        await may_view(node, node.user_of(ME), doc=doc)
-    hottest = await WarmUp(node.local.cache, node.local.indexes, node.invoker).hottest(
-        lambda one: one.questions[0].entity.id != "e", 2
-    )
-    assert [one.questions[0].entity.id for one in hottest] == ["a", "d"]
-    await WarmUp(node.peer.cache, node.peer.indexes, node.peer.invoker()).take_over(hottest)
-    questions = tuple(_question(node.user_of(ME), doc) for doc in "abd")
-    assert (await node.peer.invoker().check(CheckRequest("t1", questions, 20))).cached == [True, False, True]
 
 
 async def test_the_owner_has_half_of_the_time_that_is_left(node: TwoStacks, version: str) -> None:
