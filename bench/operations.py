@@ -159,12 +159,14 @@ class Request(NamedTuple):
         method: ``/package.Service/Method`` for gRPC, the path for HTTP.
         timeout_s: The deadline that a gRPC server receives with the request.
         caller: Requests with the same number use the same gRPC connection; consecutive numbers go to different servers.
+        headers: Further headers of this request, for gRPC.
     """
 
     method: str
     body: bytes
     timeout_s: float | None = None
     caller: int | None = None
+    headers: tuple[tuple[str, str], ...] = ()
 
 
 class RequestFailed(Exception):

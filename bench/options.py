@@ -51,6 +51,7 @@ class BenchOptions:
     large: bool = False
     jobs: bool = False
     lease: bool = False
+    telemetry: bool = False
     tenants: int = 0
     keep: Path | None = None
     cpu_limit: float = 0.0
@@ -72,6 +73,7 @@ class BenchOptions:
             "large": self.large,
             "jobs": self.jobs,
             "lease": self.lease,
+            "telemetry": self.telemetry,
             "tenants": bool(self.tenants),
         }
         return next((name for name, is_chosen in chosen.items() if is_chosen), None)

@@ -19,8 +19,14 @@ from ringward.bench.report.figures import (
 from ringward.bench.report.tables import MISSING, ReportTable
 from ringward.bench.results import ResultRow
 
-SYSTEMS = ("ringward-postgres", "ringward-no-ring", "ringward-cluster", "ringward-cluster-costly")
-"""One node, several without a ring, and rings with either value of ``distributed.forward``."""
+SYSTEMS = (
+    "ringward-postgres",
+    "ringward-no-ring",
+    "ringward-cluster",
+    "ringward-cluster-all",
+    "ringward-cluster-costly",
+)
+"""One node, several without a ring, and rings with each value of ``distributed.forward``."""
 
 DEFAULTS = {"systems": SYSTEMS, "nodes": (3, 6), "cpu_limit": 0.2}
 """The options that ``--scale-out`` sets, unless they are given."""

@@ -1,8 +1,8 @@
 """Selects the systems that a run measures.
 
 ``ringward`` is one node over the embedded store, and ``ringward-postgres`` one over PostgreSQL. The suffix ``-away``
-adds network latency before the database, and ``-baseline`` runs another build of the program. In a ``-costly`` cluster,
-nodes forward only costly checks. ``ringward-no-ring`` is several nodes over one database that form no cluster.
+adds network latency before the database, and ``-baseline`` runs another build of the program. ``-all`` and ``-costly``
+set ``distributed.forward``. ``ringward-no-ring`` is several nodes over one database that form no cluster.
 ``-lease`` turns the read lease on, and ``-grpcio`` serves gRPC without the native transport.
 ``spicedb-stale`` is a second SpiceDB with its default consistency, measured only if it is named.
 """
@@ -12,10 +12,9 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Literal
 
 from ringward.bench.options import BenchOptions
-from ringward.bench.systems.ringward import RingwardSystem
+from ringward.bench.systems.ringward import RingKind, RingwardSystem
 from ringward.bench.systems.system import BenchSystem
 from ringward.version import install_command
 
@@ -27,6 +26,7 @@ RINGWARD = (
     "ringward-postgres-grpcio",
     "ringward-cluster",
     "ringward-cluster-away",
+    "ringward-cluster-all",
     "ringward-cluster-costly",
     "ringward-no-ring",
 )
@@ -35,7 +35,11 @@ PEERS = ("permify", "spicedb", "openfga")
 _STALE_SPICEDB = "spicedb-stale"
 _SINGLE_NODES = RINGWARD[:5]
 _ADDRESS = re.compile(r"[^/\s]+:[0-9]+")
-_RINGS: dict[str, Literal["all", "costly", "none"]] = {"ringward-no-ring": "none", "ringward-cluster-costly": "costly"}
+_RINGS: dict[str, RingKind] = {
+    "ringward-cluster-all": "all",
+    "ringward-no-ring": "none",
+    "ringward-cluster-costly": "costly",
+}
 
 
 def choose_systems(options: BenchOptions) -> Sequence[BenchSystem]:
@@ -78,7 +82,7 @@ def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
             cluster_size=nodes,
             has_lease=kind.endswith("-lease"),
             uses_grpcio=kind.endswith("-grpcio"),
-            ring=_RINGS.get(kind, "all"),
+            ring=_RINGS.get(kind, "default"),
             database_delay_ms=options.database_delay if kind.endswith("-away") else 0.0,
             baseline=options.baseline.absolute() if options.baseline and is_baseline else None,
             options=(*transport, *options.serve_options),

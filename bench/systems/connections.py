@@ -54,20 +54,29 @@ async def connect_grpc(
     hosts = [target.removeprefix("dns:///") for target in targets]
     is_plain = all(map(_HOST_AND_PORT.fullmatch, hosts)) and not (access and access.is_encrypted)
     if is_plain and find_spec("ringward._native") is not None:
-        from ringward.transport.native import NativeTransport  # noqa: PLC0415 - it may not be built
-
-        transport = NativeTransport()
-        transport.use()
-        try:
-            yield _NativeConnection(transport, [transport.channel(host, _LIMITS) for host in hosts], headers)
-        finally:
-            await transport.leave()
+        async with connect_native(hosts, headers) as connection:
+            yield connection
         return
     async with AsyncExitStack() as stack:
         channels = [_channel(target, access or NodeAccess()) for target in targets]
         for channel in channels:
             await stack.enter_async_context(channel)
         yield _GrpcConnection(channels, headers)
+
+
+@asynccontextmanager
+async def connect_native(
+    hosts: Sequence[str], headers: Mapping[str, str], tls: native.CallerTls | None = None
+) -> AsyncIterator[BenchConnection]:
+    """Open a connection of the native transport to each host and port, and use them in rotation."""
+    from ringward.transport.native import NativeTransport  # noqa: PLC0415 - it may not be built
+
+    transport = NativeTransport()
+    transport.use()
+    try:
+        yield _NativeConnection(transport, [transport.channel(host, _LIMITS, tls) for host in hosts], headers)
+    finally:
+        await transport.leave()
 
 
 @asynccontextmanager
@@ -127,7 +136,7 @@ class _NativeConnection:
         self._metadata = tuple(headers.items())
 
     async def call(self, request: Request) -> Reply:
-        metadata = self._metadata
+        metadata = self._metadata + request.headers
         if request.timeout_s is not None:
             metadata += (("grpc-timeout", f"{round(request.timeout_s * 1e3)}m"),)
         call = self._transport.call(self._channels.pick(request), request.method, metadata, request.body)
@@ -151,8 +160,9 @@ class _GrpcConnection:
         # A method with a single response looks like a stream of one message.
         channel = self._channels.pick(request)
         method: grpc.aio.UnaryStreamMultiCallable[bytes, bytes] = channel.unary_stream(request.method)
+        metadata = self._metadata + request.headers
         try:
-            return [each async for each in method(request.body, metadata=self._metadata, timeout=request.timeout_s)]
+            return [each async for each in method(request.body, metadata=metadata, timeout=request.timeout_s)]
         except grpc.aio.AioRpcError as error:
             raise RequestFailed(error.code().name, error.details() or "") from error
 

@@ -34,13 +34,15 @@ from ringward.local.postgres_server import PostgresServer
 from ringward.local.processes import process_tree, resident_bytes
 from ringward.version import installed_version
 
+RingKind = Literal["default", "all", "costly", "none"]
+
 _CLUSTER_KEY = "the key of a benchmark"
 _CLUSTER_START_S = 60.0
 _LEASE = "50ms"
 _MAX_AGE = "--server-max-connection-age"
 _INDEX_SIZE = "--service-permission-index-max-size"
 _CACHED_ANSWERS = "--service-permission-cache-number-of-counters"
-_RINGS = {"all": "-cluster", "costly": "-cluster-costly", "none": "-no-ring"}
+_RINGS = {"default": "-cluster", "all": "-cluster-all", "costly": "-cluster-costly", "none": "-no-ring"}
 _AMPLE_INDEX = f"{_INDEX_SIZE}=8GiB"  # holds all datasets of a run, also one of ten million tuples
 
 
@@ -61,7 +63,7 @@ class RingwardSystem:
     database_delay_ms: float = 0.0
     baseline: Path | None = None
     options: tuple[str, ...] = ()
-    ring: Literal["all", "costly", "none"] = "all"
+    ring: RingKind = "default"
     has_lease: bool = False
     uses_grpcio: bool = False
 
@@ -210,7 +212,7 @@ class RingwardSystem:
             *("--distributed-enabled", f"--distributed-address=static://{','.join(peers)}"),
             *(f"--distributed-port={peers[number].partition(':')[2]}", f"--distributed-advertise={peers[number]}"),
             f"--distributed-cluster-key={_CLUSTER_KEY}",
-            *(("--distributed-forward=costly",) if self.ring == "costly" else ()),
+            *(() if self.ring == "default" else (f"--distributed-forward={self.ring}",)),
         )
 
     def _note(self) -> str:

@@ -131,6 +131,10 @@ impl KnownCalls {
         self.headers.iter().find(|(known, _)| known.as_str() == name).map(|(_, value)| text_of(value))
     }
 
+    fn header_of_each(&self, name: &str) -> Vec<Option<String>> {
+        self.waiting().iter().map(|each| each.call.headers.get(name).map(text_of)).collect()
+    }
+
     fn has(&self, call_id: u64) -> bool {
         self.waiting().iter().any(|each| each.call.id == call_id)
     }
@@ -146,8 +150,21 @@ impl KnownCalls {
         self.answered(state).into_iter().map(told).collect()
     }
 
-    fn take<'py>(&self, py: Python<'py>) -> PyResult<Vec<(Bound<'py, PyCall>, Bound<'py, PyBytes>)>> {
-        let taken = std::mem::take(&mut *self.waiting());
+    #[pyo3(signature = (positions = None))]
+    fn take<'py>(
+        &self,
+        py: Python<'py>,
+        positions: Option<Vec<usize>>,
+    ) -> PyResult<Vec<(Bound<'py, PyCall>, Bound<'py, PyBytes>)>> {
+        let mut taken = Vec::new();
+        let mut waiting = self.waiting();
+        for (position, call) in std::mem::take(&mut *waiting).into_iter().enumerate() {
+            match &positions {
+                Some(wanted) if wanted.binary_search(&position).is_err() => waiting.push(call),
+                _ => taken.push(call),
+            }
+        }
+        drop(waiting);
         let as_began = |KnownCall { call, message, .. }: KnownCall| {
             let call = PyCall { call, replies: self.replies.clone() };
             Ok((Bound::new(py, call)?, PyBytes::new(py, &message)))

@@ -184,6 +184,9 @@ class KnownCalls:
     def header(self, name: str) -> str | None:
         """Return one of the headers that all these calls share."""
 
+    def header_of_each(self, name: str) -> list[str | None]:
+        """Return any header of each waiting call, in their order."""
+
     def has(self, call_id: int) -> bool:
         """Return whether a call waits here."""
 
@@ -193,8 +196,8 @@ class KnownCalls:
     def reply_to_each(self, state: object) -> list[tuple[Any, Call]]:
         """Do as ``reply`` does, and return each call beside its mark."""
 
-    def take(self) -> list[tuple[Call, bytes]]:
-        """Remove the calls that still wait, and return each with its request."""
+    def take(self, positions: Sequence[int] | None = None) -> list[tuple[Call, bytes]]:
+        """Remove and return the waiting calls with their messages: all, or those at some ascending positions."""
 
 @final
 class Transport:

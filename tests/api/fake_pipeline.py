@@ -143,11 +143,6 @@ class Onlooker:
 class Counter(Onlooker):
     """Needs nothing of a call, so that calls with the same request can be answered as one."""
 
-    tells_apart = None
-
-    def wants_each(self, _call: CallHead, _calls: int) -> bool:
-        return False
-
     def began(self, _call: CallHead) -> Ended:
         return self.began_together(1)
 

@@ -118,4 +118,7 @@ def test_the_defaults_of_0_3_render_like_the_current_ones(file: str, tmp_path: P
     """``helm upgrade --reuse-values`` keeps the old chart's defaults, which lack the newer values."""
     chart = copied(CHART, tmp_path / "ringward")
     (chart / "values.yaml").write_bytes((source_of("0.3.0") / "helm" / "ringward" / "values.yaml").read_bytes())
-    assert rendered(file, chart=chart).text == rendered(file).text
+    assert (
+        rendered(file, chart=chart).text
+        == rendered(file, cluster__forward="costly" if file == "three-az" else "all").text
+    )

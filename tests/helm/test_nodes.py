@@ -152,6 +152,7 @@ def test_forwarding_reaches_the_configuration() -> None:
         )
 
     assert "forward: costly" in config(cluster__forward="costly")
+    assert "forward: all" in config(cluster__forward="all")
     assert "forward:" not in config()
 
 

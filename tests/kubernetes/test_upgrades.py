@@ -115,7 +115,7 @@ def test_an_upgrade_from_0_4_keeps_the_pod_template_and_may_add_labels(release: 
     old = source_of("0.4.0") / "helm" / "ringward"
     release.deploy(chart=old, **UNSCHEDULED, migrations__by="job", podLabels={"team": "a"}, image__tag="first")
     before = release.get("deployments")[0]["spec"]
-    release.deploy("--reuse-values")
+    release.deploy("--reuse-values", cluster__forward="auto")  # which the chart omits, as it once omitted `all`
     assert release.get("deployments")[0]["spec"] == before
     release.deploy("--reuse-values", commonLabels={"year": "2024"}, migrations__podAnnotations={"proxy": "false"})
     assert release.get("deployments")[0]["spec"]["selector"] == before["selector"]

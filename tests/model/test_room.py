@@ -1,6 +1,7 @@
 """The share follows the waits of checks, and jobs pause by it."""
 
 import asyncio
+from itertools import groupby
 from types import SimpleNamespace
 
 import pytest
@@ -9,7 +10,7 @@ from hypothesis import strategies as st
 
 from ringward.model import room as room_module
 from ringward.model.current_call import waiting_for
-from ringward.model.room import FIRST_SHARE, MIN_SHARE, Room, pace_thread, paced_step
+from ringward.model.room import BUSY_S, FIRST_SHARE, MAX_BUSY_S, MIN_SHARE, Room, pace_thread, paced_step
 from tests.support.leaping_loop import leaping
 from tests.support.rooms import FixedRoom
 
@@ -137,3 +138,37 @@ def test_the_time_in_which_a_step_lets_checks_run_counts_as_a_pause(monkeypatch)
         assert room.now() == pytest.approx(0.08)
 
     leaping(story())
+
+
+def test_a_node_is_busy_from_a_second_of_slow_checks_until_a_while_after_them():
+    checks = Checks()
+    states = []
+    for seconds, wait_s in ((0.5, 0.05), (1, 0.05), (60, 0.05), (BUSY_S - 1, 0.001), (2, 0.001)):
+        checks.run(seconds, wait_s=wait_s)
+        states.append(checks.room.is_busy)
+    assert states == [False, True, True, True, False]
+
+
+def test_pauses_rare_checks_and_a_distant_database_make_no_node_busy():
+    paused, rare, distant = Checks(), Checks(), Checks(round_trip_s=0.07)
+    for _ in range(30):
+        paused.run(0.3, wait_s=0.3)
+        paused.run(0.7, wait_s=0.001)
+        rare.now += 2
+        rare.room.note_wait(1)
+        distant.run(1, wait_s=0.14)
+        assert not any(each.room.is_busy for each in (paused, rare, distant))
+
+
+def test_a_node_that_is_quick_only_while_it_is_busy_does_not_flap():
+    checks = Checks()
+    states = []
+    while checks.now < 600:
+        states.append(checks.room.is_busy)
+        checks.run(0.1, wait_s=0.001 if checks.room.is_busy else 0.05, has_job=False)
+    stays_s = [round(len([*group]) / 10, -1) for is_busy, group in groupby(states) if is_busy]
+    assert stays_s[:-1] == [10, 20, 40, 80, 160, 160]
+    checks.now += 2 * MAX_BUSY_S
+    checks.run(2, wait_s=0.05)
+    checks.now += BUSY_S
+    assert not checks.room.is_busy

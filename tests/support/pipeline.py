@@ -10,6 +10,7 @@ import pytest
 
 from ringward.api.headers import staleness_bound
 from ringward.api.rpc.reads import read_rows, state_request
+from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.cluster.task_group import kept_running
 from ringward.model.attributes import Attribute
@@ -34,7 +35,7 @@ entity doc {
 rule cleared(level integer) { double(level) <= context.data.clearance }
 """
 GRANT, MEMBERSHIP = "doc:1#viewer@group:g#member", "group:g#member@user:ann"
-COSTLY = ClusterSettings("static://", forwards_all=False)
+COSTLY = ClusterSettings("static://", forwarding=Forwarding.COSTLY)
 
 
 class RecordingStore:

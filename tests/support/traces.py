@@ -7,9 +7,9 @@ from typing import Any
 
 from opentelemetry.sdk.trace import ReadableSpan
 
-from ringward.telemetry.sampling import Sampled, Sampler
+from ringward.telemetry.sampling import Sampled, Sampler, Sampling
 from ringward.telemetry.spans import Span, use_span
-from ringward.telemetry.tracing import Sampling, Tracer
+from ringward.telemetry.tracing import Tracer
 
 __all__ = ("KeptTraces",)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
@@ -12,7 +13,7 @@ from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.invoker.routing.placement import Placement, routing_key
-from ringward.cluster.invoker.routing.router import Router
+from ringward.cluster.invoker.routing.router import Forwarding, Router
 from ringward.cluster.invoker.state import outage
 from ringward.cluster.member import Member
 from ringward.cluster.peers.forwarding import Forwarder
@@ -55,9 +56,10 @@ class TwoStacks:
     asked, sent: the address and the call for each forward. fails: what asking the peer raises.
     """
 
-    def __init__(self, storage: SqliteStorage, *, forwards_all: bool = True, **settings: Any) -> None:
+    def __init__(self, storage: SqliteStorage, *, forwarding=Forwarding.AUTO, **settings: Any) -> None:
         self.ring = Ring.of([Member(ME), Member(PEER)])
         self.now_s = 0.0
+        self.room = SimpleNamespace(is_busy=False)
         self.traces = KeptTraces()
         self.store, self.peer_store = Heads(storage), Heads(storage)
         self.local = CheckStack.over(self.store, NodeSettings(**settings))
@@ -73,7 +75,8 @@ class TwoStacks:
             peers=forwarder,
             heads=self.local.heads,
             indexes=self.local.indexes,
-            forwards_all=forwards_all,
+            room=self.room,
+            forwarding=forwarding,
         )
         self.invoker = self.local.invoker(self.routed)
         self.permission = PermissionService(self.invoker, None, forwarder)

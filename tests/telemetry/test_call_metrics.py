@@ -5,9 +5,9 @@ from __future__ import annotations
 from enum import Enum
 
 from ringward.telemetry.call_metrics import CallMetrics
-from ringward.telemetry.sampling import Sampled, Sampler
+from ringward.telemetry.sampling import Sampled, Sampler, Sampling
 from ringward.telemetry.spans import current_span, use_span
-from ringward.telemetry.tracing import Sampling, Tracer
+from ringward.telemetry.tracing import Tracer
 
 CHECK = "/base.v1.Permission/Check"
 PLACE = ("grpc", "base.v1.Permission/Check")

@@ -16,9 +16,9 @@ from opentelemetry.sdk.resources import Resource
 
 from ringward.telemetry.log_records import log_record
 from ringward.telemetry.logs import LogLevel, LogTap, configure_logs
-from ringward.telemetry.sampling import Sampled, Sampler
+from ringward.telemetry.sampling import Sampled, Sampler, Sampling
 from ringward.telemetry.spans import use_span
-from ringward.telemetry.tracing import Sampling, Tracer
+from ringward.telemetry.tracing import Tracer
 from tests.support.collector import values_of
 
 

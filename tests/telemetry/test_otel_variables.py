@@ -138,3 +138,19 @@ def test_an_export_interval_of_zero_is_the_shortest(load):
 @pytest.mark.parametrize(("text", "seconds"), [("", 10), ("2500", 2.5), ("30", 30), ("0.5", 0.5), ("0", 2_147_483.647)])
 def test_timeouts_are_milliseconds_unless_they_are_small(text, seconds):
     assert OtelEnvironment({"OTEL_EXPORTER_OTLP_TIMEOUT": text}).timeout_s("OTEL_EXPORTER_OTLP_TIMEOUT") == seconds
+
+
+@pytest.mark.parametrize(
+    ("variables", "flags", "limit"),
+    [
+        ({}, {}, 100),
+        ({}, {"sampler": "parent"}, 0),
+        ({}, {"sample_ratio": "1"}, 0),
+        ({"OTEL_TRACES_SAMPLER": "always_on"}, {}, 0),
+        ({"OTEL_TRACES_SAMPLER": "traceidratio", "OTEL_TRACES_SAMPLER_ARG": "0.5"}, {"busy_limit": "7"}, 7),
+        ({}, {"busy_limit": "0"}, 0),
+    ],
+)
+def test_a_given_sampler_or_ratio_lifts_the_default_busy_limit(load, variables, flags, limit):
+    found, _ = load(TRACING | variables, **flags)
+    assert found.traces.busy_limit == limit

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import random
+from itertools import count
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from opentelemetry import trace
+from opentelemetry.sdk.trace import sampling as sdk
+from structlog.testing import capture_logs
 
-from ringward.telemetry.sampling import Sampled, Sampler, TraceParent
-from ringward.telemetry.tracing import Sampling
+from ringward.telemetry.sampling import BusyLimit, Sampled, Sampler, Sampling, TraceParent
 
 TRACE, SPAN = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 SAMPLED, UNSAMPLED = f"00-{TRACE}-{SPAN}-01", f"00-{TRACE}-{SPAN}-00"
@@ -94,3 +97,34 @@ def test_the_sampled_fraction_approximates_the_ratio() -> None:
     headers = [f"00-{draws.getrandbits(128) | 1:032x}-{SPAN}-01" for _ in range(10_000)]
     assert 900 < sum(by_chance.decide(None) is not None for _ in range(10_000)) < 1_100
     assert 900 < sum(by_id.decide(header) is not None for header in headers) < 1_100
+
+
+@given(st.sampled_from(Sampler), st.floats(0, 1), st.integers(1, 2**128 - 1), st.booleans())
+def test_samplers_select_the_same_traces_as_the_sdk(sampler, ratio, trace_id, flag):
+    reference = {
+        Sampler.PARENT: sdk.ParentBasedTraceIdRatio(ratio),
+        Sampler.RATIO: sdk.TraceIdRatioBased(ratio),
+        Sampler.ALWAYS: sdk.ALWAYS_ON,
+        Sampler.NEVER: sdk.ALWAYS_OFF,
+    }[sampler]
+    parent = trace.NonRecordingSpan(trace.SpanContext(trace_id, 1, True, trace.TraceFlags(flag)))
+    expected = reference.should_sample(trace.set_span_in_context(parent), trace_id, "").decision.is_sampled()
+    assert bool(sampling(sampler, ratio).decide(f"00-{trace_id:032x}-{SPAN}-0{flag:d}")) == expected
+
+
+@pytest.mark.parametrize(("per_s", "is_busy", "traced"), [(100, True, 1000), (100, False, 10_000), (0, True, 10_000)])
+def test_only_a_busy_node_leaves_out_traces_and_says_so_once(per_s, is_busy, traced):
+    limit = BusyLimit(per_s, count(0, 0.001).__next__)
+    limit.is_busy = lambda: is_busy
+    with capture_logs() as logs:
+        admitted = sum(limit.admits() for _ in range(10_000))
+    assert admitted == pytest.approx(traced, abs=6)
+    assert (limit.left_out, len(logs)) == (10_000 - admitted, traced < 10_000)
+
+
+def test_forwarded_calls_count_towards_the_limit_but_come_first():
+    limit = BusyLimit(100, count(0, 0.001).__next__)
+    limit.is_busy = lambda: True
+    admitted = [limit.admits(is_forwarded=number % 20 == 0) for number in range(10_000)]
+    assert all(admitted[::20])
+    assert sum(admitted) == pytest.approx(1000, abs=7)

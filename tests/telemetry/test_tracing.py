@@ -10,7 +10,7 @@ from opentelemetry.trace import SpanKind as SdkKind
 from opentelemetry.trace import StatusCode
 
 from ringward.model.errors import NotFound
-from ringward.telemetry.sampling import Sampled, Sampler, TraceParent
+from ringward.telemetry.sampling import Sampled, Sampler, Sampling, TraceParent
 from ringward.telemetry.spans import (
     Span,
     SpanKind,
@@ -20,7 +20,7 @@ from ringward.telemetry.spans import (
     set_span,
     use_span,
 )
-from ringward.telemetry.tracing import MAX_SPANS, Sampling, Tracer
+from ringward.telemetry.tracing import MAX_SPANS, Tracer
 
 PARENT = TraceParent(0xABC, 0xDEF, is_sampled=True)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
+from enum import StrEnum
 
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.results import PeerChecks
@@ -23,6 +24,7 @@ from ringward.model.check import NO_CONTEXT, CheckRequest, Context, PermissionsR
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
+from ringward.model.room import Room
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.telemetry.spans import set_attribute
 
@@ -39,6 +41,14 @@ A lower number means more copies in the cluster's caches.
 """
 
 _MAX_FORWARDED_CONTEXT = 1_000  # tuples and attributes
+
+
+class Forwarding(StrEnum):
+    """The values of ``distributed.forward``: which checks go to their owners."""
+
+    AUTO = "auto"  # all, but while the node is busy only the costly ones
+    ALL = "all"
+    COSTLY = "costly"
 
 
 @dataclass(slots=True)
@@ -69,14 +79,14 @@ class Router:
 
     Args:
         me: The address of this node.
-        forwards_all: Whether to forward even the checks that are cheap to answer here.
+        room: Says whether this node is busy.
 
     Attributes:
         reasons: The number of calls, by where they were tried first ("here" or "peer"), and why.
         unanswered_rushed: How many of ``counts.unanswered`` had a deadline that even a healthy peer could miss.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - what the policy depends on
         self,
         me: str,
         *,
@@ -85,7 +95,8 @@ class Router:
         peers: PeerChecks,
         heads: HeadTracker,
         indexes: Indexes,
-        forwards_all: bool = True,
+        room: Room,
+        forwarding: Forwarding,
     ) -> None:
         self.placement = placement
         self.handover = handover
@@ -96,7 +107,8 @@ class Router:
         self._me = me
         self._heads = heads
         self._indexes = indexes
-        self._forwards_all = forwards_all
+        self._room = room
+        self._forwarding = forwarding
         self._passed_on_recently = RecentCounts[int]()
 
     def route(  # noqa: C901, PLR0911, PLR0912 - the whole policy, on one screen
@@ -188,7 +200,10 @@ class Router:
         return owners if isinstance(request, CheckRequest) else peers[:1]
 
     def _tries_cheaply_first(self, tenant: str) -> bool:
-        return not self._forwards_all and self._is_in_memory(tenant)
+        if self._forwarding is Forwarding.AUTO:
+            # Test that it is held first, so that a busy node starts no load.
+            return self._room.is_busy and self._indexes.holds_all_of(tenant) and self._is_in_memory(tenant)
+        return self._forwarding is Forwarding.COSTLY and self._is_in_memory(tenant)
 
     def _is_in_memory(self, tenant: str) -> bool:
         """Return whether memory can answer for a tenant, and otherwise start loading it if it belongs here."""

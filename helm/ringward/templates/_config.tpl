@@ -90,7 +90,8 @@ distributed:
   {{- end }}
   port: {{ .Values.ports.peers }}
   scope: {{ .Values.cluster.scope }}
-  {{- if ne .Values.cluster.forward "all" }}
+  {{- /* auto is the default of the node, and images up to 0.7.0 refuse it. */}}
+  {{- if ne .Values.cluster.forward "auto" }}
   forward: {{ .Values.cluster.forward }}
   {{- end }}
   {{- if eq .Values.zone.from "value" }}

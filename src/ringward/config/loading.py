@@ -27,6 +27,7 @@ from ringward.api.settings import (
     WatchSettings,
     WhenFull,
 )
+from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.redis_server import RedisServer
 from ringward.config.checks import check_together, decision_rule, destination_of, profiler_port, sqlite_path
 from ringward.config.default_file import choose_file
@@ -170,6 +171,8 @@ def load_configuration(
         values["database.uri"] = str(_default_database(environment))
     # The default database file and the derived budgets keep the origin DEFAULT, so they don't count as given.
     places = {key: origin.place for key, origin in origins.items() if origin.source is not ValueSource.DEFAULT}
+    if "tracer.busy_limit" not in places and places.keys() & {"tracer.sampler", "tracer.sample_ratio"}:
+        values["tracer.busy_limit"] = 0  # the user has said which calls to trace
     limit = usable_memory_bytes()
     values.update(derived_budgets(values, given=places, limit=limit))
     if warning := overcommit_warning(values, limit=limit):
@@ -472,7 +475,7 @@ def _cluster_settings(configuration: Configuration) -> ClusterSettings | None:
         weight=configuration.integer("distributed.weight"),
         release=installed_version(),
         is_zonal=configuration.text("distributed.scope") == "zone",
-        forwards_all=configuration.text("distributed.forward") == "all",
+        forwarding=Forwarding(configuration.text("distributed.forward")),
         key=access.key,
         tls=access.tls,
         server_name=access.server_name,
@@ -521,6 +524,7 @@ def _telemetry_settings(configuration: Configuration) -> TelemetrySettings:
             configuration.text("tracer.service_name"),
             Sampler(configuration.text("tracer.sampler")),
             configuration.number("tracer.sample_ratio"),
+            configuration.integer("tracer.busy_limit"),
         )
     if configuration.is_on("meter.enabled"):
         metrics = MeterSettings(

@@ -339,6 +339,14 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.NUMBER,
         "1",
     ),
+    Setting(
+        "tracer.busy_limit",
+        "The most calls a second that a busy node traces; 0 for no limit, which is the default if a sampler or a ratio "
+        "is given.",
+        ValueKind.INTEGER,
+        "100",
+        minimum=0,
+    ),
     # meter
     Setting("meter.enabled", "Send metrics to a collector.", ValueKind.SWITCH, "false"),
     Setting("meter.exporter", f"How metrics are sent: {_OTLP_EXPORTERS}.", default="otlp"),
@@ -635,10 +643,10 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "distributed.forward",
-        "Which checks are forwarded to the node that owns them: all, or costly (those that cost more to answer "
-        "locally than to forward).",
-        default="all",
-        choices=("all", "costly"),
+        "Which checks go to the node that owns them: all, costly (those that cost more to answer than to forward), "
+        "or auto (all, unless the node is busy).",
+        default="auto",
+        choices=("auto", "all", "costly"),
     ),
     Setting(
         "distributed.warm_up",

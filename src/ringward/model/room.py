@@ -1,4 +1,4 @@
-"""Paces background work by how long checks wait (docs/adr/0037).
+"""Paces background work by how long checks wait (docs/adr/0037), and decides whether the node is busy.
 
 The *share* is the part of the time in which a job may work. With a share of a quarter, a step of 10 ms is followed by a
 pause of 30 ms. Ten times a second, the share falls if a check has waited too long, and otherwise rises a little:
@@ -9,12 +9,15 @@ pause of 30 ms. Ten times a second, the share falls if a check has waited too lo
                 await load(page)
 
 A pause leaves the cores and the database to the checks, which yielding the event loop (``turns.py``) does not.
+
+If checks wait too long most of the time, the node is *busy*, and forwards and traces less (docs/adr/0039).
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
@@ -38,6 +41,16 @@ WINDOW_S = 0.1
 
 RECENT_S = 1.0
 """For this long, a check or a job counts as present."""
+
+BUSY_S = 10.0
+"""How long a node stays busy once its checks are quick again."""
+
+MAX_BUSY_S = 160.0
+"""The limit to which that time doubles, if the node becomes busy again each time."""
+
+# A node becomes busy when so many of the last windows had a slow check. One pause or one large write causes fewer.
+_SLOW_WINDOWS = 9
+_JUDGED_WINDOWS = 10
 
 # These balance if one window in twelve has a slow check.
 _FALL = 0.65
@@ -67,6 +80,14 @@ class Room:
         self._checked_at = self._used_at = self._window_ends_at = -inf
         self._round_trip_s = round_trip_s
         self._longest_wait_s = 0.0
+        self._were_slow: deque[bool] = deque(maxlen=_JUDGED_WINDOWS)
+        self._busy_until = -inf
+        self._busy_for_s = BUSY_S
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the node should leave out optional work."""
+        return self.now() < self._busy_until
 
     @property
     def has_checks(self) -> bool:
@@ -82,7 +103,10 @@ class Room:
         """Record the longest wait among some checks."""
         now = self.now()
         if now >= self._window_ends_at:
-            self._share = self._next_share(now)
+            # A check waits for the running head read and then for its own, however little else the node does.
+            was_slow = self._longest_wait_s > TARGET_WAIT_S + 2 * self._round_trip_s()
+            self._share = self._next_share(now, was_slow=was_slow)
+            self._update_busy(now, was_slow=was_slow)
             self._window_ends_at = now + WINDOW_S
             self._longest_wait_s = 0.0
         self._checked_at = now
@@ -128,11 +152,24 @@ class Room:
             set_call(outer_call)
             _job.reset(token)
 
-    def _next_share(self, now: float) -> float:
+    def _update_busy(self, now: float, *, was_slow: bool) -> None:
+        if not self.has_checks:
+            self._were_slow.clear()
+            return
+        self._were_slow.append(was_slow)
+        if sum(self._were_slow) < _SLOW_WINDOWS:
+            return
+        if now >= self._busy_until:
+            # Leaving out work makes the checks quick, so only resuming it shows whether the load has fallen. If it has
+            # not, wait longer before the next attempt.
+            is_relapse = now - self._busy_until < self._busy_for_s
+            self._busy_for_s = min(2 * self._busy_for_s, MAX_BUSY_S) if is_relapse else BUSY_S
+        self._busy_until = now + self._busy_for_s
+
+    def _next_share(self, now: float, *, was_slow: bool) -> float:
         if not self.has_checks:
             return 1.0
-        # A check waits for the running head read and then for its own, which no pause would shorten.
-        if self._longest_wait_s > TARGET_WAIT_S + 2 * self._round_trip_s():
+        if was_slow:
             return max(self._share * _FALL, MIN_SHARE)
         # Quick checks prove nothing about a share that no job uses. The next job would begin too fast.
         if now - self._used_at > RECENT_S:

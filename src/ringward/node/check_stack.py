@@ -14,7 +14,7 @@ from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.invoker import Flights, Invoker
 from ringward.cluster.invoker.own_writes import OwnWrites
 from ringward.cluster.invoker.preload import Preloader
-from ringward.cluster.invoker.routing.router import Router
+from ringward.cluster.invoker.routing.router import Forwarding, Router
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
 from ringward.engine.schema_catalog import SchemaCatalog
@@ -66,8 +66,8 @@ class CheckStack:
             replica=replica_of(storage, settings.database),
             max_silence_s=settings.staleness.outage_s,
         )
-        # A node that answers cheap checks itself also benefits from tenants that are placed on other nodes.
-        fills_room = settings.cluster is not None and not settings.cluster.forwards_all
+        # A node that always answers cheap checks itself also benefits from tenants that are placed on other nodes.
+        fills_room = settings.cluster is not None and settings.cluster.forwarding is Forwarding.COSTLY
         room = Room(lambda: heads.lease.round_trip_s, clock=heads.now)
         collection = settings.database.garbage_collection
         indexes: Indexes = Indexes(

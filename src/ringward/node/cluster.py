@@ -147,7 +147,8 @@ class Cluster:
             peers=self.forwarder,
             heads=self._heads,
             indexes=self._indexes,
-            forwards_all=settings.forwards_all,
+            room=check_stack.room,
+            forwarding=settings.forwarding,
         )
         # This invoker has no router, so a forwarded check is never forwarded again.
         local = check_stack.invoker()

@@ -163,6 +163,8 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         view = RingView(settings, transports, tls.get("peer")) if settings.cluster else None
         is_placed_here = view.is_placed_here if view else lambda _: True
         check_stack = CheckStack.over(storage, settings, is_placed_here=is_placed_here, is_traced=tracer is not None)
+        if tracer is not None:
+            tracer.sampling.limit.is_busy = lambda: check_stack.room.is_busy
         drained = asyncio.Event()
         calls = measured.calls if measured else None
         count_commits = partial(unacknowledged_commits, storage, settings.database)
@@ -243,6 +245,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             export_queues,
             collector,
             load,
+            tracer.sampling.limit if tracer else None,
         )
         faults: FaultMonitor = FaultMonitor(
             parts,

@@ -21,6 +21,7 @@ from ringward.api.settings import (
     TlsSettings,
     WatchSettings,
 )
+from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.telemetry.settings import TelemetrySettings
@@ -108,7 +109,6 @@ class ClusterSettings:
         grace_s: How long calls from peers may go on once the node is told to stop.
         tls: The encryption of the peer port. Its ``client_ca`` signs the certificates of all nodes.
         server_name: The name in the peers' certificates, if that is not their address.
-        forwards_all: Whether checks go to their owners even if they are cheap to answer here.
     """
 
     engine: str = field(repr=False)
@@ -123,7 +123,7 @@ class ClusterSettings:
     grace_s: float = 5.0
     tls: TlsSettings | None = None
     server_name: str = ""
-    forwards_all: bool = True
+    forwarding: Forwarding = Forwarding.AUTO
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,8 +40,6 @@ class RpcCalls:
 
     __slots__ = ("_begun", "_end", "_failures", "_is_timed", "_outcomes", "_rpc", "_span", "_tenants", "durations_s")
 
-    tells_apart = None  # no request header affects how a call is counted
-
     def __init__(self, rpc: str, *, outcomes: OutcomeLog, tenants: TenantTally, span: GetCurrentSpan | None) -> None:
         self._rpc = rpc
         self._outcomes = outcomes
@@ -74,10 +72,6 @@ class RpcCalls:
         """Count a new call, and return the callback for its end, which takes the status, error and duration."""
         self._begun += 1
         return self._end
-
-    def wants_each(self, _call: object, _calls: int) -> bool:
-        """Return False, since calls need not be seen one by one to be counted."""
-        return False
 
     def began_together(self, calls: int) -> Callable[[str, Exception | None, float], None]:
         """Count several new calls, and return the callback for each that does not end by ``answered_together``."""

@@ -30,8 +30,9 @@ from ringward.telemetry.exporters import Exporter, in_daemon_thread
 from ringward.telemetry.log_records import log_record
 from ringward.telemetry.logs import LogTap
 from ringward.telemetry.otel_environment import OtelEnvironment
+from ringward.telemetry.sampling import Sampling
 from ringward.telemetry.settings import LogSettings, MeterSettings, TraceSettings
-from ringward.telemetry.tracing import Sampling, Tracer
+from ringward.telemetry.tracing import Tracer
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
@@ -71,7 +72,8 @@ async def trace_pipeline(settings: TraceSettings, release: str) -> AsyncIterator
             processor.on_end(span)
 
     async with _flushed_at_exit(counted, partial(in_daemon_thread, processor.shutdown)):
-        yield Tracer(Sampling(settings.sampler, settings.sample_ratio), resource.attributes, release, export), counted
+        sampling = Sampling(settings.sampler, settings.sample_ratio, busy_limit=settings.busy_limit)
+        yield Tracer(sampling, resource.attributes, release, export), counted
 
 
 @asynccontextmanager

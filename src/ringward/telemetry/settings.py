@@ -16,18 +16,20 @@ class TraceSettings:
     """The settings for sending traces.
 
     By default all calls are traced unless the caller says otherwise, as in Permify and OpenTelemetry's SDKs, so that
-    the first trace appears at once. A traced check costs several times as much as a cached one, so above a few hundred
-    calls per second a ratio of 0.01 is enough.
+    the first trace appears at once. A traced check costs several times as much as a cached one, so a busy node traces
+    only some.
 
     Attributes:
         sampler: How calls are selected; see ``Sampler``.
         sample_ratio: The share of calls that the sampler selects by ratio, from 0 to 1.
+        busy_limit: See ``BusyLimit``.
     """
 
     destination: Destination
     service_name: str = "ringward"
     sampler: Sampler = Sampler.PARENT
     sample_ratio: float = 1.0
+    busy_limit: int = 100
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,11 +1,10 @@
-"""Samples calls and records their spans with OpenTelemetry's SDK.
+"""Records the spans of sampled calls with OpenTelemetry's SDK.
 
 Only nodes that send telemetry load this module.
 """
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -14,9 +13,9 @@ from opentelemetry import trace
 from opentelemetry.context import Context
 from opentelemetry.sdk.resources import Resource
 from opentelemetry.sdk.trace import ReadableSpan, SpanProcessor, TracerProvider
-from opentelemetry.sdk.trace.sampling import ALWAYS_OFF, ALWAYS_ON, Decision, ParentBased, TraceIdRatioBased
+from opentelemetry.sdk.trace.sampling import ALWAYS_ON
 
-from ringward.telemetry.sampling import Sampled, Sampler, TraceParent
+from ringward.telemetry.sampling import Sampled, Sampling, TraceParent
 from ringward.telemetry.spans import Span, SpanAttribute, SpanKind
 
 MAX_SPANS = 500
@@ -25,36 +24,6 @@ MAX_SPANS = 500
 _KINDS = {kind: trace.SpanKind[kind.name] for kind in SpanKind}
 _MAX_CHARACTERS = 1_000  # of an attribute or an error's description
 _NO_PARENT = Context()
-
-
-class Sampling:
-    """Decides whether to trace a call, using the SDK's sampler.
-
-    It decides before any span exists, so that the calls that are not traced can be answered in batches.
-
-    Args:
-        ratio: The share of calls without a caller's decision that are traced, from 0 to 1.
-        draw: Returns random numbers in [0, 1), which stand in for the id of a new trace.
-    """
-
-    def __init__(self, sampler: Sampler, ratio: float, draw: Callable[[], float] = random.random) -> None:
-        self._sampler = {
-            Sampler.PARENT: ParentBased(TraceIdRatioBased(ratio)),
-            Sampler.RATIO: TraceIdRatioBased(ratio),
-            Sampler.ALWAYS: ALWAYS_ON,
-            Sampler.NEVER: ALWAYS_OFF,
-        }[sampler]
-        self._draw = draw
-
-    def __repr__(self) -> str:
-        return f"<Sampling {self._sampler.get_description()}>"
-
-    def decide(self, traceparent: str | None) -> Sampled | None:
-        """Return the decision to trace a call that has this header, or None if it is not traced."""
-        parent = TraceParent.parse(traceparent) if traceparent else None
-        trace_id = parent.trace_id if parent else int(self._draw() * 2**64)
-        result = self._sampler.should_sample(_context_of(parent), trace_id, "")
-        return Sampled(parent) if result.decision is Decision.RECORD_AND_SAMPLE else None
 
 
 class Tracer:
@@ -82,9 +51,14 @@ class Tracer:
         return _RecordedSpan(_Trace(self._tracer), name, SpanKind.SERVER, _context_of(sampled.parent, tracestate))
 
     def resume(self, name: str, traceparent: str, *, tracestate: str = "") -> Span | None:
-        """Start the first span here of a trace that a peer records; None if its ``traceparent`` is invalid."""
+        """Start the first span here of a trace that a peer records.
+
+        Returns None if its ``traceparent`` is invalid, or this node is too busy.
+        """
         parent = TraceParent.parse(traceparent)
-        return None if parent is None else self.begin(name, Sampled(parent), tracestate=tracestate)
+        if parent is None or not self.sampling.limit.admits(is_forwarded=True):
+            return None
+        return self.begin(name, Sampled(parent), tracestate=tracestate)
 
 
 def _context_of(parent: TraceParent | None, tracestate: str = "") -> Context:

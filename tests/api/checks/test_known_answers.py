@@ -11,8 +11,8 @@ from ringward.api.headers import MAX_STALENESS
 from ringward.api.limits.admission import AdmissionControl
 from ringward.api.observation.traces import CallTraces
 from ringward.api.settings import LimitSettings
-from ringward.telemetry.sampling import Sampler
-from ringward.telemetry.tracing import Sampling, Tracer
+from ringward.telemetry.sampling import BusyLimit, Sampler, Sampling
+from ringward.telemetry.tracing import Tracer
 from tests.api.fake_pipeline import (
     DEADLINE,
     EXHAUSTED,
@@ -218,3 +218,20 @@ async def test_a_change_of_one_tenant_leaves_the_others_replayed() -> None:
             assert [count_of(await wire.answer(first + 2 * n)) for n in (1, 2, 3)] == [1, 2, 3]
     assert (sorted(pipeline.replayed), len(pipeline.submitted)) == (["t1", "t3"], 4)
     assert (onlooker.codes, admission.calls.taken) == (["OK"] * 6, 0)
+
+
+@pytest.mark.parametrize(("is_busy", "traced"), [(False, [5, 11]), (True, [5])])
+async def test_only_traced_calls_leave_their_group(pipeline, is_busy, traced):
+    spans = []
+    sampling = Sampling(Sampler.PARENT, 0.0)
+    sampling.limit = BusyLimit(1, lambda: 0.0)
+    sampling.limit.is_busy = lambda: is_busy
+    headers = {n: (b"traceparent", b"00-%032x-%016x-0%d" % (n, n, n in (5, 11))) for n in range(3, 15, 2)}
+    async with serving(pipeline, onlooker=CallTraces(Tracer(sampling, {}, "1", spans.append))) as (wire, _, admission):
+        await wire.send(check(1, "cached"))
+        await wire.answer(1)
+        await wire.send(*(check(stream, "cached", header) for stream, header in headers.items()))
+        assert {(await wire.answer(stream)).code for stream in headers} == {OK}
+    assert [span.context.trace_id for span in spans] == traced
+    assert (len(pipeline.replayed), sampling.limit.left_out) == (6 - len(traced), 2 - len(traced))
+    assert admission.calls.taken == 0

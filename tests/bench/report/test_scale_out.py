@@ -56,7 +56,7 @@ def test_clusters_are_compared_with_one_node_of_the_same_turn_and_a_full_ring_by
 
 def test_only_rings_get_the_options_of_peers():
     options = {(each.name, each.cluster_size): each._peer_options(["a:1"], 0) for each in choose_systems(OPTIONS)}
-    assert len(options) == 7
+    assert len(options) == 9
     assert options["ringward-no-ring", 6] == ()
     assert set(options["ringward-cluster-costly", 3]) - set(options["ringward-cluster", 3]) == {
         "--distributed-forward=costly"

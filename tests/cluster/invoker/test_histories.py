@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache, partial
-from itertools import count
+from itertools import count, cycle
 from math import inf
 from operator import attrgetter
 from typing import TypeVar
@@ -43,7 +43,7 @@ from ringward.cluster.invoker.results import CheckResults, NoAnswer, PendingResu
 from ringward.cluster.invoker.routing import placement
 from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.invoker.routing.placement import Placement
-from ringward.cluster.invoker.routing.router import Router
+from ringward.cluster.invoker.routing.router import Forwarding, Router
 from ringward.cluster.invoker.routing.subject_spread import SubjectSpread
 from ringward.cluster.invoker.state import head_tracker, invalidation_log, outage
 from ringward.cluster.invoker.state.offers import Offer
@@ -83,7 +83,7 @@ from tests.support.width import is_wide
 __all__ = ("is_wide",)
 
 DEEP = 10_000
-HISTORIES_PER_CASE = 4  # three and six nodes, with either value of distributed.forward
+HISTORIES_PER_CASE = 4  # three and six nodes, with two values of distributed.forward
 T = TypeVar("T")
 
 _ATTRIBUTES = tuple(
@@ -151,9 +151,15 @@ class Node:
             peers=history,
             heads=stack.heads,
             indexes=stack.indexes,
-            forwards_all=history.forwards_all,
+            room=self,
+            forwarding=history.forwarding,
         )
         self.local, self.routed = stack.invoker(), stack.invoker(router)
+        self._busy = cycle([False, False, True])
+
+    @property
+    def is_busy(self) -> bool:
+        return next(self._busy)
 
 
 class Sent:
@@ -190,7 +196,7 @@ class History:
         self.written: list[str] = []
         self.locked: set[Item] = set()
         self.acknowledged: list[Snapshot] = []
-        self.forwards_all = seed % 2 == 0
+        self.forwarding = Forwarding.COSTLY if seed % 2 else Forwarding.AUTO
         self.nodes = [Node(self, f"node-{number}:5000") for number in range(3 if seed % 4 < 2 else 6)]
 
     async def run(self) -> None:

@@ -22,7 +22,7 @@ questions = st.builds(
 )
 
 
-@given(QUESTIONS)
+@given(questions)
 def test_questions_arrive_unchanged(question):
     assert question_from_proto(question_to_proto(question)) == question
 

@@ -47,7 +47,7 @@ class HeadRefresher(Protocol):
     """Reads the head for a batch; see ``Invoker``.
 
     Attributes:
-        room: Gets the longest wait of each batch.
+        room: Gets the longest wait of each batch, and of each turn of a backlog.
     """
 
     room: Room
@@ -275,6 +275,8 @@ class CheckBatches:
                 with as_check(flow[0]):
                     await give_way()
                 until_s = perf_counter() + turns.CHECK_SLICE_S
+                oldest_batch, _ = waiting[0]
+                self._heads.room.note_wait(perf_counter() - oldest_batch.began_s)
                 while waiting:
                     Batch.run(*waiting.popleft())
                     if perf_counter() > until_s:

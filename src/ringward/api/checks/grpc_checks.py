@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
+from contextlib import nullcontext
 from contextvars import Context
 from time import perf_counter
 from typing import TYPE_CHECKING
@@ -57,9 +58,8 @@ class GrpcChecks:
         self.transport = transport
         self.answers = None
         self._refused: list[native.Call] = []
-        self._group_headers = (*_GROUP_HEADERS, *route.records.grouping_headers)
         if route.handler.is_replayable and route.records.may_begin_together:
-            self.answers = transport.known_answers(self._group_headers, MAX_CACHED_REQUESTS)
+            self.answers = transport.known_answers(_GROUP_HEADERS, MAX_CACHED_REQUESTS)
 
     def handle(self, call: native.Call, message: bytes) -> None:
         """See ``BatchHandler``."""
@@ -89,7 +89,7 @@ class GrpcChecks:
         """
         groups: dict[tuple[str | None, ...], list[native.KnownCalls]] = {}
         for calls in arrived:
-            groups.setdefault(tuple(map(calls.header, self._group_headers)), []).append(calls)
+            groups.setdefault(tuple(map(calls.header, _GROUP_HEADERS)), []).append(calls)
         for parts in groups.values():
             self._begin_group(parts)
 
@@ -104,7 +104,6 @@ class GrpcChecks:
         """Admit repeated calls with equal headers as a group, or else handle them one by one."""
         admission = self.route.admission
         calls = parts[0]
-        count = sum(map(len, parts))
         try:
             bound = staleness_bound_of(calls, admission.staleness)
         except InvalidRequest:
@@ -112,11 +111,26 @@ class GrpcChecks:
         # A reason travels in a header, which a replayed response lacks.
         if bound is not None and not asks_for_reason(calls):
             caller = admission.known_caller(calls)
-            if caller and self._is_authorized(caller, parts) and not self.route.records.must_see_each(calls, count):
+            if caller and self._is_authorized(caller, parts):
+                parts = self._handle_traced(parts)
                 for group in [parts] if len(parts) == 1 else self._by_lane(parts, bound):
                     self._admit_group(group, bound=bound, caller=caller)
                 return
         self._handle_each(parts)
+
+    def _handle_traced(self, parts: Sequence[native.KnownCalls]) -> Sequence[native.KnownCalls]:
+        """Handle the sampled calls one by one, and return the parts that have other calls."""
+        sampler = self.route.records.sampler
+        if sampler is None:
+            return parts
+        for calls in parts:
+            traced = sampler.sample(calls.header_of_each("traceparent"))
+            if not traced:
+                continue
+            for sampled, (call, message) in zip(traced.values(), calls.take([*traced]), strict=True):
+                with sampler.decided(sampled):
+                    self.handle(call, message)
+        return [calls for calls in parts if len(calls)]
 
     def _admit_group(self, parts: Sequence[native.KnownCalls], *, bound: StalenessBound, caller: Caller) -> None:
         route = self.route
@@ -124,7 +138,9 @@ class GrpcChecks:
         try:
             tokens = route.admission.admit(route.rpc, caller, group=count)
         except LimitExceeded:
-            self._handle_each(parts)
+            sampler = route.records.sampler
+            with sampler.decided(None) if sampler else nullcontext():
+                self._handle_each(parts)
             return
         record = route.records.begin_together(count)
         if tokens is None:

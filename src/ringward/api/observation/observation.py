@@ -6,18 +6,20 @@ Metrics and traces hook in here, so they also see refused calls, streams, and ca
 from __future__ import annotations
 
 from asyncio import CancelledError
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from contextvars import Context
 from enum import Enum
 from functools import partial
 from time import perf_counter
 from types import TracebackType
-from typing import Protocol, Self, cast
+from typing import Protocol, Self, cast, runtime_checkable
 
 from grpc import StatusCode
 
 from ringward.model.current_call import CurrentCall, RequestIds, set_call
 from ringward.model.errors import drop_tracebacks
+from ringward.telemetry.sampling import Sampled
 
 Ended = Callable[[str, Exception | None, float], None]
 """Called once at the end of a call, with the name of its gRPC status (``OK`` too), its error, and its seconds.
@@ -58,20 +60,7 @@ class RpcObserver(Protocol):
 
 
 class GroupObserver(Protocol):
-    """An optional extension of ``RpcObserver`` that lets many calls be observed as one group.
-
-    Attributes:
-        tells_apart: The header by which the observer treats calls differently, if there is one.
-    """
-
-    @property
-    def tells_apart(self) -> str | None: ...  # noqa: D102
-
-    def wants_each(self, call: CallHead, calls: int) -> bool:
-        """Return whether the observer must see each of these calls separately.
-
-        Right after this, either ``began`` is called for each of them, or ``began_together`` for all.
-        """
+    """An optional extension of ``RpcObserver`` that lets many calls be observed as one group."""
 
     def began_together(self, calls: int) -> Ended | None:
         """Observe the start of a group of calls.
@@ -81,6 +70,17 @@ class GroupObserver(Protocol):
 
     def answered_together(self, calls: int, taken_s: float, by_tenant: CallsByTenant) -> None:
         """Record that this many calls of the group were answered at once, each after ``taken_s``."""
+
+
+@runtime_checkable
+class CallSampler(Protocol):
+    """A ``GroupObserver`` that must see some calls separately: those that it traces."""
+
+    def sample(self, traceparents: Sequence[str | None]) -> Mapping[int, Sampled]:
+        """Return the calls to trace, by their positions in ascending order."""
+
+    def decided(self, sampled: Sampled | None) -> AbstractContextManager[None]:
+        """Return a context in which calls begin with this decision, instead of being sampled a second time."""
 
 
 class CallObserver(Protocol):
@@ -137,6 +137,7 @@ class RpcRecords:
 
     Attributes:
         begin: Starts the record of a single call.
+        sampler: None unless calls are traced.
     """
 
     def __init__(self, observers: Sequence[RpcObserver]) -> None:
@@ -148,19 +149,11 @@ class RpcRecords:
         self._group_observers = cast("Sequence[GroupObserver]", others)
         self.may_begin_together = all(hasattr(each, "began_together") for each in others)
         """False if an observer has to see each call."""
-        self.grouping_headers = tuple(name for each in others if (name := getattr(each, "tells_apart", None)))
-        """The headers in which the calls of a group must be equal."""
+        self.sampler = next((each for each in others if isinstance(each, CallSampler)), None)
         # All refused calls are reported in one context, since a new one for each would be costly.
         self._refused_call = CurrentCall(None, None)
         self._refused_context = Context()
         self._refused_context.run(set_call, self._refused_call)
-
-    def must_see_each(self, call: CallHead, calls: int) -> bool:
-        """Return whether calls with equal headers must each ``begin`` separately.
-
-        The calls must begin right after this, singly or together: an observer may keep its decisions for them.
-        """
-        return any(observer.wants_each(call, calls) for observer in self._group_observers)
 
     def begin_together(self, calls: int) -> GroupRecord:
         """Start the record of a group of calls."""

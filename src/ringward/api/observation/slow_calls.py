@@ -41,8 +41,6 @@ class SlowCalls:
 class _SlowCallsOfRpc:
     """Implements ``RpcObserver`` and ``GroupObserver``."""
 
-    tells_apart = None
-
     def __init__(self, slow_s: float, method: str, transport: EdgeTransport, clock: Callable[[], float]) -> None:
         self._slow_s = slow_s
         self._fields = {"method": method, "transport": transport.value}
@@ -53,9 +51,6 @@ class _SlowCallsOfRpc:
 
     def began(self, _call: CallHead) -> Ended:
         return self._on_end
-
-    def wants_each(self, _call: CallHead, _calls: int) -> bool:
-        return False
 
     def began_together(self, _calls: int) -> Ended:
         return self._on_end

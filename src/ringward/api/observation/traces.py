@@ -5,8 +5,10 @@ Spans name the entity, permission and subject of a request.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from grpc import StatusCode
 
@@ -14,11 +16,8 @@ from ringward.api.observation.observation import CallHead, CallsByTenant, EdgeTr
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import CurrentCall, current_call
 from ringward.model.lookup import PageOf
-from ringward.telemetry.sampling import Sampled
+from ringward.telemetry.sampling import Sampled, Sampling
 from ringward.telemetry.spans import Span, error_text, set_span
-
-if TYPE_CHECKING:
-    from ringward.telemetry.tracing import Sampling
 
 SERVER_ERRORS = frozenset({"UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"})
 """Statuses that mark a span as failed; others are client errors. Source: OpenTelemetry conventions for gRPC."""
@@ -47,14 +46,11 @@ class CallTraces:
 
 
 class RpcTraces:
-    """Traces the calls of one RPC; implements ``RpcObserver`` and ``GroupObserver``."""
-
-    tells_apart = "traceparent"
+    """Traces the calls of one RPC; implements ``RpcObserver``, ``GroupObserver`` and ``CallSampler``."""
 
     def __init__(self, traces: Traces, transport: EdgeTransport, rpc: str) -> None:
         self._traces = traces
-        self._decide = traces.sampling.decide
-        self._decided: list[Sampled | None] = []  # for the calls that begin next
+        self._decide: Callable[[str | None], Sampled | None] = traces.sampling.decide
         self._name = rpc.removeprefix("/")
         service, _, method = self._name.rpartition("/")
         self._attributes = {
@@ -66,19 +62,24 @@ class RpcTraces:
 
     def began(self, call: CallHead) -> Ended | None:
         """See ``RpcObserver``."""
-        # Use the decisions of wants_each(): sampling those calls again would distort the sampling rate.
-        sampled = self._decided.pop() if self._decided else self._decide(call.header("traceparent"))
+        sampled = self._decide(call.header("traceparent"))
         return None if sampled is None else self._traced(call, sampled)
 
-    def wants_each(self, call: CallHead, calls: int) -> bool:
-        """Sample the calls, and return whether any of them is traced; see ``GroupObserver``."""
-        traceparent = call.header("traceparent")
-        self._decided = [self._decide(traceparent) for _ in range(calls)]
-        return any(sampled is not None for sampled in self._decided)
+    def sample(self, traceparents: Sequence[str | None]) -> Mapping[int, Sampled]:
+        """See ``CallSampler``."""
+        return {position: sampled for position, sampled in enumerate(map(self._decide, traceparents)) if sampled}
+
+    @contextmanager
+    def decided(self, sampled: Sampled | None) -> Iterator[None]:
+        """See ``CallSampler``."""
+        self._decide = lambda _: sampled
+        try:
+            yield
+        finally:
+            self._decide = self._traces.sampling.decide
 
     def began_together(self, _calls: int) -> None:
-        """Discard the sampling decisions, since no call of a group is traced; see ``GroupObserver``."""
-        self._decided.clear()
+        """Do nothing, since no call of a group is traced; see ``GroupObserver``."""
 
     def answered_together(self, _calls: int, _taken_s: float, _by_tenant: CallsByTenant) -> None:
         """See ``GroupObserver``."""

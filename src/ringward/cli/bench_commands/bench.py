@@ -37,6 +37,7 @@ Examples:
   ringward bench --jobs --check                           checks beside imports, exports and large deletes
   ringward bench --tenants 10000 --check                  the cost of a check with many tenants, and with one
   ringward bench --lease --check                          a distant database, with and without the read lease
+  ringward bench --telemetry --check                      the cost of TLS, a key, tracing and the decision log
   ringward bench compare before/ after/
   ringward bench load --address node1:3478 --rate 2000    load a running cluster
   ringward bench checks questions.txt --p99 30ms          test a running cluster with your own checks
@@ -67,6 +68,11 @@ _NOT_WITH_SMALL_TENANTS = (
 )
 _NOT_WITH_TENANTS = (*_NOT_WITH_SMALL_TENANTS, "workloads", "tuples", "nodes")
 _NOT_WITH_LEASE = (*_NOT_WITH_SMALL_TENANTS, "baseline", "database_delay")
+_NOT_WITH_TELEMETRY = (
+    *("large", "jobs", "writes", "company", "overload", "scale_out", "curve", "lease", "tenants", "cpu_limit", "p99"),
+    *("min_requests", "generators", "depths", "members", "widths", "workloads", "nodes", "database_delay", "transport"),
+)
+_TELEMETRY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 5, "warm_up": 2.0, "generators": 1}
 _WRITES_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "generators": 1}
 _CURVE_DEFAULTS = {"systems": ("ringward-postgres", "ringward-postgres-lease"), "duration": 8.0, "generators": 1}
 _NOT_WITH_CURVE = (
@@ -168,6 +174,11 @@ def bench() -> None:
     is_flag=True,
     help="Measure one node and 3 with and without the read lease, up to 70 ms from the database; by default 3 runs "
     "of 5 s. With --tenants, the nodes hold that many.",
+)
+@click.option(
+    "--telemetry",
+    is_flag=True,
+    help="Compare a bare node with nodes that have the tracer, TLS, a key and the decision log; by default 5 runs.",
 )
 @click.option(
     "--keep",
@@ -277,7 +288,9 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     """
     _refuse_conflicts(given)
     _refuse_bad_p99(given)
-    if given["curve"]:
+    if given["telemetry"]:
+        _refuse_unused("--telemetry", _NOT_WITH_TELEMETRY)
+    elif given["curve"]:
         _refuse_unused("--curve", _NOT_WITH_CURVE)
         if len(given["tuples"]) > 1:
             raise click.UsageError("--curve takes only one --tuples")
@@ -300,6 +313,7 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         "large": _LARGE_DEFAULTS,
         "jobs": _JOBS_DEFAULTS,
         "lease": _LEASE_DEFAULTS,
+        "telemetry": _TELEMETRY_DEFAULTS,
         "tenants": _TENANTS_DEFAULTS,
     }
     # A named benchmark has its own defaults. They replace only the options that the user did not give.

@@ -34,6 +34,7 @@ from ringward.bench.suites.beside_jobs import JobsRunner
 from ringward.bench.suites.large_tenant import LargeTenantRunner
 from ringward.bench.suites.many_tenants import ManyTenantsRunner
 from ringward.bench.suites.read_lease import LeaseRunner
+from ringward.bench.suites.telemetry import TelemetryRunner
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.running_cluster import RunningCluster
 from ringward.bench.systems.system import BenchSystem, NotStarted, system_label
@@ -127,8 +128,10 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
     return _exit_code(problems, is_complete=is_complete)
 
 
-def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | LeaseRunner | ManyTenantsRunner | None:
-    """Return the runner for --large, --jobs, --lease or --tenants, or None for other benchmarks.
+def _large_runner(
+    options: BenchOptions,
+) -> LargeTenantRunner | JobsRunner | LeaseRunner | ManyTenantsRunner | TelemetryRunner | None:
+    """Return the runner for --large, --jobs, --lease, --telemetry or --tenants, or None for other benchmarks.
 
     These take no workloads. They record single figures in ``BenchRun.measures``, and no ``BenchRun.rows``.
     """
@@ -138,6 +141,8 @@ def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | Lea
         return JobsRunner(options)
     if options.lease:
         return LeaseRunner(options)
+    if options.telemetry:
+        return TelemetryRunner(options)
     if options.tenants:
         return ManyTenantsRunner(options)
     return None

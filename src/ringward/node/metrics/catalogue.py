@@ -61,6 +61,11 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
     declare_memory(metrics, parts.collector)
     declare_listeners(metrics, parts.host, parts.tls)
     declare_telemetry(metrics, parts.export_queues, stderr_lines_lost)
+    metrics.counter(
+        "ringward_traces_left_out_total",
+        "Sampled calls that were not traced because the node was busy.",
+        lambda: parts.trace_limit.left_out if parts.trace_limit else 0,
+    )
     declare_build(
         metrics,
         version=settings.telemetry.release,

@@ -24,6 +24,7 @@ from ringward.node.memory import ShortCollections
 from ringward.node.overview.verdict import verdict_of
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, ClusterVerdict
 from ringward.storage.base import Storage
+from ringward.telemetry.sampling import BusyLimit
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +47,7 @@ class MeasuredParts:
     export_queues: ExportQueues
     collector: ShortCollections
     load: LoadReporter
+    trace_limit: BusyLimit | None
 
     def own_verdict(self) -> ClusterVerdict:
         """Return the verdict on this node and those that it misses, without calling a peer or the database."""

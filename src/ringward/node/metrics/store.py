@@ -119,7 +119,8 @@ def declare_lease(metrics: Metrics, lease: LeaseTracker) -> None:
 
 
 def declare_room(metrics: Metrics, room: Room) -> None:
-    """Declare the metrics of background work."""
+    """Declare the metrics of background and optional work."""
+    metrics.gauge("ringward_busy", "1 while the node leaves out optional work.", lambda: room.is_busy)
     metrics.gauge(
         "ringward_background_share_ratio", "The part of the time in which a job may work.", lambda: room.share
     )

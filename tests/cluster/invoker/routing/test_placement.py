@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from math import inf
+from types import SimpleNamespace
 
 import pytest
 
@@ -191,3 +192,10 @@ def test_without_a_bound_a_subject_is_never_spread() -> None:
     node.placement = Placement(node, SubjectSpread(largest_part=inf))
     node.meets("robot", one_in=2)
     assert len(set(node.places("robot"))) == 1
+
+
+def test_a_placement_names_the_rule_that_chose_the_owner():
+    placement = Placement(SimpleNamespace(ring=Ring.of(members(6))))
+    reasons = [placement.place("t1", question(str(number), "d1"))[1] for number in range(2000)]
+    reasons += [placement.place("t1", question("ann", str(number)))[1] for number in range(1000)]
+    assert [*dict.fromkeys(reasons)] == ["owner", "busy_tenant", "busy_subject"]

@@ -11,6 +11,7 @@ from ringward.api.headers import SNAP_TOKEN, CallStaleness, staleness_headers
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import invoker
 from ringward.cluster.invoker.results import NoAnswer
+from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.invoker.state import outage
 from ringward.cluster.member import Member
 from ringward.cluster.peers import forwarding
@@ -296,7 +297,7 @@ async def test_costly_mode_answers_cheap_in_memory_checks_locally(storage: Sqlit
     await storage.schemas.write("t1", schema)
     groups = [RelationTuple("doc", "wide", "viewer", "doc", str(n), "view") for n in range(2 * invoker.CHEAP_STEPS)]
     await write_to(storage, "t1", [Changeset(groups)])
-    async with TwoStacks(storage, forwards_all=False).connected() as node:
+    async with TwoStacks(storage, forwarding=Forwarding.COSTLY).connected() as node:
         user = node.user_of(PEER)
         await share(storage, user, "7")
         assert await may_view(node, user, doc="7") == [True]
@@ -309,3 +310,29 @@ async def test_costly_mode_answers_cheap_in_memory_checks_locally(storage: Sqlit
         assert len(node.asked) == 2
         node.fails = NoAnswer("gone")
         assert await may_view(node, user, doc="wide") == [True]
+
+
+@pytest.mark.usefixtures("version")
+@pytest.mark.parametrize(
+    ("forwarding", "reasons"),
+    [("auto", ["owner", "cheap", "owner"]), ("all", ["owner"] * 3), ("costly", ["cheap"] * 3)],
+)
+async def test_auto_answers_cheap_checks_here_only_while_the_node_is_busy(storage, forwarding, reasons):
+    async with TwoStacks(storage, forwarding=Forwarding(forwarding)).connected() as node:
+        await may_view(node, node.user_of(ME))
+        async with kept_running(node.local.indexes.run):
+            await node.local.indexes.settled()
+        for is_busy in (False, True, False):
+            node.room.is_busy = is_busy
+            with node.traces.call():
+                assert await may_view(node, node.user_of(PEER)) == [False]
+        assert [span.attributes["ringward.route"] for span in node.traces.ended if span.name == "call"] == reasons
+        assert len(node.asked) == node.routed.reasons["peer", "owner"] == reasons.count("owner")
+        assert node.routed.reasons["here", "cheap"] == reasons.count("cheap")
+
+
+@pytest.mark.usefixtures("version")
+async def test_a_busy_node_loads_no_further_tenant(node):
+    node.room.is_busy = True
+    await may_view(node, node.user_of(PEER))
+    assert (node.asked, node.local.indexes.loading) == ([PEER], [])
