@@ -96,7 +96,7 @@ class TelemetryRunner:
             problems.append(str(error))
         results.complete = True
 
-    async def _start(self, stack: AsyncExitStack, folder: Path) -> list[_MeasuredNode]:
+    async def _start(self, stack: AsyncExitStack, folder: Path) -> list[_ComparedNode]:
         from ringward._native import CallerTls  # noqa: PLC0415 - it may not be built
 
         server = stack.enter_context(durable_server(self._options.postgres_settings))
@@ -126,10 +126,10 @@ class TelemetryRunner:
             headers = {"authorization": f"Bearer {key}"} if name == _PRODUCTION else {}
             tls = CallerTls(certificate, certificate, private_key, "localhost") if name == _PRODUCTION else None
             connecting = connect_native([*running.addresses] * _CONNECTIONS, headers, tls)
-            nodes.append(_MeasuredNode(name, running, endpoint, await stack.enter_async_context(connecting)))
+            nodes.append(_ComparedNode(name, running, endpoint, await stack.enter_async_context(connecting)))
         return nodes
 
-    async def _compare(self, nodes: Sequence[_MeasuredNode], kind: str, progress: RunProgress) -> Mapping[str, float]:
+    async def _compare(self, nodes: Sequence[_ComparedNode], kind: str, progress: RunProgress) -> Mapping[str, float]:
         """Return the median of each figure for one kind of check."""
         options = self._options
         schedule = Schedule(
@@ -158,7 +158,7 @@ class TelemetryRunner:
 
 
 @dataclass(frozen=True, slots=True)
-class _MeasuredNode:
+class _ComparedNode:
     name: str
     running: RunningSystem
     endpoint: PermifyEndpoint

@@ -160,7 +160,7 @@ def _scale_out_workloads(size: int, callers: int) -> Iterator[Workload]:
         return Workload(f"scale-{name}", {"tuples": size}, data, source, callers_per_node=callers, **others)
 
     drive = DriveApplication(size)
-    roles = RolesApplication(10_000)
+    roles = RolesApplication(size)
     wide = OpenTeamsData(widths=(_WIDTH,))
     yield scaled("new", drive, NewRequests(drive, part=1))
     skewed = Repeats(NewRequests(drive, part=2), count=size // 5, popularity="zipf", warmed=size // 50)

@@ -151,6 +151,7 @@ impl KnownCalls {
     }
 
     #[pyo3(signature = (positions = None))]
+    #[allow(clippy::needless_pass_by_value)] // PyO3 extracts a list only by value
     fn take<'py>(
         &self,
         py: Python<'py>,

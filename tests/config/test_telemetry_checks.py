@@ -48,7 +48,7 @@ def test_trace_settings_reach_the_node() -> None:
     }
     headers = {"x-scope": "t1", "authorization": "Bearer a:b"}
     there = Destination(Wire.OTLP_GRPC, "collector:4317", is_encrypted=False, headers=headers)
-    assert telemetry_of("tracer", values).traces == TraceSettings(there, "shop", Sampler.RATIO, 0.25)
+    assert telemetry_of("tracer", values).traces == TraceSettings(there, "shop", Sampler.RATIO, 0.25, busy_limit=0)
 
 
 @pytest.mark.slow

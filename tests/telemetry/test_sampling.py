@@ -23,8 +23,8 @@ def sampling(sampler: Sampler, ratio: float = 0.5, *, drawn: float = 0.0) -> Sam
 
 
 def test_a_traceparent_is_read() -> None:
-    assert TraceParent.parse(SAMPLED) == TraceParent(int(TRACE, 16), int(SPAN, 16), is_sampled=True)
-    assert TraceParent.parse(UNSAMPLED) == TraceParent(int(TRACE, 16), int(SPAN, 16), is_sampled=False)
+    assert TraceParent.parse(SAMPLED) == TraceParent(TRACE, SPAN, is_sampled=True)
+    assert TraceParent.parse(UNSAMPLED) == TraceParent(TRACE, SPAN, is_sampled=False)
     assert TraceParent.parse(f"00-{TRACE}-{SPAN}-03") == TraceParent.parse(SAMPLED)
 
 
@@ -54,7 +54,7 @@ def test_a_later_version_is_read_as_far_as_it_is_known() -> None:
 @given(st.text())
 def test_parsing_arbitrary_text_never_raises(text: str) -> None:
     parent = TraceParent.parse(text)
-    assert parent is None or (parent.trace_id and parent.span_id)
+    assert parent is None or (int(parent.trace_id, 16) and int(parent.span_id, 16))
 
 
 def test_the_parent_decision_overrides_random_sampling() -> None:

@@ -22,7 +22,7 @@ from ringward.telemetry.spans import (
 )
 from ringward.telemetry.tracing import MAX_SPANS, Tracer
 
-PARENT = TraceParent(0xABC, 0xDEF, is_sampled=True)
+PARENT = TraceParent(f"{0xABC:032x}", f"{0xDEF:016x}", is_sampled=True)
 
 
 @pytest.fixture

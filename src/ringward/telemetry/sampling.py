@@ -40,10 +40,10 @@ class Sampler(Enum):
 
 
 class TraceParent(NamedTuple):
-    """The caller's span, from the ``traceparent`` header."""
+    """The caller's span, from the ``traceparent`` header. The ids stay hexadecimal, since most calls are not traced."""
 
-    trace_id: int
-    span_id: int
+    trace_id: str
+    span_id: str
     is_sampled: bool
 
     @classmethod
@@ -52,11 +52,10 @@ class TraceParent(NamedTuple):
         found = _TRACEPARENT.fullmatch(text)
         if found is None:
             return None
-        version, trace_id, span_id, flags, rest = found.groups()
-        parent = cls(int(trace_id, 16), int(span_id, 16), bool(int(flags, 16) & 1))
-        # Version ff is invalid, and only versions after 00 may have further fields.
-        is_known = version != "ff" and (version != "00" or not rest)
-        return parent if is_known and parent.trace_id and parent.span_id else None
+        version, trace_id, span_id, flags, further_fields = found.groups()
+        if further_fields and version == "00":
+            return None
+        return cls(trace_id, span_id, bool(int(flags, 16) & 1))
 
 
 class Sampled(NamedTuple):
@@ -133,8 +132,9 @@ class Sampling:
         elif self._follows_parent:
             is_sampled = parent.is_sampled
         else:
-            is_sampled = parent.trace_id % _RATIO_IDS < round(self._ratio * _RATIO_IDS)
+            is_sampled = int(parent.trace_id, 16) % _RATIO_IDS < round(self._ratio * _RATIO_IDS)
         return Sampled(parent) if is_sampled and self.limit.admits() else None
 
 
-_TRACEPARENT = re.compile(r"([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?")
+# Version ff is invalid, and so is an id of only zeros.
+_TRACEPARENT = re.compile(r"(?!ff)([0-9a-f]{2})-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(-.*)?")

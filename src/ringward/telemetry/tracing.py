@@ -65,7 +65,8 @@ def _context_of(parent: TraceParent | None, tracestate: str = "") -> Context:
     if parent is None:
         return _NO_PARENT
     state = trace.TraceState.from_header([tracestate]) if tracestate else trace.DEFAULT_TRACE_STATE
-    remote = trace.SpanContext(parent.trace_id, parent.span_id, True, trace.TraceFlags(parent.is_sampled), state)
+    flags = trace.TraceFlags(parent.is_sampled)
+    remote = trace.SpanContext(int(parent.trace_id, 16), int(parent.span_id, 16), True, flags, state)
     return trace.set_span_in_context(trace.NonRecordingSpan(remote), _NO_PARENT)
 
 

@@ -179,4 +179,4 @@ _NO_HEADERS = _NoHeaders()
 def _trace_id(traceparent: str | None) -> str:
     """Return the trace id of a ``traceparent`` header, sampled or not; empty if there is none."""
     parent = TraceParent.parse(traceparent) if traceparent else None
-    return f"{parent.trace_id:032x}" if parent else ""
+    return parent.trace_id if parent else ""
