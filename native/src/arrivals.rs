@@ -33,6 +33,8 @@ pub enum Event {
     Ended(u64, Status),
     /// A listener has ended, and so has the last of its connections.
     Closed(u64),
+    /// A request was refused for its `:authority`: the value, and what is wrong with it.
+    BadAuthority(String),
 }
 
 /// Filled by the transport's thread, emptied by the event loop's.

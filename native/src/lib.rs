@@ -15,6 +15,7 @@ mod client_stream;
 mod framing;
 mod known;
 mod listener;
+mod malformed;
 mod python;
 mod refusals;
 mod replies;

@@ -37,6 +37,7 @@ const ENDED: u8 = 6;
 const CLOSED: u8 = 7;
 const KNOWN: u8 = 8;
 const ABANDONED: u8 = 9;
+const BAD_AUTHORITY: u8 = 10;
 
 const ONE: u8 = 0;
 const STREAM_FROM_FIRST: u8 = 1;
@@ -233,6 +234,7 @@ impl Common {
                 Event::Gone(id) => events.append((GONE, id, py.None()))?,
                 Event::Opened(id, headers) => events.append((OPENED, id, texts_of(&headers)))?,
                 Event::Ended(id, status) => events.append((ENDED, id, (status.code, status.message)))?,
+                Event::BadAuthority(reason) => events.append((BAD_AUTHORITY, py.None(), reason))?,
                 Event::Closed(id) => events.append((CLOSED, id, py.None()))?,
             }
         }
@@ -502,6 +504,7 @@ fn ringward_native(module: &Bound<'_, PyModule>) -> PyResult<()> {
         ("CLOSED", CLOSED),
         ("KNOWN", KNOWN),
         ("ABANDONED", ABANDONED),
+        ("BAD_AUTHORITY", BAD_AUTHORITY),
     ];
     for (name, number) in numbers {
         module.add(name, number)?;

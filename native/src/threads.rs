@@ -8,6 +8,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
 use crate::arrivals::Arrivals;
+use crate::malformed::MalformedAuthorities;
 use crate::replies::Replies;
 
 /// Running threads. They end when they are stopped or dropped.
@@ -25,6 +26,7 @@ impl Threads {
         let handle = runtime.handle().clone();
         let (is_stopped, mut stopped) = watch::channel(false);
         let run = move || {
+            let _reporting = tracing::subscriber::set_default(MalformedAuthorities::new(arrivals.clone()));
             runtime.block_on(async move {
                 tokio::spawn(async move { replies.deliver().await });
                 tokio::spawn(async move { arrivals.wake_loop().await });

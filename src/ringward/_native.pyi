@@ -31,6 +31,8 @@ CLOSED: int
 """Event: a listener has closed its last connection."""
 ABANDONED: int
 """Event: a ``Call`` expired, or its client left, before the event loop took it. It comes in place of ``BEGAN``."""
+BAD_AUTHORITY: int
+"""Event: a request was refused for its ``:authority``. The value says why. It comes at most once a minute."""
 KNOWN: int
 """Event: calls with cached answers arrived, as ``KnownCalls``. The value is None."""
 

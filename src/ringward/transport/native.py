@@ -295,6 +295,9 @@ class NativeTransport:
             self._cancel(target)
         elif kind == native.ABANDONED:
             self._report_abandoned(target)
+        elif kind == native.BAD_AUTHORITY:
+            advice = "send a host name; in Envoy, set grpc_health_check.authority"
+            log.warning("a call was refused for its :authority", reason=value, advice=advice)
         elif kind == native.CLOSED:
             self._listeners.pop(target).is_closed.set()
         elif outgoing := self._outgoing.get(target):
