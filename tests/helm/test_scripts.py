@@ -149,7 +149,7 @@ def test_the_token_is_not_sent_to_a_server_with_an_untrusted_ca(account: tuple[A
 def ask(url: str, **environment: str) -> subprocess.CompletedProcess[str]:
     """The script of ``helm test``, asking."""
     return subprocess.run(
-        [sys.executable, CHART / "files" / "ask.py", url],
+        [sys.executable, CHART / "files" / "ask.py", url, "0"],
         env={"PATH": os.environ["PATH"], **environment},
         capture_output=True,
         text=True,

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
 import yaml
 
-from tests.support.chart import Rendered, application_chart, container, helm, notes_of, rendered, values_file
+from tests.support.chart import CHART, Rendered, application_chart, container, helm, notes_of, rendered, values_file
 
 pytestmark = pytest.mark.extended
 
@@ -53,3 +54,10 @@ def test_notes_say_that_a_deployment_keeps_its_readiness_probe(file: str, tmp_pa
     assert rendered(file, sidecar__readinessProbe=False).text == rendered(file).text
     notes = notes_of(file, tmp_path, sidecar__readinessProbe=False)
     assert ("sidecar.readinessProbe, because sidecar.enabled is false" in notes) == (file == "gossip")
+
+
+def test_the_application_of_the_tests_has_the_pod_template_of_the_readme(tmp_path: Path) -> None:
+    printed = (CHART / "README.md").read_text().partition("application's pod template:\n\n```yaml\n")[2].split("```")[0]
+    (template,) = (application_chart(tmp_path) / "templates").iterdir()
+    without_application = re.sub(r"        app: .*\n|      containers:\n(        .*\n)+", "", template.read_text())
+    assert printed == without_application[without_application.index("  template:") :]

@@ -1,6 +1,8 @@
 """Tests a release over REST for `helm test`.
 
-Usage: ask.py URL
+Usage: ask.py URL SECONDS
+
+It tries to connect for SECONDS, since network policies admit a new pod only after a moment.
 
 Environment:
     TENANT: A tenant to create, write to, check and delete. Without it, only the health check runs.
@@ -12,6 +14,7 @@ import json
 import os
 import ssl
 import sys
+import time
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -30,10 +33,11 @@ def tls_of(folder: Path) -> ssl.SSLContext:
 class Release:
     """A REST client of the release under test."""
 
-    def __init__(self, url: str, token: str, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, url: str, token: str, tls: ssl.SSLContext | None, *, wait_s: float) -> None:
         self._url = url
         self._headers = {"content-type": "application/json"} | ({"authorization": f"Bearer {token}"} if token else {})
         self._tls = tls
+        self._wait_until = time.monotonic() + wait_s
 
     def ask(self, path: str, body: object = None, method: str = "") -> dict[str, object]:
         """Send a request and return its JSON response; exit with the path and the error if it fails."""
@@ -45,8 +49,14 @@ class Release:
                 return said
         except urllib.error.HTTPError as error:
             sys.exit(f"{path}: {error.code} {error.read().decode(errors='replace')}")
+        except urllib.error.URLError as error:
+            is_shut_out = isinstance(error.reason, ConnectionRefusedError | TimeoutError)
+            if not is_shut_out or time.monotonic() > self._wait_until:
+                sys.exit(f"{path}: {error}")
         except OSError as error:
             sys.exit(f"{path}: {error}")
+        time.sleep(0.5)
+        return self.ask(path, body, method)
 
     def decides(self, tenant: str) -> None:
         """Write to a new tenant, run two checks and delete it; exit if a verdict is wrong."""
@@ -75,7 +85,7 @@ def main() -> None:
     folder = os.environ.get("TLS", "")
     tenant = os.environ.get("TENANT", "")
     token = os.environ.get("TOKENS", "").partition(",")[0]
-    release = Release(sys.argv[1], token, tls_of(Path(folder)) if folder else None)
+    release = Release(sys.argv[1], token, tls_of(Path(folder)) if folder else None, wait_s=float(sys.argv[2]))
     print("health:", release.ask("/healthz"))
     if tenant:
         release.decides(tenant)

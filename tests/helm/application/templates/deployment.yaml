@@ -16,7 +16,9 @@ spec:
     spec:
       terminationGracePeriodSeconds: {{ add 30 (include "ringward.sidecar.grace-seconds" .Subcharts.ringward) }}
       securityContext:
-        {{- include "ringward.pod-security" .Subcharts.ringward | nindent 8 }}
+        fsGroup: 10001   # with certificates or a password file from Secrets, which the node's user must read
+        runAsNonRoot: true   # Pod Security "restricted" requires this line and the next
+        seccompProfile: {type: RuntimeDefault}
       initContainers:
         {{- include "ringward.sidecar.container" .Subcharts.ringward | nindent 8 }}
       containers:
