@@ -114,7 +114,7 @@ test: rust ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/c
 
 test-all: rust ## the same with the slow and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
 	@$(MAKE) --no-print-directory -j 2 ready-all
-	@$(PYTEST) --examples 0.4 $(ARGS)
+	@$(PYTEST) --examples 0.4 $(if $(findstring tests/kubernetes,$(ARGS)),-n 0) $(ARGS)
 
 bench: setup ## measure how fast it is, in about 40 minutes; ARGS="--openfga PATH --check" measures more
 	@.ci/install-servers postgresql nghttp2-client

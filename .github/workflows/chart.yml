@@ -11,7 +11,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0} # tests upgrade from an earlier release
@@ -21,5 +21,5 @@ jobs:
         with: {go-version: stable, cache: false}
       - run: make setup
       - run: PATH="$PATH:$CONDA/bin" .ci/install-kubernetes
-      - run: .ci/install-servers postgresql serf iproute2 tini
+      - run: .ci/install-extended
       - run: .venv/bin/python -m pytest tests/helm tests/kubernetes

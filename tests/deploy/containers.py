@@ -25,7 +25,7 @@ from tests.support.programs import RINGWARD, ROOT
 from tests.support.root import as_root, command_of_root
 
 RUNNABLE = ("postgres", "redis", *NODES, "balancer", "prometheus")  # Grafana and the collector are not installed here
-_TRIALS = IPv4Network("198.18.0.0/15")  # Source: RFC 2544
+_TRIALS = IPv4Network("198.18.0.0/16")  # Source: RFC 2544
 
 
 class Container:
@@ -148,7 +148,7 @@ class Container:
 def containers() -> Iterator[dict[str, Container]]:
     """Those that can run here, none of them started; ended, with their networks, at the end. Raises RootNeeded."""
     mark = f"rwc{os.getpid()}"
-    network = IPv4Network((int(_TRIALS[0]) + os.getpid() % 8192 * 16, 28))
+    network = IPv4Network((int(_TRIALS[0]) + os.getpid() % 4096 * 16, 28))
     bridge, *addresses = list(network.hosts())
     found = services(example())
     folder = Path(tempfile.mkdtemp(prefix="ringward-compose-", dir="/tmp"))

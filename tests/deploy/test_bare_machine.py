@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.deploy.debian import bootstrap_debian
+from tests.support.debian import bootstrap_debian
 from tests.support.installing import committed_copy, run
 from tests.support.programs import ROOT
 from tests.support.root import as_root, command_of_root

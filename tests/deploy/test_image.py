@@ -1,19 +1,15 @@
-"""Builds the image with buildah and runs it with podman. debootstrap makes its base, so no image registry is needed."""
+"""Runs the image with podman."""
 
 import json
 import re
 import subprocess
-import tempfile
-from pathlib import Path
 
 import pytest
 
 from ringward.version import installed_version
-from tests.deploy.debian import bootstrap_debian
+from tests.support.image import IMAGE, NODE, image_archive, new_engine
 from tests.support.programs import ROOT
-from tests.support.root import as_root, command_of_root
 
-BASE, IMAGE, NODE = "localhost/base", "localhost/ringward", "node"
 MEMORY_LIMIT = 512 * 2**20
 # By default podman raises the limits on files and processes, which it may not do inside another container.
 CONFINED = f"""
@@ -23,42 +19,16 @@ CONFINED = f"""
 SCHEMA = "entity user {}\nentity document {\n relation owner @user\n permission view = owner\n}"
 
 
-class Engine:
-    """buildah and podman, with their images, containers and volumes in one folder."""
-
-    def __init__(self, folder):
-        self.folder = folder
-
-    def run(self, program, *arguments, stdin="", check=True):
-        storage = ("--root", f"{self.folder}/root", "--runroot", f"{self.folder}/run")
-        runtime = ("--runtime", "runc") if program == "podman" else ()  # crun refuses a host with hybrid cgroups
-        command = command_of_root(program, *storage, *runtime, *map(str, arguments))
-        done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
-        assert done.returncode == 0 or not check, (done.stdout + done.stderr)[-9000:]
-        return done
-
-    def podman(self, *arguments, **options):
-        return self.run("podman", *arguments, **options).stdout.strip()
-
-    def in_node(self, *command, **options):
-        return self.podman("exec", "--interactive", NODE, *command, **options)
-
-
 @pytest.fixture
 def engine():
-    made = Engine(Path(tempfile.mkdtemp(prefix="ringward-image-", dir="/var/tmp")))
-    yield made
-    made.podman("rm", "--all", "--force", "--time", "0")
-    made.podman("rmi", "--all", "--force")
-    subprocess.run(command_of_root("umount", f"{made.folder}/root/overlay"), capture_output=True, check=False)
-    as_root("rm", "-rf", "--one-file-system", made.folder)
+    with new_engine() as made:
+        yield made
 
 
 @pytest.mark.extended
 @pytest.mark.timeout(2400)  # installs Debian twice over, and compiles the native transport
 def test_the_image_serves_confined_and_keeps_its_data_over_a_restart(engine):
-    """One test, so that parallel workers don't each build the image."""
-    build(engine)
+    engine.podman("load", "--input", image_archive())
     # The health check passes only if it and the node agree on this port.
     config = engine.folder / "config.yml"
     config.write_text("server: {grpc: {port: 4000}}", encoding="utf-8")
@@ -79,16 +49,6 @@ def test_the_image_serves_confined_and_keeps_its_data_over_a_restart(engine):
     assert engine.in_node("ringward", "check", "user:ann", "view", "document:1").endswith("allowed")
     assert engine.in_node("ringward", "check", "user:bob", "view", "document:1", check=False).endswith("denied")
     stop(engine)
-
-
-def build(engine):
-    base = engine.folder / "base"
-    bootstrap_debian(base)
-    as_root("tar", "-C", base, "-cf", f"{base}.tar", ".")
-    engine.podman("import", f"{base}.tar", BASE)
-    # Only Docker's format has a health check.
-    options = ("--isolation", "chroot", "--format", "docker", "--pull-never", "--from", BASE)
-    engine.run("buildah", "build", *options, "--file", ROOT / "deploy/Dockerfile", "--tag", IMAGE, ROOT)
 
 
 def start(engine):

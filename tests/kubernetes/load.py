@@ -1,4 +1,4 @@
-"""Calls a release over REST in the background, and records wrong answers and failed calls."""
+"""Calls a release in the background, and records wrong answers and failed calls."""
 
 from __future__ import annotations
 
@@ -6,16 +6,21 @@ import http.client
 import itertools
 import json
 import random
+import socket
 import ssl
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from threading import Event
 
+import grpc
+
+from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
+from ringward.proto.base.v1.service_pb2 import PermissionCheckResponse
 from tests.kubernetes.api import Object
 from tests.kubernetes.cluster import until
 from tests.kubernetes.release import KEY, Release
+from tests.support.client import check_request
 
 SCHEMA = """
 entity user {}
@@ -26,20 +31,21 @@ entity document {
 }
 """
 _DOCUMENTS, _FOLDERS = 200, 5
-_LIST_AGE_S = 0.25
 
 
 class CallFailed(Exception):
     """A call got no answer, or an error."""
 
 
-def post(address: str, path: str, body: Object, *, tls: ssl.SSLContext | None = None, **headers: str) -> Object:
-    """Call tenant t1 at ``host:port``. Raises CallFailed."""
+def post(
+    address: str, path: str, body: Object, *, tls: ssl.SSLContext | None = None, tenant: str = "t1", **headers: str
+) -> Object:
+    """Call a tenant at ``host:port``. Raises CallFailed."""
     headers = {"authorization": f"Bearer {KEY}", "content-type": "application/json"} | headers
     plain = http.client.HTTPConnection(address, timeout=30)
     try:
         with closing(http.client.HTTPSConnection(address, timeout=30, context=tls) if tls else plain) as connection:
-            connection.request("POST", f"/v1/tenants/t1/{path}", json.dumps(body), headers)
+            connection.request("POST", f"/v1/tenants/{tenant}/{path}", json.dumps(body), headers)
             response = connection.getresponse()
             text = response.read().decode()
     except (OSError, http.client.HTTPException) as error:
@@ -49,20 +55,31 @@ def post(address: str, path: str, body: Object, *, tls: ssl.SSLContext | None = 
     return dict(json.loads(text))
 
 
+def channel_to(target: str, *options: tuple[str, object]) -> grpc.Channel:
+    """A channel that shares no connection with others."""
+    return grpc.insecure_channel(
+        target, [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1), *options]
+    )
+
+
 def question(document: int, user: str) -> Object:
     entity, subject = {"type": "document", "id": str(document)}, {"type": "user", "id": user}
     return {"metadata": {"depth": 20}, "entity": entity, "permission": "view", "subject": subject}
 
 
 class Load:
-    """Sends each call to a random ready pod, as a Service does. User ``uN`` views the documents of folder N."""
+    """Calls the Service, on a new connection each time. User ``uN`` views the documents of folder N."""
 
-    def __init__(self, release: Release, *, is_encrypted: bool = False, selector: str | None = None) -> None:
-        self._release, self._selector = release, (selector,) if selector else ()
+    def __init__(self, release: Release, *, is_encrypted: bool = False, tenant: str = "t1") -> None:
+        self._tenant = tenant
         self._tls = ssl.create_default_context(cafile=release.cluster.folder / "ca.crt") if is_encrypted else None
         if self._tls:
-            self._tls.check_hostname = False  # pods are called by address
-        self._listed_at_s, self._pods = 0.0, list[Object]()
+            self._tls.check_hostname = False  # the Service is called by address
+        if "ringward" not in {it["metadata"]["name"] for it in release.get("services")}:  # a sidecar has none
+            release.kubectl("expose", "deployment/ringward", "--port=3476")
+        service = release.cluster.api.get(f"/api/v1/namespaces/{release.namespace}/services/ringward")
+        self.host = service["spec"]["clusterIP"]
+        until(self._connects, "kube-proxy knows a ready pod")
         self.right = 0
         self.wrong: list[str] = []
         self.failed: list[str] = []
@@ -77,11 +94,13 @@ class Load:
         return bool(self._post("permissions/check", question(document, user))["can"] == "CHECK_RESULT_ALLOWED")
 
     @contextmanager
-    def running(self) -> Iterator[None]:
+    def running(self, *, writes: bool = True) -> Iterator[None]:
         """Check, grant and revoke while the context lasts, and for some more answers before and after it."""
         stop = Event()
         with ThreadPoolExecutor() as pool:
-            workers = [pool.submit(work, stop) for work in (self._read, self._read, self._write)]
+            workers = [
+                pool.submit(work, stop) for work in (self._read, self._read, self._write if writes else self._read)
+            ]
             try:
                 self.wait_for_answers()
                 yield
@@ -90,6 +109,37 @@ class Load:
                 stop.set()
         for worker in workers:
             worker.result()
+
+    @contextmanager
+    def over_grpc(self, channels: list[grpc.Channel], *, pause_s: float, timeout_s: float = 30) -> Iterator[None]:
+        """Send checks over each channel while the context lasts, and then close them."""
+        stop = Event()
+
+        def work(channel: grpc.Channel) -> None:
+            with channel:
+                check = channel.unary_unary("/base.v1.Permission/Check")
+                while not stop.wait(pause_s):
+                    document, user = random.randrange(_DOCUMENTS), random.randrange(10 * _FOLDERS)
+                    asked = f"document:{document}#view@user:u{user}"
+                    try:
+                        raw = check(check_request(asked).SerializeToString(), timeout=timeout_s)
+                    except grpc.RpcError as error:
+                        self.failed.append(f"{error.code().name}: {error.details()}")
+                        continue
+                    is_allowed = PermissionCheckResponse.FromString(raw).can == CHECK_RESULT_ALLOWED
+                    if is_allowed == (document % _FOLDERS == user):
+                        self.right += 1
+                    else:
+                        self.wrong.append(asked)
+
+        with ThreadPoolExecutor(len(channels)) as pool:
+            workers = pool.map(work, channels)
+            try:
+                self.wait_for_answers()
+                yield
+            finally:
+                stop.set()
+        list(workers)
 
     def wait_for_answers(self) -> None:
         goal = self.right + 20
@@ -120,17 +170,14 @@ class Load:
         else:
             self.wrong.append(f"document:{document} view user:{user} should be {is_allowed}")
 
-    def _ready_pods(self) -> list[Object]:
-        """Listing them costs far more than a call, so a list is reused for a moment."""
-        if (now_s := time.monotonic()) > self._listed_at_s + _LIST_AGE_S:
-            self._listed_at_s, self._pods = now_s, self._release.ready_pods(*self._selector)
-        return self._pods
+    def _connects(self) -> bool:
+        with suppress(OSError), socket.create_connection((self.host, 3476), timeout=1):
+            return True
+        return False
 
     def _post(self, path: str, body: Object) -> Object:
         try:
-            if not (pods := self._ready_pods()):
-                raise CallFailed("no pod is ready")
-            return post(f"{random.choice(pods)['status']['podIP']}:3476", path, body, tls=self._tls)
+            return post(f"{self.host}:3476", path, body, tls=self._tls, tenant=self._tenant)
         except CallFailed as failure:
             self.failed.append(str(failure))
             raise

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-import http.client
 import json
 import subprocess
-from contextlib import closing
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import yaml
+from prometheus_client.parser import text_string_to_metric_families
 
-from tests.kubernetes.api import Object
+from tests.kubernetes.api import ApiError, Object
 from tests.kubernetes.cluster import PATIENCE_S, Cluster, until
+from tests.kubernetes.machines import MACHINE_RANGE, inside
 from tests.support.certificates import chain_of
-from tests.support.chart import CHART, RELEASE, nested
+from tests.support.chart import CHART, RELEASE, nested, values_file
+from tests.support.root import as_root
 
 KEY = "a-preshared-key-of-the-tests"
 NODES = "app.kubernetes.io/component=node"
@@ -62,7 +64,8 @@ class Release:
 
     def try_deploy(self, *flags: object, chart: Path = CHART, **values: Any) -> subprocess.CompletedProcess[str]:
         arguments = ("upgrade", "--install", RELEASE, chart, f"--timeout={PATIENCE_S}s", *flags, "--values", "-")
-        return self.helm(*arguments, stdin=yaml.safe_dump(nested(values)))
+        # test_manifests.py validates all fields.
+        return self.helm(*arguments, "--disable-openapi-validation", stdin=yaml.safe_dump(nested(values)))
 
     def roll_back(self, revision: int, *flags: str) -> None:
         done = self.helm("rollback", RELEASE, revision, f"--timeout={PATIENCE_S}s", *flags)
@@ -76,11 +79,11 @@ class Release:
 
     def events(self, selector: str) -> list[str]:
         path = f"/api/v1/namespaces/{self.namespace}/events?fieldSelector={selector}"
-        return [event["message"] for event in self.cluster.api.call("GET", path)["items"]]
+        return [event["message"] for event in self.cluster.api.get(path)["items"]]
 
     def pods(self, selector: str = NODES) -> list[Object]:
         """The pods that are not being deleted."""
-        pods = self.cluster.api.call("GET", f"/api/v1/namespaces/{self.namespace}/pods?labelSelector={selector}")
+        pods = self.cluster.api.get(f"/api/v1/namespaces/{self.namespace}/pods?labelSelector={selector}")
         return [pod for pod in pods["items"] if "deletionTimestamp" not in pod["metadata"]]
 
     def ready_pods(self, selector: str = NODES) -> list[Object]:
@@ -96,27 +99,66 @@ class Release:
             f"{count} pods are ready",
         )
 
-    def output(self, pod: Object, file: str) -> str:
-        """``CONTAINER.log``, or ``CONTAINER.exit`` with the exit code once the pod has stopped; empty until then."""
-        found = (self.cluster.folder / "pods" / self.namespace).glob(f"{pod['metadata']['name']}.*/{file}")
-        return "".join(path.read_text() for path in found)
+    def log(self, pod: Object, container: str = "ringward") -> str:
+        """The output of a container, including its run before the last restart; empty until it has started."""
+        path = f"/api/v1/namespaces/{self.namespace}/pods/{pod['metadata']['name']}/log?container={container}"
+        text = ""
+        for run in ("&previous=true", ""):
+            with suppress(ApiError):
+                text += self.cluster.api.text(path + run)
+        return text
 
-    def metrics(self, pod: Object) -> str:
-        """What Prometheus would read from a pod."""
-        with closing(http.client.HTTPConnection(pod["status"]["podIP"], 9464, timeout=PATIENCE_S)) as connection:
-            connection.request("GET", "/metrics")
-            return connection.getresponse().read().decode()
+    def exit_codes(self, pod: Object) -> dict[str, int]:
+        """Wait until a pod has been deleted, and return the exit code of each container."""
+        status = self.cluster.api.last_state(pod)["status"]
+        containers = (*status.get("initContainerStatuses", ()), *status["containerStatuses"])
+        return {it["name"]: it["state"]["terminated"]["exitCode"] for it in containers}
+
+    def execute(self, pod: Object, *command: str) -> str:
+        return self.kubectl("exec", pod["metadata"]["name"], "--container=ringward", "--", *command)
+
+    def read(self, pod: Object, path: str = "/metrics") -> str:
+        """Call a pod's operations port from its own machine, which no network policy shuts out."""
+        command = ("curl", "-fsS", "--noproxy", "*", f"http://{pod['status']['podIP']}:9464{path}")
+        return subprocess.check_output([*inside(pod["spec"]["nodeName"]), *command], text=True)
+
+    def metric(self, pod: Object, name: str, **labels: str) -> float:
+        """The sum of a pod's samples that have these labels."""
+        samples = (it for family in text_string_to_metric_families(self.read(pod)) for it in family.samples)
+        return sum(it.value for it in samples if it.name == name and labels.items() <= it.labels.items())
+
+    def add_volume(self) -> None:
+        """Create a volume on the first machine, for the claim of this release."""
+        as_root("mkdir", self.cluster.folder / "a1" / "lib" / self.namespace)
+        machine = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["a1"]}]}
+        spec = {
+            "capacity": {"storage": "8Gi"},
+            "accessModes": ["ReadWriteOnce"],
+            "local": {"path": f"/var/lib/{self.namespace}"},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [machine]}},
+            "claimRef": {"namespace": self.namespace, "name": RELEASE},
+        }
+        metadata = {"name": self.namespace}
+        self.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})
+
+    def three_az_network(self) -> Object:
+        """The ``networkPolicy`` of values/three-az.yaml, with this cluster's database, and the tests as a client."""
+        policy = yaml.safe_load(values_file("three-az").read_text())["networkPolicy"]
+        policy["clients"].append({"ipBlock": {"cidr": MACHINE_RANGE}})
+        (database,) = policy["egress"]["rules"]
+        database["to"][0]["ipBlock"]["cidr"] = MACHINE_RANGE
+        database["ports"][0]["port"] = self.cluster.postgres.port
+        return policy
 
     def describe(self) -> str:
         """Pods, warnings and the end of each log, for the report of a failed test."""
         parts = [self.kubectl("get", "pods,jobs", "--output=wide"), *self.events("type=Warning")]
-        for log in sorted((self.cluster.folder / "pods" / self.namespace).glob("*/*.log")):
-            parts += [f"--- {log.parent.name} {log.name}", *log.read_text().splitlines()[-8:]]
+        for pod in self.pods(""):
+            for name in (it["name"] for it in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"])):
+                parts += [f"--- {pod['metadata']['name']} {name}", *self.log(pod, name).splitlines()[-8:]]
         return "\n".join(parts)
 
     def remove(self) -> None:
-        """Delete the namespace, and wait until no pod runs."""
-        self.kubectl("delete", "namespace", self.namespace, "--wait=false")
-        until(
-            lambda: not self.cluster.api.call("GET", f"/api/v1/namespaces/{self.namespace}/pods")["items"], "pods end"
-        )
+        """Delete what runs or routes. Deleting the whole namespace would keep the API server busy for seconds."""
+        kinds = "hpa,deployments,replicasets,jobs,pods,services,networkpolicies,httproutes,grpcroutes"
+        self.kubectl("delete", kinds, "--all", "--now", "--wait=false")

@@ -14,7 +14,7 @@ from tests.kubernetes.api import Object
 from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import Load
 from tests.kubernetes.release import Release
-from tests.support.chart import CHART, EXAMPLES, application_chart, nested, values_file
+from tests.support.chart import CHART, EXAMPLES, application_chart, container, nested, values_file
 from tests.support.releases import source_of
 
 pytestmark = MARKS
@@ -44,12 +44,7 @@ def provide_what_examples_need(release: Release) -> None:
     data["keyring.json"] = json.dumps([base64.b64encode(bytes(range(32))).decode()])
     for name in ("ringward", "ringward-aurora", "ringward-cluster", "ringward-database"):
         release.put_secret(name, data)
-    claim = {"namespace": release.namespace, "name": "ringward"}
-    volume = {"capacity": {"storage": "8Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"}}
-    metadata = {"name": release.namespace}
-    release.cluster.apply(
-        {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": volume | {"claimRef": claim}}
-    )
+    release.add_volume()
 
 
 def start(release: Release, folder: Path, *files: str, **more: Any) -> Object:
@@ -63,6 +58,8 @@ def start(release: Release, folder: Path, *files: str, **more: Any) -> Object:
         proxy["image"] = "example/sql-proxy:1"
         proxy["args"][-1] = f"{postgres.host}:{postgres.port}"
         release.connect_as("postgres", owner="postgres", place=f"127.0.0.1:5432/{release.namespace}?sslmode=disable")
+    if "three-az" in files:
+        values["networkPolicy"] = release.three_az_network()
     is_sidecar = "sidecar" in values
     selector = "app=ringward" if is_sidecar else "app.kubernetes.io/component=node"
     if is_sidecar:
@@ -71,7 +68,7 @@ def start(release: Release, folder: Path, *files: str, **more: Any) -> Object:
         release.deploy(**values)
     release.issue_certificates()
     (pod,) = release.wait_for_pods(1, selector)
-    load = Load(release, is_encrypted="tls" in values, selector=selector)
+    load = Load(release, is_encrypted="tls" in values)
     load.write_data()
     assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)
     return pod
@@ -85,13 +82,13 @@ def merged(first: Object, second: Object) -> Object:
 @pytest.mark.parametrize("example", EXAMPLES)
 def test_a_node_starts_from_each_example(release: Release, example: str, tmp_path: Path) -> None:
     pod = start(release, tmp_path, *EXAMPLES[example])
-    assert release.output(pod, "ringward.log").count("node started") == 1
-    assert ("\nringward_garbage_collection_enabled 1" in release.metrics(pod)) == (example in ("aurora", "retention"))
+    assert release.log(pod).count("node started") == 1
+    assert ("\nringward_garbage_collection_enabled 1" in release.read(pod)) == (example in ("aurora", "retention"))
 
 
 def test_a_node_starts_from_the_defaults_and_a_database(release: Release, tmp_path: Path) -> None:
     pod = start(release, tmp_path, **POSTGRES)
-    assert release.output(pod, "ringward.log").count("node started") == 1
+    assert release.log(pod).count("node started") == 1
 
 
 @pytest.mark.parametrize(
@@ -101,15 +98,18 @@ def test_a_node_starts_from_the_defaults_and_a_database(release: Release, tmp_pa
         ("sidecar", {"config__decisions": {"enabled": True, "path": "a/b"}}, "ringward-decision-folder/a/b"),
         ("aurora", {"config__decisions": {"enabled": True, "path": "~/log"}}, "ringward-decision-folder/log"),
         ("aurora", {"envFrom": [{"secretRef": {"name": "variables"}}]}, "ringward-decision-folder/decisions.jsonl"),
-        ("one-node", {"config__decisions": {"enabled": True, "path": "/data/log"}}, "volumes/data/log"),
-        ("aurora", {"config__decisions": {"enabled": True, "path": "/dev/stdout"}}, "ringward.log"),
+        ("one-node", {"config__decisions": {"enabled": True, "path": "/data/log"}}, "/data/log"),
+        ("aurora", {"config__decisions": {"enabled": True, "path": "/dev/stdout"}}, ""),
     ],
     ids=["default", "relative", "home", "envFrom", "claim", "stdout"],
 )
 def test_decisions_reach_a_file(release: Release, example: str, values: Object, file: str, tmp_path: Path) -> None:
     release.put_secret("variables", {"RINGWARD_DECISIONS_ENABLED": "true"})
     pod = start(release, tmp_path, example, **values)
-    until(lambda: "user:u2" in release.output(pod, file), "the denial is recorded")
+    for mount in container(pod["spec"], "ringward")["volumeMounts"]:
+        if file.startswith(f"{mount['name']}/"):
+            file = file.replace(mount["name"], mount["mountPath"])
+    until(lambda: "user:u2" in (release.execute(pod, "cat", file) if file else release.log(pod)), "it is recorded")
 
 
 def test_decisions_reach_postgres(release: Release, tmp_path: Path) -> None:
@@ -126,7 +126,7 @@ def test_decisions_reach_a_collector(release: Release, tmp_path: Path) -> None:
         "logger": {"endpoint": "127.0.0.1:4318", "insecure": True},
     }
     pod = start(release, tmp_path, **POSTGRES, config=config, extraSidecars=[collector])
-    until(lambda: "user:u2" in release.output(pod, "collector.log"), "the denial has arrived")
+    until(lambda: "user:u2" in release.log(pod, "collector"), "the denial has arrived")
 
 
 def test_the_restrictions_stop_a_node_of_chart_0_5_that_logs_decisions(release: Release) -> None:
@@ -136,6 +136,6 @@ def test_the_restrictions_stop_a_node_of_chart_0_5_that_logs_decisions(release: 
     release.deploy(chart=old, **values)
     (pod,) = until(release.pods, "there is a pod")
     refusal = "cannot write decisions.jsonl: read-only file system"
-    until(lambda: refusal in release.output(pod, "ringward.log"), "the node has failed")
+    until(lambda: refusal in release.log(pod), "the node has failed")
     release.deploy("--reuse-values", "--wait")
     Load(release).write_data()

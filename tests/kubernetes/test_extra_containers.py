@@ -1,4 +1,4 @@
-"""values/cloud-sql.yaml on a real control plane, with ``sql_proxy.py`` in place of Google's proxy.
+"""values/cloud-sql.yaml on a real cluster, with ``sql_proxy.py`` in place of Google's proxy.
 
 The URIs name 127.0.0.1, so a pod reaches the database only through a proxy of its own.
 """
@@ -46,8 +46,8 @@ def test_the_job_ends_and_a_rollout_through_the_proxy_fails_no_call(release: Rel
     load.write_data()
     with load.running():
         release.deploy("--wait", "--wait-for-jobs", **values, log__level="warn")
-        assert until(lambda: release.output(old, "cloud-sql-proxy.exit"), "an old pod has stopped") == "0"
-    assert (load.wrong, load.failed, release.output(old, "ringward.exit")) == ([], [], "0")
+        assert set(release.exit_codes(old).values()) == {0}
+    assert (load.wrong, load.failed) == ([], [])
 
 
 def test_containers_share_a_volume_and_wait_for_a_late_secret(release: Release) -> None:
@@ -60,14 +60,13 @@ def test_containers_share_a_volume_and_wait_for_a_late_secret(release: Release) 
     release.deploy(
         **example(release),
         extraInitContainers=[shell("copy", "cp /late/word /shared")],
-        extraContainers=[shell("show", "cat /shared/word; exec sleep infinity")],
+        extraContainers=[shell("show", "echo $(cat /shared/word); exec sleep infinity")],
         extraVolumes=[{"name": "shared", "emptyDir": {}}, {"name": "late", "secret": {"secretName": "late"}}],
     )
-    (job,) = until(lambda: release.pods("job-name"), "the Job has a pod")
-    until(lambda: "late" in release.output(job, "waiting.log"), "it waits for the Secret")
+    until(lambda: "late" in "".join(release.events("reason=FailedMount")), "a pod waits for the Secret")
     release.put_secret("late", {"word": "copied"})
     (pod,) = release.wait_for_pods(1)
-    assert until(lambda: release.output(pod, "show.log"), "the extra container runs") == "copied"
+    assert until(lambda: release.log(pod, "show"), "the extra container runs") == "copied\n"
     until(lambda: release.get("jobs")[0]["status"].get("succeeded"), "the Job has ended")
 
 
@@ -89,6 +88,6 @@ def test_a_node_beside_an_application_migrates_through_the_proxy(release: Releas
     connect_through_the_proxy(release)
     values = example(release) | {"sidecar": {"enabled": True}, "migrations": {"by": "node"}}
     release.deploy("--wait", chart=application_chart(tmp_path), ringward=values)
-    load = Load(release, selector="app=ringward")
+    load = Load(release)
     load.write_data()
     assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)

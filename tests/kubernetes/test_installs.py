@@ -1,4 +1,4 @@
-"""The other ways to install the chart, on a real control plane."""
+"""The other ways to install the chart, on a real cluster."""
 
 from __future__ import annotations
 
@@ -24,8 +24,7 @@ MIGRATIONS = "app.kubernetes.io/component=migration"
 
 
 def test_one_node_keeps_its_data_on_a_volume(release: Release) -> None:
-    volume = {"capacity": {"storage": "8Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"}}
-    release.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "one"}, "spec": volume})
+    release.add_volume()
     notes = release.deploy("--values", values_file("one-node"), "--wait", shutdown__drainSeconds=3)
     assert "names no registry" in notes
     assert release.passes_helm_test()
@@ -33,6 +32,7 @@ def test_one_node_keeps_its_data_on_a_volume(release: Release) -> None:
     load.write_data()
     release.deploy("--values", values_file("one-node"), "--wait", shutdown__drainSeconds=3, log__level="warn")
     release.wait_for_pods(1)
+    load = Load(release)
     assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)
 
 
@@ -50,7 +50,7 @@ def test_a_failed_migration_is_retried(release: Release) -> None:
     assert second != first  # an upgrade tries again at once, even if nothing has changed
 
     (pod,) = until(lambda: release.pods(f"job-name={second}"), "the Job has a pod")
-    until(lambda: "must own" in release.output(pod, "migrate.log"), "the migration has failed")
+    until(lambda: "must own" in release.log(pod, "migrate"), "the migration has failed")
     release.kubectl("patch", "pod", pod["metadata"]["name"], "--patch", '{"spec": {"activeDeadlineSeconds": 1}}')
     until(lambda: release.get("jobs")[0]["status"].get("failed"), "the attempt has run out of time")
     assert not release.ready_pods()
@@ -65,7 +65,7 @@ def test_the_database_is_verified_against_the_given_ca(release: Release) -> None
     release.put_secret("database-ca", {"ca.crt": trustme.CA().cert_pem.bytes().decode()})
     release.deploy(**values)
     (job,) = until(lambda: release.pods(MIGRATIONS), "the migration has started")
-    assert "certificate" in until(lambda: release.output(job, "migrate.log"), "it has tried to connect")
+    assert "certificate" in until(lambda: release.log(job, "migrate"), "it has tried to connect")
     assert not release.ready_pods()
 
     ca = {"ca.crt": release.cluster.ca.cert_pem.bytes().decode()}
@@ -113,7 +113,7 @@ def test_variables_and_labels_reach_the_pods_in_a_namespace_of_digits(release: R
         extraVolumeMounts=[{"name": "ca", "mountPath": "/ca", "readOnly": True}],
     )
     pods = release.wait_for_pods(2)
-    until(lambda: all(re.search(r'"members": ?2', release.output(it, "ringward.log")) for it in pods), "a ring forms")
+    until(lambda: all(re.search(r'"members": ?2', release.log(it)) for it in pods), "a ring forms")
     assert len(release.pods("year=2024")) == 3
     (unmeshed,) = release.pods("sidecar.istio.io/inject=false")
     assert unmeshed["metadata"]["ownerReferences"][0]["kind"] == "Job"
@@ -127,7 +127,7 @@ def test_serf_agents_find_each_other_and_leave_when_their_pod_stops(release: Rel
     staying, leaving, _ = pods = release.wait_for_pods(3)
 
     def logs() -> list[str]:
-        return [release.output(pod, "ringward.log") for pod in pods]
+        return [release.log(pod) for pod in pods]
 
     until(lambda: all(re.search(r'"members": ?3', log) for log in logs()), "the ring is complete")
     warnings = [
@@ -136,17 +136,17 @@ def test_serf_agents_find_each_other_and_leave_when_their_pod_stops(release: Rel
     assert all("no authentication" in line for line in warnings), warnings
     assert release.passes_helm_test()
     name = leaving["metadata"]["name"]
-    until(lambda: f"EventMemberJoin: {name}" in release.output(staying, "serf.log"), "the agents have met")
+    until(lambda: f"EventMemberJoin: {name}" in release.log(staying, "serf"), "the agents have met")
     release.kubectl("delete", "pod", name)
-    assert (release.output(leaving, "ringward.exit"), release.output(leaving, "serf.exit")) == ("0", "0")
-    until(lambda: f"EventMemberLeave: {name}" in release.output(staying, "serf.log"), "the agent has left")
+    assert release.exit_codes(leaving) == {"ringward": 0, "serf": 0}
+    until(lambda: f"EventMemberLeave: {name}" in release.log(staying, "serf"), "the agent has left")
 
 
 def test_a_node_runs_beside_an_application(release: Release, tmp_path: Path) -> None:
     values = yaml.safe_load(values_file("sidecar").read_text())
     values["database"]["uriSecret"]["name"] = values["cluster"]["keySecret"]["name"] = "ringward"
     release.deploy("--wait", chart=application_chart(tmp_path), ringward=values | {"shutdown": {"drainSeconds": 3}})
-    load = Load(release, selector="app=ringward")
+    load = Load(release)
     load.write_data()
     assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)
     (pod,) = release.pods("app=ringward")
@@ -179,5 +179,5 @@ def test_named_keys_rotate_without_a_restart(release: Release) -> None:
     store(new)
     until(lambda: accepts(new), "the node has read the new key")
     assert not accepts(old)
-    assert release.output(pod, "ringward.log").count("node started") == 1
+    assert release.log(pod).count("node started") == 1
     assert release.passes_helm_test()

@@ -72,7 +72,7 @@ def test_a_password_rotates_without_a_restart(release: Release, way: str, is_sid
         release.deploy("--wait", "--wait-for-jobs", **values, migrations__by="job")
     selector = "app=ringward" if is_sidecar else NODES
     (pod,) = release.wait_for_pods(1, selector)
-    load = Load(release, selector=selector)
+    load = Load(release)
     load.write_data()
 
     release.cluster.postgres.execute(f"ALTER ROLE {user} PASSWORD '{TOKEN}'")
@@ -83,7 +83,7 @@ def test_a_password_rotates_without_a_restart(release: Release, way: str, is_sid
 
     load.write_data()
     assert [it["metadata"]["uid"] for it in release.pods(selector)] == [pod["metadata"]["uid"]]
-    log = release.output(pod, "ringward.log")
+    log = release.log(pod)
     assert log.count("node started") == 1
     assert "open to all users" not in log
     assert FIRST not in log

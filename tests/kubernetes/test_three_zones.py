@@ -1,8 +1,10 @@
-"""values/three-az.yaml on a real control plane: behind a gateway, and while a zone is lost."""
+"""Three zones: behind a gateway, and while one is drained or lost."""
 
 from __future__ import annotations
 
+import ast
 import asyncio
+import re
 from collections import Counter
 
 import grpc
@@ -12,15 +14,22 @@ import yaml
 from ringward.proto.base.v1 import base_pb2 as base
 from tests.kubernetes.api import Object
 from tests.kubernetes.cluster import MARKS, until
-from tests.kubernetes.load import CallFailed, Load, post, question
-from tests.kubernetes.release import KEY, Release
-from tests.support.chart import CHART, values_file
+from tests.kubernetes.load import CallFailed, Load, channel_to, post, question
+from tests.kubernetes.machines import CONTROL_PLANE
+from tests.kubernetes.release import KEY, NODES, Release
+from tests.support.chart import CHART, tools, values_file
 from tests.support.client import Client, check_request
 
 pytestmark = MARKS
 
 THREE_ZONES = ("--values", values_file("three-az"))
 QUICK = {"shutdown__drainSeconds": 3, "size": "small"}
+ONE_IN_EACH_ZONE = QUICK | {
+    "database__uriSecret__name": "ringward",
+    "replicas": 3,
+    "shutdown__drainSeconds": 6,
+    "spread": {"zones": "DoNotSchedule", "minZones": 3},
+}
 
 TRAEFIK = """
 {apiVersion: v1, kind: Namespace, metadata: {name: gateways}}
@@ -51,15 +60,18 @@ metadata: {name: traefik, namespace: gateways}
 spec:
   serviceAccountName: traefik
   nodeName: a1
+  volumes: [{name: program, hostPath: {path: PROGRAM}}]
   containers:
     - name: traefik
-      image: traefik:3
+      image: example/application:1
+      command: [/traefik]
+      volumeMounts: [{name: program, mountPath: /traefik, readOnly: true}]
       args:
         - --entrypoints.web.address=:8000
         - --providers.kubernetesgateway
         - --global.checknewversion=false
         - --log.level=WARN
-      readinessProbe: {tcpSocket: {port: 8000}}
+      readinessProbe: {tcpSocket: {port: 8000}, periodSeconds: 2}
 """
 
 
@@ -67,36 +79,72 @@ spec:
 def gateway(release: Release) -> str:
     """The address of Traefik, which serves the Gateway that values/three-az.yaml names."""
     cluster = release.cluster
-    cluster.kubectl("apply", "--filename", "-", stdin=TRAEFIK)
+    cluster.kubectl("apply", "--filename", "-", stdin=TRAEFIK.replace("PROGRAM", str(tools() / "bin/traefik")))
     cluster.kubectl("wait", "--namespace=gateways", "--for=condition=Ready", "pod/traefik", "--timeout=300s")
-    return f"{cluster.api.call('GET', '/api/v1/namespaces/gateways/pods/traefik')['status']['podIP']}:8000"
+    return f"{cluster.api.get('/api/v1/namespaces/gateways/pods/traefik')['status']['podIP']}:8000"
 
 
-@pytest.mark.alone  # up to fourteen nodes and the control plane
 def test_three_zones_serve_through_a_gateway_and_survive_the_loss_of_one(release: Release, gateway: str) -> None:
     postgres = release.cluster.postgres
     postgres.execute((CHART / "README.md").read_text().partition("```sql\n")[2].partition("```")[0], release.namespace)
     release.connect_as("ringward_app", owner="ringward_owner")
-    release.deploy(*THREE_ZONES, **QUICK)
+    # A target that this load cannot reach: the test itself sets the number of pods.
+    values = QUICK | {"networkPolicy": release.three_az_network(), "autoscaling__cpuPercent": 100}
+    release.deploy(*THREE_ZONES, **values)
     release.issue_certificates()
     pods = release.wait_for_pods(6)
     assert zones_of(pods) == {"a": 2, "b": 2, "c": 2}
-    assert all(f"is in zone {pod['spec']['nodeName'][0]}" in release.output(pod, "zone.log") for pod in pods)
+    assert all(f"is in zone {pod['spec']['nodeName'][0]}" in release.log(pod, "zone") for pod in pods)
     assert release.passes_helm_test()
     load = Load(release, is_encrypted=True)
     load.write_data()
     assert_both_protocols_pass(gateway)
 
-    lost = tuple(f"{pod['status']['podIP']}:" for pod in pods if pod["spec"]["nodeName"].startswith("c"))
     with load.running(), release.cluster.zone_cut_off("c"):
-        until(lambda: release.cluster.tainted_machines() == {"c1", "c2"}, "Kubernetes has noticed")
+        until(lambda: release.cluster.tainted_machines() == {"c1"}, "Kubernetes has noticed")
         release.kubectl("scale", "deployment/ringward", "--replicas=7")  # as the autoscaler does
         until(lambda: sum("nodeName" in pod["spec"] for pod in release.pods()) >= 7, "a seventh pod is scheduled")
-        release.deploy(*THREE_ZONES, "--wait", **QUICK, log__level="warn")
+        release.deploy(*THREE_ZONES, "--wait", **values, log__level="warn")
         assert sorted(zones_of(release.wait_for_pods(7)).items()) in ([("a", 3), ("b", 4)], [("a", 4), ("b", 3)])
         assert_both_protocols_pass(gateway)
-    assert load.wrong == []
-    assert [failure for failure in load.failed if not failure.startswith(lost)] == []
+    assert (load.wrong, load.failed) == ([], []), "the client is in zone a"
+
+
+def test_a_drain_fails_no_call_and_a_restart_fills_the_zone_again(release: Release) -> None:
+    release.deploy("--wait", **ONE_IN_EACH_ZONE)
+    load = Load(release)
+    load.write_data()
+    with load.running(), load.over_grpc([channel_to(f"{load.host}:3478") for _ in range(6)], pause_s=0.3):
+        try:
+            release.kubectl("drain", "c1", "--delete-emptydir-data", f"--pod-selector={NODES}")
+        finally:
+            release.kubectl("uncordon", "c1")
+        assert set(zones_of(release.wait_for_pods(3))) == {"a", "b"}
+        release.kubectl("rollout", "restart", "deployment/ringward")
+        release.kubectl("rollout", "status", "deployment/ringward")
+        assert set(zones_of(release.wait_for_pods(3))) == {"a", "b", "c"}
+    assert (load.wrong, load.failed) == ([], [])
+
+
+def test_a_client_with_the_readme_s_options_stops_calling_a_lost_zone(release: Release) -> None:
+    release.deploy("--wait", **ONE_IN_EACH_ZONE)
+    printed = re.search(r"^options = (\[.*?^])", (CHART / "README.md").read_text(), re.DOTALL | re.MULTILINE)[1]
+    round_robin, *keepalive = ast.literal_eval(printed)
+    target = f"dns://{CONTROL_PLANE}:53/ringward-clients.{release.namespace}.svc.cluster.local.:3478"
+    advised, plain = Load(release), Load(release)
+    advised.write_data()
+    with (
+        advised.over_grpc([channel_to(target, round_robin, *keepalive)], pause_s=0.05, timeout_s=3),
+        plain.over_grpc([channel_to(target, round_robin)], pause_s=0.05, timeout_s=3),
+        release.cluster.zone_cut_off("c"),
+    ):
+        until(release.cluster.tainted_machines, "Kubernetes has noticed")
+        assert advised.failed, "it has called the lost pod"
+        advised.failed.clear()
+        plain.failed.clear()
+        advised.wait_for_answers()
+        until(lambda: plain.failed, "the client without keepalive still fails")
+    assert (advised.failed, advised.wrong, plain.wrong) == ([], [], [])
 
 
 def test_a_gateway_reaches_nodes_without_tls(release: Release, gateway: str) -> None:

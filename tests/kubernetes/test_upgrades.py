@@ -1,13 +1,15 @@
-"""Upgrades, failed upgrades and rollbacks on a real control plane."""
+"""Upgrades, failed upgrades and rollbacks on a real cluster."""
 
 from __future__ import annotations
 
 from copy import deepcopy
 
 import pytest
+import yaml
 
 from ringward.version import installed_version
 from tests.kubernetes.cluster import MARKS, PATIENCE_S, until
+from tests.kubernetes.images import OLD_TAGS
 from tests.kubernetes.load import Load
 from tests.kubernetes.release import Release
 from tests.support.chart import CHART, RELEASE, rendered_with
@@ -29,16 +31,17 @@ UNSCHEDULED = {"database__uriSecret__name": "ringward", "nodeSelector": {"no": "
 """For tests that only count pods."""
 
 
-def test_upgrade_from_the_first_release_and_rollback_fail_no_call(release: Release) -> None:
-    release.deploy("--wait", chart=release.cluster.first_chart, image__tag="first", **SMALL)
+@pytest.mark.parametrize(("old", "tag"), OLD_TAGS.items())
+def test_an_upgrade_and_its_rollback_fail_no_call(release: Release, old: str, tag: str) -> None:
+    release.deploy("--wait", chart=source_of(old) / "helm" / "ringward", image__tag=tag, **SMALL)
     load = Load(release)
     load.write_data()
     with load.running():
         release.deploy("--wait", **SMALL)
-        assert "ringward:first" not in {pod["spec"]["containers"][0]["image"] for pod in release.wait_for_pods(2)}
+        assert f"ringward:{tag}" not in {pod["spec"]["containers"][0]["image"] for pod in release.wait_for_pods(2)}
         load.wait_for_answers()
         release.roll_back(1, "--wait")
-        assert {pod["spec"]["containers"][0]["image"] for pod in release.wait_for_pods(2)} == {"ringward:first"}
+        assert {pod["spec"]["containers"][0]["image"] for pod in release.wait_for_pods(2)} == {f"ringward:{tag}"}
     assert (load.wrong, load.failed) == ([], [])
 
 
@@ -53,7 +56,7 @@ def test_failed_upgrades_leave_the_old_revision_able_to_start_pods(release: Rele
     release.kubectl("delete", "pod", old["metadata"]["name"], "--wait=false")
     revision = f"pod-template-hash={old['metadata']['labels']['pod-template-hash']}"
     (new,) = until(lambda: release.pods(revision), "the pod is replaced")
-    until(lambda: release.ready_pods(revision) or "soon" in release.output(new, "ringward.log"), "it has started")
+    until(lambda: release.ready_pods(revision) or "soon" in release.log(new), "it has started")
     assert release.ready_pods(revision)
 
     release.roll_back(1, "--wait")
@@ -102,6 +105,20 @@ def test_an_autoscaled_release_of_the_first_chart_keeps_its_pods(release: Releas
     assert replicas(release) == 5
 
 
+def test_reused_values_of_0_7_keep_forwarding_all_checks(release: Release) -> None:
+    def forwarding() -> str | None:
+        volumes = release.get("deployments")[0]["spec"]["template"]["spec"]["volumes"]
+        (name,) = {it["configMap"]["name"] for it in volumes if "configMap" in it}
+        (files,) = [it["data"] for it in release.get("configmaps") if it["metadata"]["name"] == name]
+        return yaml.safe_load(files["config.yaml"])["distributed"].get("forward")
+
+    release.deploy(chart=source_of("0.7.0") / "helm" / "ringward", **UNSCHEDULED)
+    release.deploy("--reuse-values")
+    assert forwarding() == "all"
+    release.deploy("--reuse-values", cluster__forward="auto")
+    assert forwarding() is None
+
+
 def test_an_upgrade_may_reuse_the_values_of_the_first_chart(release: Release) -> None:
     first = release.cluster.first_chart
     release.deploy("--values", first / "values" / "three-az.yaml", chart=first, nodeSelector={"no": "machine"})
@@ -139,7 +156,7 @@ def test_an_upgrade_on_kubernetes_1_30_needs_no_spare_machine(release: Release) 
 
 def replicas(release: Release) -> int:
     return int(
-        release.cluster.api.call("GET", f"/apis/apps/v1/namespaces/{release.namespace}/deployments/ringward")["spec"][
+        release.cluster.api.get(f"/apis/apps/v1/namespaces/{release.namespace}/deployments/ringward")["spec"][
             "replicas"
         ]
     )

@@ -20,8 +20,8 @@ from hypothesis import settings
 _TIERS = ("quick", "slow", "extended")
 PROGRAMS = {"go": "slow", "npm": "slow"} | dict.fromkeys(
     """
-    actionlint buildah cargo chromedriver chromium consul debootstrap dnsmasq etcd h2spec helm ip java kube-apiserver
-    kubectl micromamba mvn nginx nvim pgbouncer podman prometheus promtool
+    actionlint buildah cargo chromedriver chromium consul debootstrap dnsmasq envoy etcd h2spec helm ip java
+    kube-apiserver kubectl micromamba mvn nginx nvim pgbouncer podman prometheus promtool
     """.split(),  # noqa: SIM905 - easier to add to
     "extended",
 )

@@ -155,7 +155,7 @@ def replica_of(primary: PostgresServer) -> Iterator[PostgresServer]:
     primary.execute("ALTER SYSTEM SET wal_keep_size = '256MB'")
     primary.execute("SELECT pg_reload_conf()")
     with _server_folder() as folder:
-        server = PostgresServer(folder, free_port())
+        server = PostgresServer(folder, free_port(), primary.host, primary.through)
         primary.run(
             "pg_basebackup", "-D", folder / "data", "-d", primary.uri(), "-R", "-X", "stream", "-c", "fast", "--no-sync"
         )

@@ -1,0 +1,90 @@
+"""Builds our image with buildah. debootstrap makes its base, so no image registry is needed."""
+
+import fcntl
+import hashlib
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.support.debian import bootstrap_debian
+from tests.support.programs import ROOT
+from tests.support.root import as_root, command_of_root
+
+BASE, IMAGE, NODE = "localhost/base", "localhost/ringward", "node"
+
+
+class Engine:
+    """buildah and podman, with their images, containers and volumes in one folder."""
+
+    def __init__(self, folder):
+        self.folder = folder
+
+    def run(self, program, *arguments, stdin="", check=True):
+        storage = ("--root", f"{self.folder}/root", "--runroot", f"{self.folder}/run")
+        runtime = ("--runtime", "runc") if program == "podman" else ()  # crun refuses a host with hybrid cgroups
+        command = command_of_root(program, *storage, *runtime, *map(str, arguments))
+        done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
+        assert done.returncode == 0 or not check, (done.stdout + done.stderr)[-9000:]
+        return done
+
+    def podman(self, *arguments, **options):
+        return self.run("podman", *arguments, **options).stdout.strip()
+
+    def in_node(self, *command, **options):
+        return self.podman("exec", "--interactive", NODE, *command, **options)
+
+
+@contextmanager
+def new_engine():
+    made = Engine(Path(tempfile.mkdtemp(prefix="ringward-image-", dir="/var/tmp")))
+    try:
+        yield made
+    finally:
+        made.podman("rm", "--all", "--force", "--time", "0")
+        made.podman("rmi", "--all", "--force")
+        subprocess.run(command_of_root("umount", f"{made.folder}/root/overlay"), capture_output=True, check=False)
+        as_root("rm", "-rf", "--one-file-system", made.folder)
+
+
+def image_archive():
+    """Return the image of this checkout as a file, which is kept in the virtual environment until a source changes.
+
+    The variable TEST_IMAGE names a file to use instead.
+    """
+    if given := os.environ.get("TEST_IMAGE"):
+        return Path(given)
+    archive = Path(sys.prefix, f"image-{_digest_of_sources()}.tar")
+    with archive.with_name("image.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not archive.exists():
+            for outdated in archive.parent.glob("image-*"):
+                outdated.unlink()
+            with new_engine() as engine:
+                _build(engine)
+                engine.podman("save", "--output", archive.with_suffix(".new"), IMAGE)
+            archive.with_suffix(".new").rename(archive)
+    return archive
+
+
+def _digest_of_sources():
+    copied = re.findall(r"^!(.*)$", (ROOT / ".dockerignore").read_text("utf-8"), re.MULTILINE)
+    listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "deploy/Dockerfile", *copied]
+    digest = hashlib.sha256()
+    for name in sorted(subprocess.check_output(listing, cwd=ROOT, text=True).split("\0")):
+        if (ROOT / name).is_file():
+            digest.update(name.encode() + (ROOT / name).read_bytes())
+    return digest.hexdigest()[:12]
+
+
+def _build(engine):
+    base = engine.folder / "base"
+    bootstrap_debian(base)
+    as_root("tar", "-C", base, "-cf", f"{base}.tar", ".")
+    engine.podman("import", f"{base}.tar", BASE)
+    # Only Docker's format has a health check.
+    options = ("--isolation", "chroot", "--format", "docker", "--pull-never", "--from", BASE)
+    engine.run("buildah", "build", *options, "--file", ROOT / "deploy/Dockerfile", "--tag", IMAGE, ROOT)
