@@ -18,7 +18,13 @@ static_resources:
                     - name: ringward
                       domains: ["*"]
                       # Only calls that no node has seen, so no write is applied twice.
-                      retry_policy: {retry_on: "connect-failure,refused-stream", num_retries: 2}
+                      retry_policy:
+                        retry_on: connect-failure,refused-stream
+                        num_retries: 2
+                        host_selection_retry_max_attempts: 10
+                        retry_host_predicate:
+                          - name: another-node
+                            typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
                       routes: # without a timeout, which would end a Watch
                         - {match: {prefix: /, grpc: {}}, route: {cluster: grpc, timeout: 0s}}
                         - {match: {prefix: /}, route: {cluster: rest, timeout: 0s}}
@@ -27,13 +33,16 @@ static_resources:
 
   clusters:
     - name: grpc
+      circuit_breakers: &limits # by default, 1 024 open Watch streams would block all checks
+        thresholds: [{max_connections: 30000, max_pending_requests: 30000, max_requests: 30000, max_retries: 1000}]
       type: STRICT_DNS
       lb_policy: LEAST_REQUEST
       connect_timeout: 2s
       typed_extension_protocol_options:
         envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-          explicit_http_config: {http2_protocol_options: {}}
+          # Pings end the streams of a frozen node, so that their clients resume on another.
+          explicit_http_config: {http2_protocol_options: {connection_keepalive: {interval: 10s, timeout: 5s}}}
       health_checks:
         # Without an authority, Envoy sends the cluster's name, and a node refuses one that is not a valid host name.
         - grpc_health_check: {authority: ringward}
@@ -51,6 +60,7 @@ static_resources:
               - endpoint: {address: {socket_address: {address: node-3, port_value: 3478}}}
 
     - name: rest
+      circuit_breakers: *limits
       type: STRICT_DNS
       lb_policy: LEAST_REQUEST
       connect_timeout: 2s

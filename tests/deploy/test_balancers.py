@@ -3,16 +3,21 @@
 import asyncio
 import os
 import re
+import secrets
 from collections import Counter
-from contextlib import contextmanager
+from contextlib import AsyncExitStack, contextmanager
 from pathlib import Path
 
 import aiohttp
+import grpc
 import pytest
 
+from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
+from tests.support.client import Client, check_request
 from tests.support.cluster_load import load_on
 from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, fleet_of
+from tests.support.patience import PATIENCE_S
 from tests.support.processes import OwnProcess, free_port
 from tests.support.programs import ROOT
 
@@ -113,6 +118,24 @@ async def test_a_rolling_restart_fails_no_check(file, fleet, ports, tmp_path):
     load.ensure_exact()
     assert set(answers) == {"CHECK_RESULT_ALLOWED"}
     assert not any(node.events("a call was refused for its :authority") for node in fleet.nodes)
+
+
+@pytest.mark.parametrize(("file", "watches"), [("envoy/envoy.yaml", 1100), ("nginx/nginx.conf", 200)])
+@pytest.mark.usefixtures("fleet")
+async def test_a_check_with_a_long_token_passes_beside_many_watches(file, watches, ports, tmp_path):
+    address = f"127.0.0.1:{ports['3478']}"
+    own_connection = [("grpc.use_local_subchannel_pool", 1)]
+    with balancer(file, ports, tmp_path):
+        async with load_on({"balancer": address}), AsyncExitStack() as stack:
+            for number in range(watches):
+                if number % 600 == 0:
+                    channel = await stack.enter_async_context(grpc.aio.insecure_channel(address, own_connection))
+                watch = channel.unary_stream("/grpc.health.v1.Health/Watch")(b"", timeout=PATIENCE_S)
+                stack.callback(watch.cancel)
+                assert await watch.read()
+            client = Client(channel, authorization=f"Bearer {secrets.token_urlsafe(9000)}")
+            answer = await client.call("Permission.Check", check_request("group:users#member@user:u0"))
+    assert answer.can == CHECK_RESULT_ALLOWED
 
 
 async def test_a_node_logs_why_it_refuses_the_health_checks_of_envoy(fleet, ports, tmp_path):

@@ -71,4 +71,4 @@ async def test_a_healthy_start_logs_no_warning(groups, tmp_path, database, datab
     assert all(word in output for word in ("127.0.0.11", "127.0.0.12", "127.0.0.13", "t1"))
     assert not re.findall(r".*\b(?:warn|warning|error)\b.*", "".join(logs), re.IGNORECASE)
     if len(groups) > 1:
-        assert "tenants were preloaded" in logs[1]
+        assert re.search(r"joined the cluster .* members=3", logs[1]), "it has warmed up from both peers"

@@ -149,7 +149,7 @@ def test_the_token_is_not_sent_to_a_server_with_an_untrusted_ca(account: tuple[A
 def ask(url: str, **environment: str) -> subprocess.CompletedProcess[str]:
     """The script of ``helm test``, asking."""
     return subprocess.run(
-        [sys.executable, CHART / "files" / "ask.py", url, "0"],
+        [sys.executable, CHART / "files" / "ask.py", url],
         env={"PATH": os.environ["PATH"], **environment},
         capture_output=True,
         text=True,
@@ -159,6 +159,6 @@ def ask(url: str, **environment: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_a_release_that_does_not_answer_fails_helm_test() -> None:
-    asked = ask(f"http://127.0.0.1:{free_port()}", TENANT="helm-test")
+    asked = ask(f"http://127.0.0.1:{free_port()}", TENANT="helm-test", WAIT_SECONDS="0")
     assert asked.returncode == 1
     assert asked.stderr == "/healthz: <urlopen error [Errno 111] Connection refused>\n"

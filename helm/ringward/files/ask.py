@@ -1,13 +1,12 @@
 """Tests a release over REST for `helm test`.
 
-Usage: ask.py URL SECONDS
-
-It tries to connect for SECONDS, since network policies admit a new pod only after a moment.
+Usage: ask.py URL
 
 Environment:
     TENANT: A tenant to create, write to, check and delete. Without it, only the health check runs.
     TOKENS: Preshared keys, separated by commas. The first is sent.
     TLS: A folder with the release's CA (ca.crt) and the client certificate (tls.crt, tls.key).
+    WAIT_SECONDS: How long to try to connect, 30 by default. A network policy admits a new pod only after a moment.
 """
 
 import json
@@ -85,7 +84,8 @@ def main() -> None:
     folder = os.environ.get("TLS", "")
     tenant = os.environ.get("TENANT", "")
     token = os.environ.get("TOKENS", "").partition(",")[0]
-    release = Release(sys.argv[1], token, tls_of(Path(folder)) if folder else None, wait_s=float(sys.argv[2]))
+    wait_s = float(os.environ.get("WAIT_SECONDS", "30"))
+    release = Release(sys.argv[1], token, tls_of(Path(folder)) if folder else None, wait_s=wait_s)
     print("health:", release.ask("/healthz"))
     if tenant:
         release.decides(tenant)

@@ -32,7 +32,7 @@ spec:
     - name: ask
       image: {{ include "ringward.image" . | toYaml }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
-      command: [python, /test/ask.py, "{{ $scheme }}://{{ $place }}:{{ .Values.ports.http }}", "30"]
+      command: [python, /test/ask.py, "{{ $scheme }}://{{ $place }}:{{ .Values.ports.http }}"]
       {{- if or $mayWrite .Values.tls.public.enabled }}
       env:
         {{- if $mayWrite }}
