@@ -227,7 +227,12 @@ _JOINS = PanelRow(
                     "{{reason}}",
                 ),
             ),
-            width=12,
+        ),
+        Panel(
+            "Busy nodes",
+            "0, except in peaks.",
+            "1: checks wait there, so the node forwards and traces fewer of them. If that lasts, add nodes.",
+            (PanelQuery("ringward_busy{<nodes>}", "{{instance}}"),),
         ),
         Panel(
             "For how long nodes run",
@@ -236,7 +241,6 @@ _JOINS = PanelRow(
             "its memory.",
             (PanelQuery("time() - process_start_time_seconds{<nodes>}", "{{instance}}"),),
             Unit.SECONDS,
-            width=12,
         ),
     ),
 )

@@ -271,6 +271,10 @@ _TELEMETRY = PanelRow(
                     "sum by (signal, outcome) (rate(ringward_telemetry_items_total{<nodes>}[$__rate_interval]))",
                     "{{signal}} {{outcome}}",
                 ),
+                PanelQuery(
+                    "sum(rate(ringward_traces_left_out_total{<nodes>}[$__rate_interval]))",
+                    "calls not traced by busy nodes",
+                ),
             ),
             Unit.PER_SECOND,
         ),
