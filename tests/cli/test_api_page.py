@@ -37,6 +37,27 @@ def test_shared_messages_are_linked_and_others_shown_in_place() -> None:
     assert "PermissionBulkCheckRequestItem" not in TEXT
 
 
+def test_a_shared_request_stands_under_its_first_call_and_is_linked_from_others() -> None:
+    sections = {section.partition("\n")[0]: section for section in TEXT.split("\n### ")}
+    assert "\n#### PermissionBulkCheckRequest\n" in sections["POST permissions/bulk-check"]
+    assert "The request is [PermissionBulkCheckRequest]" in sections["POST permissions/decide"]
+
+
+def test_a_common_field_is_described_once_and_named_in_its_messages() -> None:
+    assert TEXT.count("A version returned by a schema write; empty means the newest.") == 1
+    assert "\nAlso `metadata.schema_version` ([common](#common-fields))." in TEXT
+    assert "\nRequest: `page_size`, `continuous_token` ([common](#common-fields))." in TEXT
+
+
+def test_a_common_name_with_another_meaning_keeps_its_description() -> None:
+    assert "| `page_size` | integer | How many ids to return at most. The default is 50" in TEXT
+
+
+def test_the_index_links_to_every_call() -> None:
+    index = TEXT.partition("## Conventions")[0]
+    assert len(re.findall(r"\(#(?:post|get|patch|delete)-", index)) == len(re.findall(r"(?m)^### [A-Z]+ ", TEXT))
+
+
 def test_a_linked_type_is_described_once() -> None:
     assert TEXT.count("One entity: its type and its id.") == 1
 

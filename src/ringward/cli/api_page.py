@@ -23,6 +23,19 @@ _JSON = "application/json"
 _EXAMPLE_WIDTH = 110
 _LIMITS = {"minimum": "at least {}", "maxItems": "up to {}"}
 
+# The page describes these fields once, as the named message does. A field that has another description keeps it.
+_COMMON_FIELDS = {
+    "request": {
+        "schema_version": "PermissionCheckRequestMetadata",
+        "snap_token": "PermissionCheckRequestMetadata",
+        "context": "PermissionCheckRequest",
+        "arguments": "PermissionCheckRequest",
+        "page_size": "PermissionLookupEntityRequest",
+        "continuous_token": "PermissionLookupEntityRequest",
+    },
+    "response": {"snap_token": "DataWriteResponse", "continuous_token": "PermissionLookupEntityResponse"},
+}
+
 _INTRODUCTION = """\
 # API reference
 
@@ -30,11 +43,11 @@ _INTRODUCTION = """\
 
 A node serves REST on port 3476 and gRPC on 3478, with the same fields. The package `base.v1` is Permify's API, and
 `ringward.v1` has Ringward's additions. To begin, see [a first write and check](../guides/languages.md) and the
-[conventions](#conventions) for keys, errors, pages and streams.
+[conventions](#conventions).
 
 ## Index
 
-Paths without a leading slash are below `/v1/tenants/{tenant_id}/`."""
+Paths without a leading slash are below `/v1/tenants/{tenant_id}/`. The method is POST unless another is shown."""
 
 _CONVENTIONS = """\
 These paths need no key: `/livez` and `/readyz` for [probes](../guides/operations.md#health-and-stopping), `/console`,
@@ -74,8 +87,7 @@ The examples build on those of [schemas/write](#post-schemaswrite), [data/write]
   gRPC it does not notice unknown fields, and notices unknown metadata only in writes.
 - **Consistency.** A call without a snap token sees every acknowledged write.
   [With a token](../design/consistency.md#snap-tokens), it sees the data as of the write that returned the token, by
-  default. A header lets a call
-  [accept stale answers](../design/consistency.md#accept-stale-answers).
+  default. A header lets a call [accept stale answers](../design/consistency.md#accept-stale-answers).
 - **Pages.** Repeat the request with the `continuous_token` of the response, until that token is empty.
 - **Streams.** Over REST, each message is one line, `{"result": …}`. If a stream fails after it has begun, the status is
   still 200 and the last line is `{"error": …}`. If it fails earlier, that line comes with the error's status.
@@ -129,6 +141,7 @@ def api_page(document: Schema) -> str:
             calls[operation["tags"][0]].append(_DocumentedCall(method.upper(), path, operation))
     types = _Types(document)
     parts = [_INTRODUCTION, "\n".join(_index(calls)), _CONVENTIONS, "\n".join(_errors(document))]
+    parts += ["### Common fields", *types.common_tables()]
     for tag in document["tags"]:
         parts += [f"## {tag['name']}", tag["description"]]
         parts += [part for call in calls[tag["name"]] for part in _section(call, types)]
@@ -146,10 +159,10 @@ def main() -> None:
 
 
 def _index(calls: dict[str, list[_DocumentedCall]]) -> Iterator[str]:
-    yield "| service | call | purpose |\n|--|--|--|"
+    yield "| service | calls |\n|--|--|"
     for service, its_calls in calls.items():
-        for call in its_calls:
-            yield _row(f"**{service}**" if call is its_calls[0] else "", _link(call.title), call.operation["summary"])
+        links = [_link(call.title, text=call.title.removeprefix("POST ")) for call in its_calls]
+        yield _row(_link(service), ", ".join(links))
 
 
 def _errors(document: Schema) -> Iterator[str]:
@@ -181,33 +194,49 @@ def _section(call: _DocumentedCall, types: _Types) -> Iterator[str]:
 class _Types:
     """Renders the JSON schemas of an OpenAPI document.
 
-    A schema that is used once is shown in place. The others are linked, and ``sections`` lists them.
+    A schema that is used once is shown in place. The others have a section, and are linked. That section stands under
+    the first call whose request or response the schema is; ``sections`` returns the remaining ones.
     """
 
     def __init__(self, document: Schema) -> None:
         self._schemas: dict[str, Schema] = document["components"]["schemas"]
         self._uses = Counter(_references(document))
         self._linked: list[str] = []
+        self._under_calls: set[str] = set()
+        self._common = {
+            label: {name: self._schemas[message]["properties"][name] for name, message in fields.items()}
+            for label, fields in _COMMON_FIELDS.items()
+        }
         # The schemas that requests refer to, directly or through others. Only their fields are marked as required.
         self._sent = _references([op.get("requestBody") for path in document["paths"].values() for op in path.values()])
         for name in self._sent:  # grows while it is walked
             self._sent.extend(set(_references(self._schemas[name])).difference(self._sent))
 
+    def common_tables(self) -> Iterator[str]:
+        """Yield a table of the common fields of requests, and one of those of responses."""
+        for label, fields in self._common.items():
+            yield _field_table(label, list(self._fields({"properties": fields}, "", is_sent=False)))
+
     def body(self, label: str, schema: Schema) -> str:
-        """Return the table of a request or response, or a link to its type."""
-        if (inlined := self._inlined(schema)) is None:
-            return f"The {label} is {self._type(schema)}."
-        return self._table(label, inlined, is_sent=label == "request") or f"The {label} has no fields."
+        """Return the fields of a request or response, or a link to the earlier call that has them."""
+        if (inlined := self._inlined(schema)) is not None:
+            return self._table(label, inlined, is_sent=label == "request") or f"The {label} has no fields."
+        (name,) = _references(schema)
+        if name in self._under_calls:
+            return f"The {label} is {self._named(name)}."
+        self._under_calls.add(name)
+        return self._section(name, level="####", label=label)
 
     def sections(self) -> list[str]:
-        """Return a section for each type that has been linked, in alphabetical order."""
-        found = []
+        """Return a section for each linked type that stands under no call, in alphabetical order."""
         # Rendering a table links further types, so the list grows during the loop.
-        for name in self._linked:
-            schema = self._schemas[name]
-            table = self._table("field", schema, is_sent=name in self._sent)
-            found.append("\n\n".join(filter(None, [f"### {_title(name)}", schema.get("description"), table])))
-        return sorted(found, key=str.lower)
+        names = (name for name in self._linked if name not in self._under_calls)
+        return sorted((self._section(name, level="###", label="fields") for name in names), key=str.lower)
+
+    def _section(self, name: str, *, level: str, label: str) -> str:
+        schema = self._schemas[name]
+        table = self._table(label, schema, is_sent=name in self._sent)
+        return "\n\n".join(filter(None, [f"{level} {_title(name)}", schema.get("description"), table]))
 
     def _inlined(self, schema: Schema) -> Schema | None:
         """Return the schema to show in place, or None if it is to be linked."""
@@ -227,7 +256,17 @@ class _Types:
             rows = [_row(*map(self._type, choice["properties"].values())) for choice in choices]
             return "\n".join(["| `@type` | `data` |\n|--|--|", *rows])
         fields = list(self._fields(schema, "", is_sent=is_sent))
-        return _field_table(label, fields) if fields else ""
+        own = [field for field in fields if not self._is_common(field)]
+        common = ", ".join(f"`{field.name}`" for field in fields if self._is_common(field))
+        parts = [_field_table(label, own)] if own else []
+        if common:
+            opening = "Also" if own else f"{label.capitalize()}:"
+            parts.append(f"{opening} {common} ([common](#common-fields)).")
+        return "\n\n".join(parts)
+
+    def _is_common(self, field: _FieldRow) -> bool:
+        name = field.name.removeprefix("metadata.")
+        return any(name in fields and fields[name]["description"] == field.meaning for fields in self._common.values())
 
     def _fields(self, schema: Schema, prefix: str, *, is_sent: bool) -> Iterator[_FieldRow]:
         """Yield the rows for an object's fields, and for those of the objects directly inside it."""
@@ -272,13 +311,16 @@ class _Types:
 
 
 def _field_table(label: str, fields: list[_FieldRow]) -> str:
-    """Return a table of the fields, followed by a sentence for each group of them that exclude each other."""
-    if any(field.meaning for field in fields):
+    """Return a table of the fields, followed by a sentence for each group of them that exclude each other.
+
+    A single field, or fields without descriptions, take one line instead of a table.
+    """
+    if len(fields) > 1 and any(field.meaning for field in fields):
         lines = [f"| {label} | type | meaning |\n|--|--|--|"]
         lines += [_row(f"`{field.name}`", field.type, field.meaning) for field in fields]
     else:
-        lines = [f"| {label} | type |\n|--|--|"]
-        lines += [_row(f"`{field.name}`", field.type) for field in fields]
+        listed = ", ".join(f"`{field.name}` ({field.type})" for field in fields)
+        lines = [f"{label.capitalize()}: {listed}. {fields[0].meaning}".strip()]
     for *others, last in dict.fromkeys(field.oneof for field in fields):
         if others:
             lines.append(f"\nOnly one of `{'`, `'.join(others)}` and `{last}` can be set.")
@@ -308,9 +350,9 @@ def _title(name: str) -> str:
     return name.removeprefix("ringward.v1.")
 
 
-def _link(heading: str) -> str:
+def _link(heading: str, *, text: str = "") -> str:
     anchor = re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
-    return f"[{heading}](#{anchor})"
+    return f"[{text or heading}](#{anchor})"
 
 
 def _row(*cells: str) -> str:
