@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from google.protobuf import json_format
 
+from ringward.api.rest.field_policy import FieldPolicy
 from ringward.api.rest.json_form import from_json, to_json
 from ringward.api.rest.json_reader import fill_plain
 from ringward.convert import context_from_proto
@@ -70,7 +71,9 @@ def add_nulls(members: Any, descriptor: Any) -> None:
 
 def read_outcome(body: bytes, kind: Any, *, is_strict: bool) -> object:
     try:
-        return from_json(body, kind, may_drop=lambda _: not is_strict).SerializeToString(deterministic=True)
+        return from_json(body, kind, FieldPolicy(kind.DESCRIPTOR, writes=is_strict)).SerializeToString(
+            deterministic=True
+        )
     except InvalidRequest as error:
         return str(error)
 

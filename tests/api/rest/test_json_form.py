@@ -11,6 +11,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ringward.api.rest.field_policy import FieldPolicy
 from ringward.api.rest.json_form import from_json, to_json
 from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1 import base_pb2 as base
@@ -18,6 +19,10 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.google.api.expr.v1alpha1 import syntax_pb2 as cel
 
 VALUE = "type.googleapis.com/base.v1."
+
+
+def strict_policy():
+    return FieldPolicy(pb.DataWriteRequest.DESCRIPTOR, writes=True)
 
 
 def written(message: Any) -> Any:
@@ -213,16 +218,16 @@ VALUE_URL = f"{VALUE}IntegerValue"
 def test_write_request_rejects_unknown_fields(body: str, complaint: str) -> None:
     from_json(body.encode(), pb.DataWriteRequest)
     with pytest.raises(InvalidRequest) as refusal:
-        from_json(body.encode(), pb.DataWriteRequest, may_drop=lambda _: False)
+        from_json(body.encode(), pb.DataWriteRequest, strict_policy())
     assert str(refusal.value).startswith(complaint)
 
 
 def test_a_write_with_an_unpaired_surrogate_in_a_type_url_is_refused() -> None:
     with pytest.raises(InvalidRequest, match="the body is not a DataWriteRequest"):
-        from_json(b'{"attributes": [{"value": {"@type": "\\ud800"}}]}', pb.DataWriteRequest, may_drop=lambda _: False)
+        from_json(b'{"attributes": [{"value": {"@type": "\\ud800"}}]}', pb.DataWriteRequest, strict_policy())
 
 
 def test_strict_parsing_accepts_both_field_spellings_and_null() -> None:
     value = f'{{"@type": "{VALUE_URL}", "data": "900"}}'
     body = f'{{"tenant_id": "t1", "tenantId": "t1", "attributes": [{{"value": {value}}}], "tuples": null}}'
-    assert from_json(body.encode(), pb.DataWriteRequest, may_drop=lambda _: False).tenant_id == "t1"
+    assert from_json(body.encode(), pb.DataWriteRequest, strict_policy()).tenant_id == "t1"

@@ -5,7 +5,7 @@ import json
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.api.rest import misspellings
+from ringward.api.rest import field_policy
 from ringward.api.rest.authzen.reader import context_of
 from ringward.api.rest.json_form import from_json
 from ringward.insight.replay.record_reader import RecordReader
@@ -75,7 +75,7 @@ def test_omitted_values_and_other_unknown_fields_are_accepted(body):
 
 @pytest.mark.parametrize("body", [{"context": {"country": "kp"}}, {"data": {"country": "kp"}}])
 def test_data_that_no_rule_will_see_is_logged_once(body):
-    misspellings._warn_once.cache_clear()
+    field_policy._warn_once.cache_clear()
     with capture_logs() as logs:
         read(body)
         read(body)

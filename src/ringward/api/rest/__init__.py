@@ -7,7 +7,7 @@ can answer a check without an asyncio task (docs/adr/0038). Starlette serves onl
     API calls      host.py routes them; checks.py serves checks, calls.py the other RPCs, and authzen/ AuthZEN;
                    exchange.py reads a body and writes the response; long_lines.py prints large stream messages
     JSON           json_form.py, with the fast paths json_reader.py and json_printer.py
-    unknown input  field_names.py, misspellings.py, dropped_input.py and filter_names.py refuse or log it
+    unknown input  field_policy.py refuses or logs it; field_names.py finds it, and synonyms.py what it stands for
     other routes   console/, health.py, description.py
 
 Start at host.py.

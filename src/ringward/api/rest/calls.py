@@ -31,25 +31,13 @@ from ringward.api.limits.request_memory import Reservation
 from ringward.api.limits.send_budget import LargeResponse
 from ringward.api.limits.time_limits import TimeLimits
 from ringward.api.observation.observation import EdgeTransport, Observation
-from ringward.api.rest.dropped_input import (
-    is_harmless_in_write,
-    refuse_dropped_filters,
-    refuse_filters_in_query,
-    warn_of_fields,
-    warn_of_head,
-)
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
-from ringward.api.rest.field_names import DroppedField
+from ringward.api.rest.field_policy import FieldPolicy, warn_of_head
 from ringward.api.rest.json_form import from_json, to_json
 from ringward.api.rest.long_lines import LongLines, line_of
 from ringward.api.rest.request import ClientLeft
 from ringward.api.services import Rpc, StreamEndpoint, UnaryEndpoint
 from ringward.model.errors import InvalidRequest
-from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
-from ringward.proto.ringward.v1.lease_pb2 import SetLeaseRequest
-from ringward.proto.ringward.v1.past_pb2 import PastRequest
-from ringward.proto.ringward.v1.relationships_pb2 import CountRelationshipsRequest
-from ringward.proto.ringward.v1.undo_pb2 import UndoRequest
 from ringward.transport.calls import Metadata
 
 T = TypeVar("T")
@@ -212,23 +200,13 @@ def parse_request(rpc: Rpc, fields: PathFields, body: bytes, *, query: bytes = b
 
     Raises InvalidRequest.
     """
-    # Dropping a misspelt field, such as "without" or "at", would answer another question than the one that was meant.
-    strict_types = (ExplainRequest, CountRelationshipsRequest, PastRequest, UndoRequest, SetLeaseRequest)
-    is_strict = rpc.writes or rpc.request_type in strict_types
-    may_drop = partial(is_harmless_in_write, rpc) if is_strict else None
-    dropped: list[DroppedField] = []
+    policy = FieldPolicy(rpc.descriptor.input_type, rpc.name, writes=rpc.writes)
     try:
-        request = from_json(body, rpc.request_type, may_drop=may_drop, dropped=dropped)
+        request = from_json(body, rpc.request_type, policy)
     except InvalidRequest:
-        # Prefer the error for a dropped filter: it names the right field, even if that is at another level.
-        if is_strict:
-            refuse_dropped_filters(rpc.name, dropped, rpc.request_type())
+        policy.check_refused(rpc.request_type())
         raise
-    if query:
-        refuse_filters_in_query(rpc.name, query, request)
-    if dropped:
-        refuse_dropped_filters(rpc.name, dropped, request)
-        warn_of_fields(rpc.name, dropped)
+    policy.check_request(request, query)
     for name, value in fields:
         if getattr(request, name) not in ("", value):
             warn_ignored(rpc.name, "the field", "the path names another tenant, which is used", name=name)

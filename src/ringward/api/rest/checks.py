@@ -15,8 +15,8 @@ from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.limits.time_limits import timed_out
 from ringward.api.observation.observation import CallRecord, EdgeTransport, Observation
 from ringward.api.rest.calls import Binding, HttpCall, HttpCallContext, UnaryCall, parse_request
-from ringward.api.rest.dropped_input import warn_of_head
 from ringward.api.rest.exchange import Exchange, PathFields
+from ringward.api.rest.field_policy import warn_of_head
 from ringward.api.rest.json_form import to_json
 from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS, UnaryEndpoint
 from ringward.model.check import CheckRequest

@@ -1,23 +1,15 @@
-"""Looks up the fields and types of messages for JSON, and rejects unknown field names.
-
-Permify drops unknown names. In a write that loses data: ``"value": 900`` where ``"data": 900`` belongs stores 0.
-"""
+"""Looks up the fields and types of messages by their JSON names, and finds the members of an object that match none."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from functools import cache
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.descriptor_pool import Default
-
-from ringward.api.rest.misspellings import misspelt_field
-from ringward.model.errors import InvalidRequest
-from ringward.model.suggestions import closest_name
-
-_MAX_LISTED = 5
+from google.protobuf.message import Message
 
 
 class DroppedField(NamedTuple):
@@ -33,10 +25,6 @@ class DroppedField(NamedTuple):
     value: Any
     message: Descriptor
     choices: tuple[str, ...] = ()
-
-
-DropRule = Callable[[DroppedField], bool]
-"""Returns whether a request may lose an unknown field, instead of being refused."""
 
 
 def dropped_fields(members: Mapping[str, Any], message: Descriptor, place: str) -> Iterator[DroppedField]:
@@ -62,26 +50,19 @@ def dropped_fields(members: Mapping[str, Any], message: Descriptor, place: str) 
                 yield DroppedField(f"{place}.{name}".partition(".")[2], unknown[0], message, choices)
 
 
-def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *, may_drop: DropRule | None) -> None:
-    """Raise InvalidRequest for a misspelt part of a context, and for an unknown name that ``may_drop`` rejects."""
-    known = _names(message)
-    for name in names:
-        if name in known:
-            continue
-        field = DroppedField(f"{place}.{name}".partition(".")[2], names[name], message)
-        if may_drop and not may_drop(field):
-            cause = _refused_member(field, may_drop)
-            raise InvalidRequest(f"{place} has no field {name[:100]!r}{cause}{_suggestion(name, message)}")
-        meant = misspelt_field(name, names, message)
-        # Refuse only if the member is inside a context or stands for one. A subject or a value may be elsewhere too.
-        if meant and "context" in place + meant.field:
-            raise meant.error(name, place)
-
-
 def field_in_camel_case(name: str, message: Descriptor) -> FieldDescriptor | None:
     """Return the field that an unknown name spells in camel case, if any."""
     twin = _camel_case_names(message).get(name)
     return _fields(message)[twin] if twin and twin != name else None
+
+
+@cache
+def accepted_names(message: Descriptor) -> frozenset[str]:
+    """Return all accepted names of a message's fields.
+
+    They include the spellings of other JSON mappings, so that clients which send those too keep working.
+    """
+    return frozenset((*_fields(message), *_camel_case_names(message)))
 
 
 @cache
@@ -96,6 +77,11 @@ def packed_type(type_url: str) -> Descriptor | None:
         return Default().FindMessageTypeByName(type_url.rpartition("/")[2])
     except (KeyError, TypeError):  # the latter for an unpaired surrogate
         return None
+
+
+def type_of(message: Message) -> Descriptor:
+    """Return the descriptor of a message."""
+    return cast("Descriptor", message.DESCRIPTOR)  # the stubs declare two equivalent types for it
 
 
 def is_well_known(message: Descriptor) -> bool:
@@ -115,30 +101,5 @@ def _fields(message: Descriptor) -> Mapping[str, FieldDescriptor]:
 
 
 @cache
-def _names(message: Descriptor) -> frozenset[str]:
-    """Return all accepted names of a message's fields.
-
-    They include the spellings of other JSON mappings, so that clients which send those too keep working.
-    """
-    return frozenset((*_fields(message), *_camel_case_names(message)))
-
-
-@cache
 def _camel_case_names(message: Descriptor) -> Mapping[str, str]:
     return {re.sub("_(.)", lambda found: found[1].upper(), name): name for name in _fields(message)}
-
-
-def _refused_member(field: DroppedField, may_drop: DropRule) -> str:
-    """Name the member of an unknown ``metadata`` that keeps it from being dropped; empty if none is the cause."""
-    if isinstance(field.value, dict) and field.path == "metadata" and may_drop(field._replace(value={})):
-        for name, value in field.value.items():
-            if not may_drop(field._replace(value={name: value})):
-                return f", and its {name[:100]!r} cannot be ignored"
-    return ""
-
-
-def _suggestion(name: str, message: Descriptor) -> str:
-    fields = [field.name for field in message.fields]
-    if closest := closest_name(name, fields):
-        return f"; did you mean {closest!r}?"
-    return f"; its fields are {', '.join(fields)}" if 0 < len(fields) <= _MAX_LISTED else ""

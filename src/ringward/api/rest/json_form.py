@@ -13,21 +13,14 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum, auto
 from functools import cache
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, TypeVar
 
 from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import Message
 
-from ringward.api.rest.field_names import (
-    DroppedField,
-    DropRule,
-    dropped_fields,
-    ensure_known,
-    is_well_known,
-    packed_type,
-    plain_names,
-)
+from ringward.api.rest.field_names import is_well_known, packed_type, plain_names, type_of
+from ringward.api.rest.field_policy import FieldPolicy
 from ringward.api.rest.json_printer import print_value, printer_of
 from ringward.api.rest.json_reader import fill_plain
 from ringward.model.errors import InvalidRequest
@@ -58,30 +51,27 @@ def to_object(message: Message) -> dict[str, Any]:
     return written
 
 
-def from_json(
-    body: bytes, kind: type[M], *, may_drop: DropRule | None = None, dropped: list[DroppedField] | None = None
-) -> M:
+def from_json(body: bytes, kind: type[M], policy: FieldPolicy | None = None) -> M:
     """Parse JSON into a message; an empty body gives a message without fields.
 
     Args:
-        may_drop: Which unknown fields to drop; by default all. A misspelt part of a context is always refused.
-        dropped: Receives the dropped fields and the unknown enum values.
+        policy: Judges the unknown fields. By default they are dropped, except for a misspelt part of a context.
 
     Raises:
         InvalidRequest: If the body is not the JSON of such a message; it says what is wrong, and where.
     """
     message = kind()
-    dropped = [] if dropped is None else dropped
     body = _without_bom(body)
     if not body:
         return message
     read = _load(body)
     if fill_plain(message, read, is_strict=True):
         return message
-    check_shape(read, _type_of(message), kind.DESCRIPTOR.name, may_drop=may_drop, dropped=dropped)
+    policy = policy or FieldPolicy(type_of(message))
+    check_shape(read, type_of(message), kind.DESCRIPTOR.name, policy)
     # A failed fill leaves the message partly filled, so each attempt starts with a new one.
     message = kind()
-    if dropped and fill_plain(message, read, is_strict=False):  # an extra field is no reason for the slow parser
+    if policy.dropped and fill_plain(message, read, is_strict=False):  # an extra field needs no slow parser
         return message
     message = kind()
     try:
@@ -185,64 +175,41 @@ def _message_fields(message: Descriptor) -> Iterator[_MessageField]:
             yield _MessageField(field.name, field.json_name, shape, held)
 
 
-def _type_of(message: Message) -> Descriptor:
-    return cast("Descriptor", message.DESCRIPTOR)  # the stubs declare two equivalent types for it
-
-
-def check_shape(
-    read: Any,
-    message: Descriptor,
-    place: str,
-    *,
-    may_drop: DropRule | None = None,
-    dropped: list[DroppedField] | None = None,
-) -> None:
+def check_shape(read: Any, message: Descriptor, place: str, policy: FieldPolicy) -> None:
     """Raise InvalidRequest if anything but an object is given where a message belongs, at any depth.
 
-    Also raises as ``ensure_known`` does. Appends to ``dropped`` what ``dropped_fields`` finds.
+    The policy gets each object that may have an unknown name or enum value, and may raise too.
     """
     if is_well_known(message) and message.full_name != _ANY:
         return
     if not isinstance(read, Mapping):
         raise InvalidRequest(f"expected an object at {place}, got {_quoted(read)}")
     if message.full_name == _ANY:
-        _check_any(read, place, may_drop=may_drop, dropped=dropped)
+        _check_any(read, place, policy)
         return
-    _check_names(read, message, place, may_drop=may_drop, dropped=dropped)
+    _check_names(read, message, place, policy)
     for part in _parts(message):
         for name in {part.name, part.json_name} & read.keys():
             value = read[name]
             if value is None:
                 continue
             for key, held in _places(value, part.shape):
-                check_shape(held, part.message, f"{place}.{name}{key}", may_drop=may_drop, dropped=dropped)
+                check_shape(held, part.message, f"{place}.{name}{key}", policy)
 
 
-def _check_any(
-    read: Mapping[str, Any], place: str, *, may_drop: DropRule | None, dropped: list[DroppedField] | None
-) -> None:
+def _check_any(read: Mapping[str, Any], place: str, policy: FieldPolicy) -> None:
     if not read:
         return
     if not isinstance(read.get("@type"), str):
         raise InvalidRequest(f'expected an "@type" at {place}, such as "type.googleapis.com/base.v1.StringValue"')
     if (packed := packed_type(read["@type"])) is not None:
         members = {name: value for name, value in read.items() if name != "@type"}
-        _check_names(members, packed, place, may_drop=may_drop, dropped=dropped)
+        _check_names(members, packed, place, policy)
 
 
-def _check_names(
-    members: Mapping[str, Any],
-    message: Descriptor,
-    place: str,
-    *,
-    may_drop: DropRule | None,
-    dropped: list[DroppedField] | None,
-) -> None:
-    if plain_names(message).issuperset(members):
-        return
-    if dropped is not None:
-        dropped += dropped_fields(members, message, place)
-    ensure_known(members, message, place, may_drop=may_drop)
+def _check_names(members: Mapping[str, Any], message: Descriptor, place: str, policy: FieldPolicy) -> None:
+    if not plain_names(message).issuperset(members):
+        policy.check_object(members, message, place)
 
 
 def _places(value: Any, shape: _Shape) -> Iterator[tuple[str, Any]]:

@@ -18,7 +18,6 @@ from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.struct_pb2 import NULL_VALUE, Struct, Value
 
 from ringward.api.rest.field_names import is_well_known, map_value_of, packed_type
-from ringward.api.rest.misspellings import misspelt_field
 
 _Fill: TypeAlias = Callable[[Any, Any, int], None]
 """Fills a message, list or map from a JSON value at a depth. Raises ValueError if the value is not plain."""
@@ -39,8 +38,8 @@ _JSON_TYPES: dict[int, tuple[type, ...]] = {
 def fill_plain(message: Message, value: object, *, is_strict: bool) -> bool:
     """Fill an empty message from parsed JSON, and return whether the JSON was plain.
 
-    If it was not, the message is left partly filled. Unknown fields are dropped, but JSON is not plain if one of them
-    looks misspelt, or if it has any and ``is_strict`` is set.
+    If it was not, the message is left partly filled. Unknown fields are dropped, unless ``is_strict`` is set: then JSON
+    that has any is not plain.
     """
     try:
         _fill_of(message.DESCRIPTOR, is_strict)(message, value, 0)
@@ -157,7 +156,7 @@ def _message_fill(fields: _Fields, descriptor: Descriptor, *, is_strict: bool) -
                 # A null leaves a field unset, but it is a value of some types: leave those to json_format.
                 elif value is not None or (fill is _refuse and not scalar_types):
                     fill(getattr(message, name), value, depth + 1)
-            elif is_strict or not key.isidentifier() or misspelt_field(key, members, descriptor):
+            elif is_strict or not key.isidentifier():
                 # json_format reads a key such as "[extension]" as the name of an extension, so don't just drop it.
                 raise ValueError
 

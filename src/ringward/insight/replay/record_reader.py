@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, cast
 from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor
 
+from ringward.api.rest.field_policy import FieldPolicy
 from ringward.api.rest.json_form import check_shape
 from ringward.model.erasure import ERASED_RECORD
 from ringward.model.errors import InvalidRequest
@@ -217,7 +218,8 @@ def _record(value: Any, default_tenant: str) -> LoggedCheck:
     if missing and not is_failed_listing:
         raise InvalidRequest(f"is no record: it has no {missing[0]!r}")
     used = {name: item for name, item in value.items() if item and name not in ("caller", "cost")}
-    check_shape(used, cast("Descriptor", pb.Decision.DESCRIPTOR), "record")
+    record_type = cast("Descriptor", pb.Decision.DESCRIPTOR)
+    check_shape(used, record_type, "record", FieldPolicy(record_type))
     try:
         return LoggedCheck(_decision(given, default_tenant), str(given.get("time", "")), str(value.get("method", "")))
     except (TypeError, ValueError, OverflowError, json_format.ParseError) as error:

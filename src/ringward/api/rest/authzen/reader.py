@@ -15,8 +15,9 @@ from typing import Any, NamedTuple, TypeVar
 
 from ringward.api.ignored_input import warn_ignored
 from ringward.api.rest.authzen.exchange import DENIED, Unanswerable
+from ringward.api.rest.field_policy import misspelling_error
 from ringward.api.rest.json_form import load_json
-from ringward.api.rest.misspellings import Spelling, is_object
+from ringward.api.rest.synonyms import Spelling, is_object
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
 from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault, name_fault
@@ -38,8 +39,8 @@ EVALUATION_MEMBERS = frozenset((*PARTS, "context"))
 _ENTITY_MEMBERS = frozenset(("type", "id", "properties"))
 _PART_MEMBERS = {"subject": _ENTITY_MEMBERS, "action": frozenset(("name", "properties")), "resource": _ENTITY_MEMBERS}
 _MAX_LOGGED = 10  # members of one object
-_CONTEXT = Spelling("context", is_object, "ctx")
-_PROPERTIES = Spelling("properties", is_object, "property|prop")
+_CONTEXT = Spelling("context", "ctx", fits=is_object)
+_PROPERTIES = Spelling("properties", "property|prop", fits=is_object)
 _KINDS = {dict: "an object", list: "an array", str: "a string", int: "an integer"}
 
 
@@ -188,7 +189,7 @@ def check_of(request: JsonObject, tenant: str, known: frozenset[str] = EVALUATIO
 def _refuse_misspelt(members: JsonObject, spelling: Spelling, place: str) -> None:
     for name in members:
         if spelling.is_meant(name, members):
-            raise spelling.error(name, place)
+            raise misspelling_error(name, place, spelling)
 
 
 def _plain(value: Any, place: str, depth: int = 0) -> Any:

@@ -9,8 +9,8 @@ from structlog.testing import capture_logs
 
 from ringward.api import ignored_input
 from ringward.api.rest.calls import parse_request
-from ringward.api.rest.field_names import is_well_known, map_value_of
-from ringward.api.rest.filter_names import RESTRICTIONS
+from ringward.api.rest.field_names import is_well_known, map_value_of, packed_type
+from ringward.api.rest.synonyms import _SPELLINGS, restrictions_of
 from ringward.api.services import Rpc
 from ringward.model.errors import InvalidRequest
 from ringward.proto.served import SERVICE_FILES
@@ -244,7 +244,7 @@ def body_with(path, name, value):
 @pytest.mark.parametrize("name", RPCS)
 def test_a_field_in_camel_case_is_refused_at_any_depth_if_it_selects_data_in_ringward_v1(name):
     rpc = RPCS[name]
-    safeguards = [each.field for each in RESTRICTIONS.get(name, ())]
+    safeguards = [each.field for each in restrictions_of(rpc.descriptor.input_type)]
     for path in fields_of(rpc.request_type.DESCRIPTOR):
         field = path[-1]
         camel = re.sub("_(.)", lambda found: found[1].upper(), field.name)
@@ -281,12 +281,12 @@ async def test_a_node_refuses_a_nested_filter_or_token_in_camel_case(rest):
         assert (answer.status, "did you mean" in str(answer.body)) == (400, True), path
 
 
-def test_each_restriction_is_a_field_of_its_call():
-    for rpc, restrictions in RESTRICTIONS.items():
-        for path in filter(None, (path for each in restrictions for path in (each.field, each.alternative))):
-            message = RPCS[rpc].request_type.DESCRIPTOR
+def test_each_spelling_is_a_field_of_its_message():
+    for type_name, spellings in _SPELLINGS.items():
+        for path in filter(None, (path for each in spellings for path in (each.field, each.alternative))):
+            message = packed_type(type_name)
             for name in path.split("."):
-                assert name in message.fields_by_name, (rpc, path)
+                assert name in message.fields_by_name, (type_name, path)
                 message = message.fields_by_name[name].message_type
 
 
