@@ -21,9 +21,6 @@ from ringward.cluster.member import AbsenceKind, Member
 
 GRACE_S = 180.0  # as long as the chart lets a node take to start
 
-HELD_OUT = "; held out"
-"""Ends the reason for refusing a node that has only restarted too often."""
-
 _REMEMBERED_S = 3600.0  # for an address that is no longer listed
 _RESTART_S = 300.0  # an address that served so shortly before a loss is a restarting member, not a new node
 

@@ -32,7 +32,7 @@ from dataclasses import dataclass, replace
 
 from ringward.cluster.hashring.ring import MAX_WEIGHT
 from ringward.cluster.member import Member
-from ringward.cluster.membership.absences import HELD_OUT, Absence, LostMembers
+from ringward.cluster.membership.absences import Absence, LostMembers
 from ringward.cluster.membership.node_record import NEVER_S, STAY_S, MemberState, NodeRecord
 from ringward.cluster.peers.node_info import NodeInfo, NodeState
 from ringward.model.snapshot import DatabaseId
@@ -108,6 +108,11 @@ class MemberTable:
     def on_other_databases(self) -> list[str]:
         """The refused addresses that belong to this cluster, but use another database or timeline."""
         return [address for address in self.refused if self._nodes[address].state is MemberState.OTHER_DATABASE]
+
+    @property
+    def held_out(self) -> frozenset[str]:
+        """The refused addresses that have only restarted too often, and are admitted again after a while."""
+        return frozenset(address for address, node in self._nodes.items() if node.state is MemberState.FLAPPING)
 
     @property
     def is_settled(self) -> bool:
@@ -206,7 +211,7 @@ class MemberTable:
             node.move_to(MemberState.JOINING, now_s)
             node.probes.schedule(now_s + _JOINING_S)
         elif now_s < node.damping.kept_out_until_s:
-            reason = f"has come and gone {node.damping.short_stays} times within {STAY_S:g} s{HELD_OUT}"
+            reason = f"has come and gone {node.damping.short_stays} times within {STAY_S:g} s; held out"
             node.move_to(MemberState.FLAPPING, now_s, refusal=reason)
             node.probes.schedule(node.damping.kept_out_until_s)
         else:

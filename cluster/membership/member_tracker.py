@@ -90,6 +90,11 @@ class MemberTracker:
         return self._table.refused
 
     @property
+    def held_out(self) -> frozenset[str]:
+        """See ``MemberTable.held_out``."""
+        return self._table.held_out
+
+    @property
     def on_other_databases(self) -> list[str]:
         """See ``MemberTable.on_other_databases``."""
         return self._table.on_other_databases

@@ -73,6 +73,7 @@ class NodeReport:
         load: None if its release does not report one.
         verdict: On the whole cluster; None unless the node has asked the others, and is newer than 0.5.0.
         busiest_tenants: Of the whole cluster; None in the same cases, and if no node counts them.
+        held_out: Those of ``refused`` that have only restarted too often. For its own verdict; not sent to other nodes.
     """
 
     info: NodeInfo
@@ -84,6 +85,7 @@ class NodeReport:
     load: NodeLoad | None = None
     verdict: ClusterVerdict | None = None
     busiest_tenants: BusiestTenants | None = None
+    held_out: frozenset[str] = frozenset()
 
     @property
     def address(self) -> str:

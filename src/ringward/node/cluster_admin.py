@@ -140,7 +140,7 @@ class NodeClusterAdmin:
         """Return the nodes that this node finds unreachable or refuses, without calling any."""
         absences = sorted(self._member_tracker.unreachable.values())
         unreachable = [unreachable_node(_unreachable(absence)) for absence in absences]
-        return [*unreachable, *refused_nodes(self._member_tracker.refused)]
+        return [*unreachable, *refused_nodes(self._member_tracker.refused, self._member_tracker.held_out)]
 
     def other_nodes(self) -> Sequence[str]:
         """Return the addresses of the other members, of the nodes that should be members, and of those lately lost."""
@@ -201,6 +201,7 @@ class NodeClusterAdmin:
             is_zonal=self._is_zonal,
             places=places,
             refused=dict(self._member_tracker.refused),
+            held_out=self._member_tracker.held_out,
             counts=self._counts(),
             peers=self._peers.states,
             load=await self._load(tenants, search),

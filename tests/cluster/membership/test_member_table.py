@@ -400,6 +400,7 @@ def test_a_flapping_member_is_listed_as_refused_with_the_reason(stage: Stage) ->
     stage.farewell("a")
     stage.wait(5.0)
     assert stage.table.refused == {"a:5000": "has come and gone 2 times within 60 s; held out"}
+    assert stage.table.held_out == {"a:5000"}
 
 
 def test_leaving_the_view_in_between_does_not_shorten_the_pause(stage: Stage) -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from ringward.node.overview.description import refused_nodes
 from ringward.node.overview.verdict import verdict_of
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, LoadInterval, NodeLoad
 from ringward.telemetry.call_outcomes import KINDS
@@ -35,7 +36,8 @@ CASES = [
     (node(), "healthy", []),
     (ClusterNode(address="a", state="unreachable", problem="silent"), "failing", ["node_unreachable"]),
     (ClusterNode(address="a", state="refused", problem="another database"), "failing", ["node_refused"]),
-    (ClusterNode(address="a", state="refused", problem="has come and gone; held out"), "degraded", ["node_refused"]),
+    (*refused_nodes({"a": "has come and gone"}, held_out={"a"}), "degraded", ["node_refused"]),
+    (*refused_nodes({"a": "its cluster is named; held out"}, held_out=set()), "failing", ["node_refused"]),
     (node(health="the store does not answer"), "failing", ["store_failing"]),
     (node(health="warming up"), "degraded", ["node_not_serving"]),
     (node(state="leaving"), "degraded", ["node_not_serving"]),

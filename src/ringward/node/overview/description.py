@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
 
 from ringward.cluster.peers.admin import NodeReport, UnreachableNode
 from ringward.cluster.peers.node_info import NodeState
 from ringward.model.caller import TenantScope
 from ringward.node.busiest_tenants import keep_listed, summed
+from ringward.node.overview.member_findings import HELD_OUT
 from ringward.node.overview.verdict import verdict_of
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, DescribeClusterResponse, NodeLoad
 from ringward.version import installed_version
@@ -53,7 +54,7 @@ def description_of(
             node.zone = place.member.zone
             node.release = place.member.release
             node.share = place.share_ratio
-    response.nodes.extend(refused_nodes(own.refused))
+    response.nodes.extend(refused_nodes(own.refused, own.held_out))
     _sum_up(response, tenants)
     return response
 
@@ -65,9 +66,13 @@ def unreachable_node(node: UnreachableNode) -> ClusterNode:
     )
 
 
-def refused_nodes(reasons: Mapping[str, str]) -> list[ClusterNode]:
+def refused_nodes(reasons: Mapping[str, str], held_out: Set[str]) -> list[ClusterNode]:
     """Describe the nodes that are kept out of the ring, given the reasons by address."""
-    return [ClusterNode(address=address, state="refused", problem=reasons[address]) for address in sorted(reasons)]
+    nodes = []
+    for address, reason in sorted(reasons.items()):
+        absence = HELD_OUT if address in held_out else ""
+        nodes.append(ClusterNode(address=address, state="refused", problem=reason, absence=absence))
+    return nodes
 
 
 def _sum_up(response: DescribeClusterResponse, tenants: Sequence[str]) -> None:

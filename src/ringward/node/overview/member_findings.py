@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from ringward.cluster.member import AbsenceKind
-from ringward.cluster.membership.absences import GRACE_S, HELD_OUT
+from ringward.cluster.membership.absences import GRACE_S
 from ringward.node.overview.wording import about, duration
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding, ClusterNode
+
+HELD_OUT = "held_out"
+"""The ``absence`` of a refused node that has only restarted too often."""
 
 _LOOK = "See whether it runs, and whether the other nodes can reach its peer port."
 _DRAIN = "If it is gone for good, run `ringward cluster drain --force` with its address."
@@ -45,14 +48,14 @@ def member_findings(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
     )
     refused = [node for node in nodes if node.state == "refused"]
     yield from about(
-        [node for node in refused if node.problem.endswith(HELD_OUT)],
+        [node for node in refused if node.absence == HELD_OUT],
         severity="degraded",
         kind="node_refused",
         text="the node has restarted or vanished repeatedly, so it is kept out of the ring for a short while",
         advice="If nobody restarted it, look at its log and at the network.",
     )
     yield from about(
-        [node for node in refused if not node.problem.endswith(HELD_OUT)],
+        [node for node in refused if node.absence != HELD_OUT],
         severity="failing",
         kind="node_refused",
         text="the node is kept out of the ring, but may still serve its own clients",
