@@ -1,0 +1,111 @@
+"""Creates the services of the API over a store and an invoker."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from ringward.api.limits.background import BackgroundCalls
+from ringward.api.limits.send_budget import SendBudget
+from ringward.api.rpc.backup import BackupService
+from ringward.api.rpc.bundle import BundleListService, BundleService
+from ringward.api.rpc.commit_messages import CommitEncoder, CommitMessages
+from ringward.api.rpc.data import ChangesService, DataService
+from ringward.api.rpc.feed_options import FeedOptions
+from ringward.api.rpc.inspect import InspectService
+from ringward.api.rpc.lease import LeaseService
+from ringward.api.rpc.permission import LookupService, PermissionService
+from ringward.api.rpc.playground import PlaygroundService
+from ringward.api.rpc.relationships import RelationshipService
+from ringward.api.rpc.schema import SchemaService
+from ringward.api.rpc.tenancy import TenancyService
+from ringward.api.rpc.watch import WatchService
+from ringward.api.services import Services
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.watch.tails import Tails
+from ringward.insight.erasure import ErasureService
+from ringward.insight.explain.explainer import Explainer
+from ringward.insight.impact.comparer import SchemaComparer
+from ringward.insight.moments import Moments
+from ringward.insight.past import PastService, PresentServices
+from ringward.insight.replay.replayer import Replayer
+from ringward.insight.service import InsightService
+from ringward.insight.undo import UndoService
+from ringward.node.cluster import Cluster
+from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog
+from ringward.node.settings import NodeSettings
+from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterRequest
+from ringward.storage.base import Storage
+from ringward.telemetry.call_metrics import BulkCounts
+
+if TYPE_CHECKING:
+    pass
+
+
+def tails_of(settings: NodeSettings, storage: Storage, invoker: Invoker) -> Tails[CommitMessages]:
+    """Create the tails from which Watch is served."""
+    return Tails(
+        storage,
+        CommitEncoder(storage.mark).messages_of,
+        commit_wait=invoker.commit_wait,
+        kept_commits=settings.database.watch_buffer_size,
+        refresh_s=settings.watch.heartbeat_interval_s,
+        size_of=CommitMessages.size_bytes,
+    )
+
+
+def services_of(  # noqa: PLR0913 - the composition root
+    settings: NodeSettings,
+    storage: Storage,
+    invoker: Invoker,
+    tails: Tails[CommitMessages],
+    *,
+    inspect: InspectService,
+    erasure: ErasureService,
+    decisions: DecisionLog = NO_DECISION_LOG,
+    cluster: Cluster | None = None,
+    playground: PlaygroundService | None = None,
+    bulks: BulkCounts | None = None,
+) -> Services:
+    """Create the services of the API, given those that depend on how the node runs."""
+    forwarder = cluster.forwarder if cluster else None
+    data = DataService(storage, invoker, settings.database.max_data_per_write)
+    permission = PermissionService(invoker, decisions.recorder, forwarder, bulks)
+    lookup = LookupService(invoker, forwarder)
+    relationships = RelationshipService(storage, invoker)
+    explainer = Explainer(storage, invoker)
+    present = PresentServices(permission, lookup, data, relationships, explainer)
+    describe = partial(inspect.describe_cluster, DescribeClusterRequest())
+    budget = SendBudget()
+    return Services.of(
+        {
+            "Permission": permission,
+            "Checks": permission,
+            "Lookup": lookup,
+            "Schema": SchemaService(storage, invoker),
+            "Data": data,
+            "Changes": ChangesService(data),
+            "Relationships": relationships,
+            "Bundle": BundleService(storage.bundles),
+            "Bundles": BundleListService(storage.bundles),
+            "Backup": BackupService(storage, invoker),
+            "Inspect": inspect,
+            "Lease": LeaseService(storage.lease, invoker.commit_wait, describe=describe),
+            "Erasure": erasure,
+            "Past": PastService(Moments(storage, invoker), invoker, present),
+            "Undo": UndoService(storage, invoker, retention_s=settings.database.history_retention_s),
+            "Playground": playground or PlaygroundService(is_enabled=False),
+            "Tenancy": TenancyService(storage.tenants, invoker),
+            "Watch": WatchService(tails, settings.watch, storage.mark, budget),
+            "Feed": WatchService(tails, settings.watch, storage.mark, budget, partial(FeedOptions, storage, invoker)),
+            "Insight": InsightService(
+                explainer,
+                Replayer(invoker, mark=storage.mark),
+                SchemaComparer(storage, invoker),
+                decisions.streams,
+                storage,
+            ),
+        },
+        invoker.commit_wait,
+        BackgroundCalls(invoker.room, settings.limits),
+    )
