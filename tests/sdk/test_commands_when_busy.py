@@ -15,7 +15,7 @@ from ringward.sdk.rows import StoredRows
 @pytest.fixture
 def relay(new_relay, monkeypatch):
     monkeypatch.setattr(connection, "_BACKOFF", connection.Backoff(0, 0))
-    monkeypatch.setattr(retries, "PAUSES_S", (0,))
+    monkeypatch.setattr(retries, "_CALL_PAUSES_S", (0,))
     return new_relay()
 
 

@@ -45,7 +45,7 @@ listen grpc
 @pytest.fixture
 def impatient(monkeypatch):
     monkeypatch.setattr("ringward.sdk.feed._IDLE_S", 0.05)
-    monkeypatch.setattr(feed, "_RECONNECT_S", 0)
+    monkeypatch.setattr("ringward.node_access.retries._STREAM_PAUSES_S", (0,) * 60)
 
 
 @pytest.mark.extended

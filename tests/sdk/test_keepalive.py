@@ -74,7 +74,7 @@ async def test_watch_leaves_a_silent_connection(relay, connect, ringward_client)
 async def test_commands_that_follow_changes_leave_a_silent_connection(
     relay, ringward_client, ringward_tenant, monkeypatch
 ):
-    monkeypatch.setattr("ringward.node_access.feed._RECONNECT_S", 0.01)
+    monkeypatch.setattr("ringward.node_access.retries._STREAM_PAUSES_S", (0.01,) * 60)
     with connected(NodeAccess(relay.address, tenant=ringward_tenant)) as client:
         commits = follow(client, ringward_client.write(OWNER))
         ringward_client.delete(OWNER)

@@ -152,7 +152,7 @@ def test_revokes_reach_permify_for_any_id(
 def test_copying_probes_its_target_and_gives_up(
     tenants: Tenants, address: str, other_address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(patient_calls, "PAUSES_S", (0, 0))
+    monkeypatch.setattr(patient_calls, "_CALL_PAUSES_S", (0, 0))
     monkeypatch.setattr(signal, "signal", lambda *_: None)
     token = token_of(tenants, address)
     tenants(address)("data", "write", "team:a#member@user:new")

@@ -1,4 +1,4 @@
-"""Follows a tenant's change feed across broken and silent connections, for the clients and the server's commands."""
+"""Follows streams, such as a tenant's change feed, across broken and silent connections, for clients and commands."""
 
 from __future__ import annotations
 
@@ -33,7 +33,45 @@ class FeedEvent(NamedTuple):
     is_start: bool
 
 
-class FeedFollower(ABC, Generic[T]):
+class StreamFollower(ABC, Generic[T]):
+    """Opens a stream again whenever it breaks, ends or goes silent."""
+
+    def __init__(self, address: str) -> None:
+        self._address = address
+        self._failures = 0
+        self._idle_s = _IDLE_S
+
+    def run(self) -> Items[T]:
+        """Yield the results of all streams, until a failure that is not retried."""
+        while True:
+            try:
+                yield from self._follow_stream()
+                raise Unavailable(f"{self._address} ended the stream", grpc.StatusCode.UNAVAILABLE)
+            except CallFailed as error:
+                pause = self._pause_after(error)
+                if pause is None:
+                    raise
+                # A huge commit or a long search may take longer than the idle timeout, so wait longer next time.
+                if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:
+                    self._idle_s *= 2
+            yield pause
+            self._failures += 1
+
+    @abstractmethod
+    def _follow_stream(self) -> Items[T]:
+        """Yield the results of one stream, which goes on where the last one stopped."""
+
+    @abstractmethod
+    def _pause_after(self, error: CallFailed) -> Pause | None:
+        """Return the pause before the next stream, or None to give up."""
+
+    def _reset_failures(self) -> None:
+        """Record that a stream works."""
+        self._failures = 0
+        self._idle_s = _IDLE_S
+
+
+class FeedFollower(StreamFollower[T]):
     """Reads each transaction once and in order. A subclass converts the events, logs, and decides when to give up.
 
     Args:
@@ -42,13 +80,12 @@ class FeedFollower(ABC, Generic[T]):
     """
 
     def __init__(self, scope: Scope, request: Any, response: Any) -> None:
+        super().__init__(scope.address)
         self._scope = scope
         self._request = request
         self._response = response
         # Only a stream's start message confirms that the node applies filters and reports schema versions.
         self._needs_start = bool(request.entity_types or request.relations or request.with_schemas)
-        self._failures = 0
-        self._idle_s = _IDLE_S
         self._version = ""
         self._warned = set[str]()
 
@@ -58,28 +95,15 @@ class FeedFollower(ABC, Generic[T]):
         request.send_start = True
         if not request.snap_token:
             request.snap_token = yield from self._read_token()
-        while True:
-            try:
-                yield from self._follow_feed_or_watch()
-                raise Unavailable(f"{self._scope.address} ended the stream", grpc.StatusCode.UNAVAILABLE)
-            except CallFailed as error:
-                request.snap_token = request.snap_token or resume_token(error)
-                if not request.snap_token or not self._can_resume(error):
-                    raise
-                pause = self._on_failure(error)
-                # A huge commit may take longer than the idle timeout, so wait longer next time.
-                if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:
-                    self._idle_s *= 2
-            yield pause
-            self._failures += 1
+        yield from super().run()
 
     @abstractmethod
     def _results_of(self, event: FeedEvent) -> Items[T]:
         """Yield what the caller gets for an event."""
 
     @abstractmethod
-    def _on_failure(self, error: CallFailed) -> Pause:
-        """Log a failure that is retried, and return the pause before the next stream."""
+    def _on_failure(self, error: CallFailed) -> Pause | None:
+        """Log a failure after which the feed can resume, and return the pause before that, or None to give up."""
 
     @abstractmethod
     def _on_warning(self, warning: str) -> None:
@@ -88,6 +112,11 @@ class FeedFollower(ABC, Generic[T]):
     @abstractmethod
     def _on_missing_feed(self) -> bool:
         """Log that the server has only Permify's Watch, and return whether to expect heartbeats from it."""
+
+    def _pause_after(self, error: CallFailed) -> Pause | None:
+        request = self._request
+        request.snap_token = request.snap_token or resume_token(error)
+        return self._on_failure(error) if request.snap_token and self._can_resume(error) else None
 
     def _can_resume(self, error: CallFailed) -> bool:
         if error.code is grpc.StatusCode.UNAUTHENTICATED:  # the token has expired, unless it was refused from the start
@@ -105,7 +134,7 @@ class FeedFollower(ABC, Generic[T]):
         except CallFailed:
             return ""
 
-    def _follow_feed_or_watch(self) -> Items[T]:
+    def _follow_stream(self) -> Items[T]:
         try:
             yield from self._follow(_FEED, has_heartbeats=True)
         except CallFailed as error:
@@ -154,8 +183,7 @@ class FeedFollower(ABC, Generic[T]):
         yield from self._results_of(FeedEvent(response.changes.snap_token, changes, version, is_start))
         # The start message does not reset the backoff: a stream may fail right after it every time.
         if not is_start:
-            self._failures = 0
-            self._idle_s = _IDLE_S
+            self._reset_failures()
 
     def _too_old(self) -> CallFailed:
         return too_old(self._scope.address, "filter a watch or report schema versions")

@@ -1,10 +1,12 @@
-"""Follows the changes of a tenant for the commands, with the follower of the Python client."""
+"""Follows the changes and the decisions of a tenant for the commands, with the follower of the Python client."""
 
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Generator, Iterator
 from contextlib import closing, suppress
+from datetime import UTC, datetime, timedelta
 from queue import Empty, Queue
 from threading import Event, Thread
 
@@ -15,19 +17,20 @@ from ringward.model.snapshot import decode_snap_token
 from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem
 from ringward.node_access.pages import current_snap_token, readable_snap_token
-from ringward.node_access.retries import TRANSIENT
+from ringward.node_access.retries import TRANSIENT, next_pause_s
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit, FeedRequest, FeedResponse
+from ringward.proto.ringward.v1.insight_pb2 import Decision, DecisionsRequest, DecisionsResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
-from ringward.sdk.feed import FeedEvent, FeedFollower
+from ringward.sdk.feed import FeedEvent, FeedFollower, StreamFollower
 from ringward.sdk.operations import Scope
-from ringward.sdk.steps import Items, Pause
+from ringward.sdk.steps import Call, Items, Pause, Receive
 
 _log = logging.getLogger(__name__)
 
-_RECONNECT_S = 1.0
-_MAX_ATTEMPTS = 60
 _MAX_READ_AHEAD = 200  # transactions
 _CHANGES_PER_BATCH = 500  # with the transaction that exceeds this, a batch usually still fits into one write
+_OVERLAP = timedelta(seconds=5)  # how late decisions of other nodes may arrive
+_MAX_REMEMBERED = 50_000  # decisions
 
 
 def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None) -> Generator[FeedResponse]:
@@ -43,6 +46,11 @@ def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None
     request = FeedRequest(tenant_id=node.tenant, snap_token=snap_token)
     request.MergeFrom(options or FeedRequest())
     return node.iterate(_ResponseFollower(node, request).run())
+
+
+def follow_decisions(node: NodeClient, request: DecisionsRequest) -> Generator[Decision]:
+    """Yield each record of the decision log once, endlessly; reconnect and raise as ``follow`` does."""
+    return node.iterate(_DecisionFollower(node.address, request).run())
 
 
 def present_token(node: NodeClient) -> str:
@@ -146,7 +154,7 @@ def stores_times(node: NodeClient) -> bool:
 
 
 class _ResponseFollower(FeedFollower[FeedResponse]):
-    """Yields one response for each transaction, and gives up after ``_MAX_ATTEMPTS`` failures in a row."""
+    """Yields one response for each transaction, and gives up as ``next_pause_s`` says."""
 
     def __init__(self, node: NodeClient, request: FeedRequest) -> None:
         super().__init__(Scope(node.address, node.tenant, DEPTH, node.access.timeout_s), request, FeedResponse)
@@ -164,13 +172,10 @@ class _ResponseFollower(FeedFollower[FeedResponse]):
 
     def _can_resume(self, error: CallFailed) -> bool:
         # A server or proxy that is over a limit may send no retry hint.
-        is_retried = error.code is grpc.StatusCode.RESOURCE_EXHAUSTED or super()._can_resume(error)
-        return is_retried and self._failures < _MAX_ATTEMPTS
+        return error.code is grpc.StatusCode.RESOURCE_EXHAUSTED or super()._can_resume(error)
 
-    def _on_failure(self, error: CallFailed) -> Pause:
-        if not self._failures:
-            _log.warning(f"{error}; trying again")
-        return Pause(_RECONNECT_S)
+    def _on_failure(self, error: CallFailed) -> Pause | None:
+        return _reconnection_pause(error, self._failures)
 
     def _on_warning(self, warning: str) -> None:
         _log.warning(warning)
@@ -185,3 +190,50 @@ class _ResponseFollower(FeedFollower[FeedResponse]):
             if error.code in TRANSIENT:
                 raise
             return False  # a gateway may block health checks
+
+
+class _DecisionFollower(StreamFollower[Decision]):
+    """Restarts a stream a little before its last record, and skips the records that were yielded already."""
+
+    def __init__(self, address: str, request: DecisionsRequest) -> None:
+        super().__init__(address)
+        self._request = request
+        self._recent_ids: deque[str] = deque(maxlen=_MAX_REMEMBERED)
+        self._last_time: datetime | None = None
+
+    def _follow_stream(self) -> Items[Decision]:
+        known_ids = frozenset(self._recent_ids)
+        step = Receive(Call("/ringward.v1.Insight/Decisions", self._request, DecisionsResponse))
+        # A search of a large log sends no heartbeats. So the first has no limit, and a repeated one gets more time.
+        if self._last_time:
+            self._request.since.FromDatetime(self._last_time - _OVERLAP)
+            self._request.limit = 0
+            step.idle_s = self._idle_s
+        try:
+            while (response := (yield step)) is not None:
+                self._failures = 0
+                decision = response.decision
+                if not response.HasField("decision"):  # a heartbeat, so the search is over
+                    self._reset_failures()
+                elif decision.id not in known_ids:
+                    self._recent_ids.append(decision.id)
+                    self._last_time = decision.time.ToDatetime(UTC)
+                    yield [decision]
+                step.idle_s = self._idle_s
+        finally:
+            step.cancel()
+
+    def _pause_after(self, error: CallFailed) -> Pause | None:
+        # Without any record so far, there is no time to resume from.
+        if error.code not in TRANSIENT or self._last_time is None:
+            return None
+        return _reconnection_pause(error, self._failures)
+
+
+def _reconnection_pause(error: CallFailed, retries: int) -> Pause | None:
+    pause_s = next_pause_s(retries, is_stream=True)
+    if pause_s is None:
+        return None
+    if not retries:
+        _log.warning(f"{error}; trying again")
+    return Pause(pause_s)

@@ -1,4 +1,8 @@
-"""Retries failed calls for about as long as a node takes to restart or a database to fail over."""
+"""Retries failed calls for about as long as a node takes to restart or a database to fail over.
+
+This is the policy of all commands for transient failures. Before a call counts as failed, ``connection.py`` repeats it
+as long as a busy node asks for that.
+"""
 
 from __future__ import annotations
 
@@ -13,14 +17,21 @@ from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.sdk.errors import TRANSIENT, TooLarge
 from ringward.sdk.steps import Call, retried, turn_page
 
-__all__ = ["PAUSES_S", "TRANSIENT", "RetryingCaller"]
+__all__ = ["TRANSIENT", "RetryingCaller", "next_pause_s"]
 
-PAUSES_S = (0.2, 1, 2, 5, 10, 10, 10, 10)
-"""The pauses between attempts."""
-
+_CALL_PAUSES_S = (0.2, 1, 2, 5, 10, 10, 10, 10)
+_STREAM_PAUSES_S = (1,) * 60  # they stay short, since a copy that waits for its stream holds back revocations
 _LARGE_BYTES = 1 << 20  # above this size, RESOURCE_EXHAUSTED may mean that the request is too large
 
 _M = TypeVar("_M", bound=Message)
+
+
+def next_pause_s(retries: int, *, is_stream: bool = False, has_limit: bool = True) -> float | None:
+    """Return the pause after a transient failure that follows so many retries in a row, or None to give up."""
+    pauses_s = _STREAM_PAUSES_S if is_stream else _CALL_PAUSES_S
+    if retries < len(pauses_s):
+        return pauses_s[retries]
+    return None if has_limit else pauses_s[-1]
 
 
 class RetryingCaller:
@@ -54,7 +65,7 @@ class RetryingCaller:
             is_large = error.code is grpc.StatusCode.RESOURCE_EXHAUSTED and request.ByteSize() > _LARGE_BYTES
             if (is_large and error.retry_after_s is None) or isinstance(error, TooLarge):
                 raise CallFailed(str(error), grpc.StatusCode.OUT_OF_RANGE, error.reason) from error
-            return PAUSES_S[retries] if error.code in self._retried_codes and retries < len(PAUSES_S) else None
+            return next_pause_s(retries) if error.code in self._retried_codes else None
 
         call = Call(method, request, response, self._timeout_s)
         return cast("_M", self._node.run(retried(call, policy), self._stopped.wait))

@@ -6,8 +6,8 @@ from threading import Event
 
 import grpc
 
-from ringward.cli.node_commands import decisions
 from ringward.node_access.connection import NodeAccess, connected
+from ringward.node_access.feed import follow_decisions
 from ringward.proto.ringward.v1.insight_pb2 import DecisionsRequest, DecisionsResponse
 
 
@@ -19,8 +19,8 @@ def test_a_stream_without_heartbeats_is_opened_again(monkeypatch):
         if context.add_callback(has_left.set):
             has_left.wait()
 
-    monkeypatch.setattr(decisions, "_IDLE_S", 0.05)
-    monkeypatch.setattr(decisions, "_RECONNECT_S", 0)
+    monkeypatch.setattr("ringward.sdk.feed._IDLE_S", 0.05)
+    monkeypatch.setattr("ringward.node_access.retries._STREAM_PAUSES_S", (0,) * 60)
     methods = {"Decisions": grpc.unary_stream_rpc_method_handler(answer_and_hang, DecisionsRequest.FromString)}
     with ThreadPoolExecutor() as threads:
         server = grpc.server(threads, [grpc.method_handlers_generic_handler("ringward.v1.Insight", methods)])
@@ -29,7 +29,7 @@ def test_a_stream_without_heartbeats_is_opened_again(monkeypatch):
         try:
             with (
                 connected(NodeAccess(f"127.0.0.1:{port}")) as node,
-                closing(decisions._followed(node, DecisionsRequest(follow=True))) as records,
+                closing(follow_decisions(node, DecisionsRequest(follow=True))) as records,
             ):
                 assert [next(records).id, next(records).id] == ["first", "second"]
         finally:

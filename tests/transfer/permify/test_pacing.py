@@ -86,7 +86,7 @@ def test_a_deletion_that_is_collected_within_a_round_is_reported_before_the_end(
 
 
 def test_a_copy_goes_on_however_often_its_transaction_is_ended(copy, monkeypatch):
-    monkeypatch.setattr(import_permify, "PAUSES_S", [0])
+    monkeypatch.setattr("ringward.node_access.retries._CALL_PAUSES_S", [0])
     live = database.PermifySnapshot.live
     failures = [database.PermifyUnavailable("broke the connection")] * 2
 

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import time
-from collections import deque
-from collections.abc import Iterator, Sequence, Set
-from datetime import UTC, datetime, timedelta
+from collections.abc import Iterator, Sequence
+from datetime import datetime
 from typing import Any
 
 import click
-import grpc
 from google.protobuf import json_format
 
 from ringward.cli.arguments import TIME, UNTIL
@@ -24,19 +21,14 @@ from ringward.model.times import WrittenTime
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
 from ringward.node_access.data_text import wildcard_note
+from ringward.node_access.feed import follow_decisions
 from ringward.node_access.retries import TRANSIENT
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.proto.ringward.v1 import inspect_pb2
-from ringward.sdk.steps import Call, Receive
 
 _METHOD = "/ringward.v1.Insight/Decisions"
 _USUAL_LIMIT = 20
-_RECONNECT_S = 1.0
-_IDLE_S = 45.0  # heartbeats come every 30 s. Pings miss a frozen node behind a proxy, which answers them itself
-_MAX_ATTEMPTS = 60
-_OVERLAP = timedelta(seconds=5)  # how late records of other nodes may arrive
-_MAX_REMEMBERED = 50_000
 _MAX_NODES_NAMED = 10
 _RESULTS = {"allowed": base_pb2.CHECK_RESULT_ALLOWED, "denied": base_pb2.CHECK_RESULT_DENIED}
 _WORDS = {base_pb2.CHECK_RESULT_ALLOWED: "ALLOWED", base_pb2.CHECK_RESULT_DENIED: "DENIED"}
@@ -125,7 +117,7 @@ def _search(
         if any(map(wildcard_note, equal.values())) and not _has_records(node, request):
             warn_of_wildcards(*equal.values())
         output = "jsonl" if output == "json" else output
-        print_each(_followed(node, request), text=_line_of, value=_value_of, output=output)
+        print_each(follow_decisions(node, request), text=_line_of, value=_value_of, output=output)
         return
     results: set[int] = set()
 
@@ -195,50 +187,6 @@ def _stream(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Decis
     for response in node.stream(_METHOD, request, pb.DecisionsResponse):
         if response.HasField("decision"):
             yield response.decision
-
-
-def _followed(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Decision]:
-    """Yield records endlessly, reconnecting if the connection breaks or goes silent.
-
-    After a break the stream restarts a little before the last record, and records that were already yielded are
-    skipped.
-    """
-    # `recent` has the ids of the last records yielded. `known` is its copy as of the last reconnect, which the new
-    # stream may repeat.
-    recent: deque[str] = deque(maxlen=_MAX_REMEMBERED)
-    known: Set[str] = frozenset()
-    failures = 0
-    idle_s = _IDLE_S
-    while True:
-        # A search of a large log sends no heartbeats. So the first has no limit, and a repeated one gets more time.
-        step = Receive(Call(_METHOD, request, pb.DecisionsResponse), idle_s=idle_s if recent else None)
-        try:
-            while (response := node.perform(step)) is not None:
-                failures = 0
-                decision = response.decision
-                if not response.HasField("decision"):
-                    idle_s = _IDLE_S
-                elif decision.id not in known:
-                    recent.append(decision.id)
-                    last = decision.time.ToDatetime(UTC)
-                    yield decision
-                step.idle_s = idle_s
-        except CallFailed as error:
-            failures += 1
-            if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:
-                idle_s *= 2
-            # Without any record so far, there is no time to resume from.
-            if error.code not in TRANSIENT or failures > _MAX_ATTEMPTS or not recent:
-                raise
-            if failures == 1:
-                say_line(f"{error}; trying again", style="dim", is_error=True)
-        finally:
-            step.cancel()
-        if recent:
-            known = frozenset(recent)
-            request.since.FromDatetime(last - _OVERLAP)
-            request.limit = 0
-        time.sleep(_RECONNECT_S)
 
 
 def _show(node: NodeClient, record_id: str, output: str) -> None:
