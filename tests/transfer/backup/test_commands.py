@@ -75,6 +75,12 @@ def test_saved_progress_is_ignored_for_a_deleted_tenant(
     assert rows_of(target) == ROWS
 
 
+def test_an_export_without_its_first_line_is_refused(target: NodeClient, export: Path) -> None:
+    export.write_text(export.read_text().partition("\n")[2])
+    assert "an export that has lost its first line" in command(target, "import", export, code=2).stderr
+    assert rows_of(target) == ()
+
+
 def test_an_export_is_read_from_a_pipe(run: Run, target: NodeClient, export: Path) -> None:
     words = ("import", "-", "--address", target.address, "--tenant", "acme")
     assert (run(*words, stdin=export.read_text()[:-9]).exit_code, rows_of(target)) == (2, ())
