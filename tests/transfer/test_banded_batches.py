@@ -157,6 +157,7 @@ def run(source, node, folder, *, calls=4, on_progress=lambda _: None, pace=None)
         log.resume()
         journal = BatchJournal(folder / "journal", Mock(checkpoint=""), "id")
         journal.resume(log.progress.position)
+        log.before_save = journal.mark_complete
         import_rows(
             source,
             RowRules(None),

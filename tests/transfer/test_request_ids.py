@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from ringward.transfer import importing
-from ringward.transfer.import_log import forget_import
+from ringward.transfer.state_files import forget_import
 from tests.support.commands import SCHEMA
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import node, started

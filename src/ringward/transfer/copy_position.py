@@ -13,8 +13,8 @@ from contextlib import contextmanager, suppress
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.sdk.errors import is_lost_token
 from ringward.text.limits import parse_json
-from ringward.transfer.import_log import save_state, state_file
 from ringward.transfer.ledger import WriteLedger, WriteReceipt, WritesLost, WritesUnverified
+from ringward.transfer.state_files import save_state, state_file
 
 _log = logging.getLogger(__name__)
 

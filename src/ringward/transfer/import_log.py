@@ -1,4 +1,4 @@
-"""Saves the position of an import, its rejected rows and its request id, so that it can be resumed."""
+"""Saves the position of an import and its rejected rows, so that it can be resumed."""
 
 from __future__ import annotations
 
@@ -6,23 +6,17 @@ import csv
 import json
 import os
 import time
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
-from datetime import datetime
-from hashlib import sha256
 from pathlib import Path
 from typing import TextIO
 
-from ringward.model.current_call import usable_id
 from ringward.text.documents import UnusableFile
 from ringward.text.escapes import as_text_cell
 from ringward.text.limits import parse_json
 from ringward.text.text_file import is_stream
 from ringward.transfer.source import Row
-
-JOURNAL_SUFFIX = ".batches"
-"""Ends the name of the file of ``journal.py``, which is beside that of the progress."""
+from ringward.transfer.state_files import save_state, state_file
 
 _SAVE_EVERY_S = 1.0
 
@@ -56,11 +50,15 @@ class ImportLog:
         version: The version of the source. Progress that was saved for another version is discarded.
         rejected: The file for rejected rows.
         has_lines: Whether positions are line numbers, which the file of rejected rows then includes.
+
+    Attributes:
+        before_save: Called with each position before that is saved.
     """
 
     def __init__(self, subject: Sequence[object], version: object, rejected: Path, *, has_lines: bool = True) -> None:
         self.rejected_file = rejected
         self.progress = ImportProgress()
+        self.before_save: Callable[[int], None] = lambda _position: None
         self._has_lines = has_lines
         self._file = state_file(subject)
         # Normalize it through JSON, so that it compares equal to the saved one.
@@ -113,6 +111,7 @@ class ImportLog:
         """Save the progress, if possible; otherwise a later run starts from the beginning."""
         self._saved_at_s = time.monotonic()
         self._close_rejected()
+        self.before_save(self.progress.position)
         save_state(self._file, {**asdict(self.progress), "version": self._version})
 
     def finish(self) -> None:
@@ -156,126 +155,3 @@ class ImportLog:
                 os.truncate(self.rejected_file, self.progress.rejected_bytes)
         except OSError as error:
             raise UnusableFile(f"{self.rejected_file}: cannot change it: {error.strerror}") from error
-
-
-class SavedRequestId:
-    """Keeps the request id of an unfinished import, so that all its runs have the same one in the history.
-
-    It has a file beside that of the progress, since release 0.5.0 discards progress that has an unknown key.
-
-    Args:
-        subject: Identifies the import, as for ``ImportLog``.
-        version: The version of the source. An id that was saved for another version is discarded.
-        tenant: The tenant that gets the rows; empty if there are several.
-        schema_times: That tenant's schema versions and their times, if known. One version is saved with the id.
-        route: The absolute path of the file or folder, and the address of the node, for ``unfinished_addresses``.
-
-    Attributes:
-        is_kept: Whether ``choose`` has returned the id of an earlier run.
-    """
-
-    def __init__(
-        self,
-        subject: Sequence[object],
-        version: object,
-        *,
-        tenant: str = "",
-        schema_times: Mapping[str, datetime] | None = None,
-        route: Sequence[object] = (),
-    ) -> None:
-        self._route = route
-        self.is_kept = False
-        self._tenant = tenant
-        self._schema_times = schema_times or {}
-        self._file = state_file(subject).with_suffix(".id")
-        self._version = json.dumps(version, default=str)
-
-    def was_tenant_deleted(self) -> bool:
-        """Return whether the tenant has lost a schema version that it had in an unfinished earlier run."""
-        if earlier := self._load("schema_version"):
-            return earlier not in self._schema_times
-        # Releases up to 0.5.0 saved no version. But their rows needed a schema, which is older than their progress.
-        try:
-            saved_s = self._file.with_suffix(".json").stat().st_mtime
-        except OSError:
-            return False
-        return all(written.timestamp() > saved_s for written in self._schema_times.values())
-
-    def choose(self, new_id: str, *, from_start: bool) -> str:
-        """Return the id of an unfinished earlier run; without one, or if ``from_start``, save and return the new id."""
-        earlier_id = "" if from_start else usable_id(self._load("request_id"))
-        self.is_kept = bool(earlier_id)
-        if not earlier_id:
-            target = {"tenant": self._tenant, "schema_version": max(self._schema_times, default="")}
-            save_state(self._file, {"request_id": new_id, **target, "route": self._route, "version": self._version})
-        return earlier_id or new_id
-
-    def finish(self) -> None:
-        """Delete the id of a finished import, so that another run gets a new one."""
-        with suppress(OSError):
-            self._file.unlink()
-
-    def _load(self, key: str) -> str:
-        with suppress(OSError, ValueError, KeyError, TypeError):
-            saved = parse_json(self._file.read_text("utf-8"))
-            if saved["version"] == self._version:
-                return str(saved[key])
-        return ""
-
-
-def unfinished_addresses(place: str) -> set[str]:
-    """Return the addresses through which a file or folder has an unfinished import."""
-    addresses = set()
-    for file in _state_folder().glob("*.id"):
-        with suppress(OSError, ValueError, KeyError, TypeError):
-            saved_place, address = parse_json(file.read_text("utf-8"))["route"]
-            if saved_place == place:
-                addresses.add(str(address))
-    return addresses
-
-
-def forget_import(request_id: str, tenant: str) -> None:
-    """Discard the progress and the id of an unfinished import that was undone, so that its next run skips no rows."""
-    for file in _state_folder().glob("*.id"):
-        with suppress(OSError, ValueError, KeyError, TypeError):
-            saved = parse_json(file.read_text("utf-8"))
-            if saved["request_id"] == request_id and saved["tenant"] in (tenant, ""):
-                _discard(file)
-
-
-def forget_files(tenants_by_place: Mapping[str, str], address: str) -> None:
-    """Discard the unfinished imports of some files, by absolute path, into their tenants at an address."""
-    for file in _state_folder().glob("*.id"):
-        with suppress(OSError, ValueError, KeyError, TypeError):
-            saved = parse_json(file.read_text("utf-8"))
-            place, saved_address = saved["route"]
-            if tenants_by_place.get(place) == saved["tenant"] and saved_address == address:
-                _discard(file)
-
-
-def state_file(subject: Sequence[object]) -> Path:
-    """Return the path of an import's state file."""
-    digest = sha256(json.dumps(subject, default=str).encode()).hexdigest()[:20]
-    return _state_folder() / f"{digest}.json"
-
-
-def save_state(file: Path, state: Mapping[str, object]) -> None:
-    """Replace a state file atomically, ignoring errors: without the file, a later run starts from the beginning."""
-    with suppress(OSError):
-        file.parent.mkdir(parents=True, exist_ok=True)
-        written = file.with_suffix(".new")
-        written.write_text(json.dumps(state), "utf-8")
-        written.replace(file)
-
-
-def _discard(id_file: Path) -> None:
-    id_file.with_suffix(".json").unlink(missing_ok=True)
-    id_file.with_suffix(JOURNAL_SUFFIX).unlink(missing_ok=True)
-    id_file.unlink()
-
-
-def _state_folder() -> Path:
-    """Return the folder of the state files, by the XDG Base Directory Specification."""
-    home = os.environ.get("XDG_STATE_HOME", "")
-    folder = Path(home) if home.startswith("/") else Path(os.environ.get("HOME") or Path.home()) / ".local" / "state"
-    return folder / "ringward" / "imports"

@@ -94,8 +94,6 @@ def import_rows(  # noqa: PLR0913 - the last two are optional
 
     def record_written() -> None:
         while chunk := run.oldest_if_written():
-            if journal:
-                journal.record_position(chunk.end)
             written = chunk.written_before + chunk.size - chunk.refused
             log.settle(chunk.end, written, _once_per_row(chunk.rejected), source.columns)
             # Drop it only now, or the position could pass a chunk whose rejected rows could not be saved.

@@ -1,8 +1,9 @@
 """Records which rows each acknowledged batch of an import had, so that a resumed import sends only the others.
 
-The position in ``import_log.py`` is not enough: batches end out of order, and a failover may lose some. The journal is
-a file of JSON lines that only grows. Its first line has the import's request id and the position at which the journal
-began. Each further line has a batch, a position that was reached, a checkpoint, or the tokens of lost writes.
+Only ``import_log.py`` says at which position an import goes on. But batches end out of order, and a failover may lose
+some. The journal is a file of JSON lines that only grows. Its first line has the import's request id and the position
+at which the journal began. Each further line has a batch, a checkpoint, the tokens of lost writes, or a position up to
+which no batch is missing. That last kind reveals a run that kept no journal, such as one of 0.6.0.
 """
 
 from __future__ import annotations
@@ -133,8 +134,8 @@ class BatchJournal:
                     self._append({"batch": _batch_of(rows, tokens, refused)})
             self._save_checkpoint()
 
-    def record_position(self, position: int) -> None:
-        """Record that all batches up to a position are in the file, before the progress says so."""
+    def mark_complete(self, position: int) -> None:
+        """Record that the file has all batches up to a position, which the import's log is about to save."""
         with self._lock:
             self._append({"position": position})
 

@@ -17,12 +17,13 @@ from ringward.node_access.pages import listed_schemas
 from ringward.schema.compiled import CompiledSchema
 from ringward.transfer.backup.catalog import parse_time
 from ringward.transfer.backup.schema_versions import VersionRules
-from ringward.transfer.import_log import JOURNAL_SUFFIX, ImportLog, SavedRequestId, state_file
+from ringward.transfer.import_log import ImportLog
 from ringward.transfer.importing import import_rows
 from ringward.transfer.journal import BatchJournal
 from ringward.transfer.ledger import WriteLedger, WritesLost, WritesUnverified, WrittenDefinitions
 from ringward.transfer.skipped_bans import SkippedBans
 from ringward.transfer.source import ImportSource, Row, RowRules
+from ringward.transfer.state_files import JOURNAL_SUFFIX, SavedRequestId, state_file
 from ringward.transfer.writing import BatchWriter
 
 _log = logging.getLogger(__name__)
@@ -71,6 +72,7 @@ class ResumableImport:
         self.node = node.with_request_id(request_id)
         self._ledger = WriteLedger(self.node)
         self._journal = BatchJournal(state_file(subject).with_suffix(JOURNAL_SUFFIX), self._ledger, request_id)
+        self.log.before_save = self._journal.mark_complete
         if self._saved_id.is_kept:
             self._resume_journal()
         else:

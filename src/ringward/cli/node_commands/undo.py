@@ -32,7 +32,7 @@ from ringward.proto.ringward.v1 import insight_pb2
 from ringward.proto.ringward.v1 import undo_pb2 as pb
 from ringward.sdk.errors import Unavailable
 from ringward.text.escapes import one_line, printable
-from ringward.transfer.import_log import forget_import
+from ringward.transfer.state_files import forget_import
 
 _EPILOG = """\b
 Examples:

@@ -43,13 +43,13 @@ from ringward.transfer.file_source import FileSource
 from ringward.transfer.files.columns import KindOf
 from ringward.transfer.files.reading import FileOptions, RowFilter
 from ringward.transfer.files.time_columns import parse_date_format, parse_zone
-from ringward.transfer.import_log import SavedRequestId, forget_files, unfinished_addresses
 from ringward.transfer.importing import import_rows
 from ringward.transfer.ledger import WrittenDefinitions
 from ringward.transfer.opening import open_source
 from ringward.transfer.orphans import report_orphans
 from ringward.transfer.resuming import FinishedImports, ResumableImport
 from ringward.transfer.source import ImportSource, RowRules
+from ringward.transfer.state_files import SavedRequestId, forget_files, unfinished_addresses
 from ringward.transfer.writing import NoWriter
 
 REJECTED = 1

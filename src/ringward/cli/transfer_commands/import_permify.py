@@ -17,14 +17,14 @@ from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, say_line, warn
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pace import JobPace
-from ringward.node_access.retries import PAUSES_S, TRANSIENT
+from ringward.node_access.retries import TRANSIENT, next_pause_s
 from ringward.text.documents import UnusableFile
 from ringward.transfer.comparing import SetComparison
-from ringward.transfer.import_log import SavedRequestId
 from ringward.transfer.ledger import WritesLost
 from ringward.transfer.permify.database import PermifyDatabase, PermifySnapshot, PermifyUnavailable
 from ringward.transfer.permify.mirror import Mirror
 from ringward.transfer.permify.tenant_mirror import MirrorOptions, TenantReport
+from ringward.transfer.state_files import SavedRequestId
 
 __all__ = ("MirrorOptions", "import_permify")
 
@@ -131,11 +131,12 @@ class _Retrier:
                     self._mirror.pace.stop_giving_way()
                     # At a fixed rate that recurs, so the count begins anew whenever the copy has advanced.
                     failures = 0 if self._mirror.position > position else failures
-                if failures >= len(PAUSES_S) and not self.retries_forever:
+                pause_s = next_pause_s(failures, has_limit=not self.retries_forever)
+                if pause_s is None:
                     raise
                 if failures == 0 or isinstance(error, WritesLost):
                     say_line(f"{error}; trying again", style="yellow", is_error=True)
-                if self.stopped.wait(PAUSES_S[min(failures, len(PAUSES_S) - 1)]):
+                if self.stopped.wait(pause_s):
                     raise
                 failures += 1
             else:

@@ -24,10 +24,11 @@ from ringward.node_access.pace import JobPace
 from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
 from ringward.transfer.backup.catalog import list_tenant_ids
-from ringward.transfer.import_log import ImportLog, save_state, state_file
+from ringward.transfer.import_log import ImportLog
 from ringward.transfer.ledger import WriteLedger
 from ringward.transfer.permify.database import PermifySnapshot
 from ringward.transfer.permify.tenant_mirror import MirrorOptions, TenantMirror, TenantReport
+from ringward.transfer.state_files import save_state, state_file
 
 _log = logging.getLogger(__name__)
 
