@@ -32,7 +32,7 @@ from ringward.bench.report.overload import CAPACITY_S, overload_sample, overload
 from ringward.bench.report.scale_out import add_carried
 from ringward.bench.results import BenchRun, ResultRow, Sample, SystemRecord
 from ringward.bench.systems.shared_server import shared_server
-from ringward.bench.systems.system import BenchSystem, NotStarted, RunningSystem, system_label
+from ringward.bench.systems.system import BenchSystem, RunningSystem, system_label
 from ringward.bench.tenant_index import (
     IndexNotLoaded,
     limited_index,
@@ -45,6 +45,7 @@ from ringward.bench.workloads.workload import Workload
 from ringward.bench.write_loads import ImportLoad, NeighbourLoad
 from ringward.cluster.task_group import all_results
 from ringward.local.postgres_server import PostgresMissing
+from ringward.local.programs import NotStarted
 
 _MAX_DIFFERENCES = 5  # shown for each workload
 _CALLERS_BESIDE = 4  # for the unmeasured operations of ``Workload.beside``

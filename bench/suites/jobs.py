@@ -22,11 +22,12 @@ from ringward.bench.suites.large_database import TENANT, USER_RELATIONS, LargeDa
 from ringward.bench.systems.import_command import write_csv
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.ringward import RingwardSystem
-from ringward.bench.systems.system import NotStarted, RunningSystem, run_program
+from ringward.bench.systems.system import RunningSystem, run_program
 from ringward.bench.tenant_index import IndexNotLoaded, wait_until_loaded
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.write_loads import MAX_S
 from ringward.cluster.task_group import kept_running
+from ringward.local.programs import NotStarted
 from ringward.proto.base.v1.service_pb2 import SchemaWriteRequest
 
 Work = Callable[[], Awaitable[Mapping[str, float]]]

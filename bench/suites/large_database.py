@@ -13,11 +13,12 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from ringward.bench.systems.system import NotStarted, run_program
+from ringward.bench.systems.system import run_program
 from ringward.bench.workloads.large import UUID_SQL, LargeData
 from ringward.local.ports import free_port
-from ringward.local.postgres_server import PostgresServer, give_to_plain_user, migrate, programs_folder
+from ringward.local.postgres_server import PostgresServer, migrate, programs_folder
 from ringward.local.processes import resident_bytes
+from ringward.local.programs import NotStarted, give_to_plain_user
 
 TENANT = "t1"
 USER_RELATIONS = {"document": "viewer", "folder": "viewer", "group": "member"}

@@ -22,10 +22,10 @@ from ringward.bench.suites.large_database import LargeDatabase, large_database
 from ringward.bench.suites.large_node import LOAD_TIME, MeasuredNode
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.ringward import RingwardSystem
-from ringward.bench.systems.system import NotStarted
 from ringward.bench.tenant_index import IndexNotLoaded
 from ringward.bench.workloads.large import LargeData
 from ringward.local.postgres_server import PostgresMissing, server_folder
+from ringward.local.programs import NotStarted
 
 FAILURES = (RequestFailed, MetricsUnavailable, IndexNotLoaded, NotStarted, PostgresMissing, OSError)
 

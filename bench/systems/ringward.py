@@ -20,8 +20,6 @@ from ringward.bench.systems.import_command import CommandImport
 from ringward.bench.systems.permify import CACHE_OPTIONS, PermifyEndpoint, load_tenant
 from ringward.bench.systems.system import (
     BenchDatabase,
-    Command,
-    NotStarted,
     RunningSystem,
     StartPostgres,
     delayed_server,
@@ -32,6 +30,7 @@ from ringward.bench.systems.system import (
 from ringward.local.ports import free_ports
 from ringward.local.postgres_server import PostgresServer
 from ringward.local.processes import process_tree, resident_bytes
+from ringward.local.programs import Command, NotStarted
 from ringward.version import installed_version
 
 RingKind = Literal["default", "all", "costly", "none"]

@@ -12,7 +12,8 @@ import grpc
 from ringward.bench.operations import Dataset, RequestFailed
 from ringward.bench.results import Parameter
 from ringward.bench.systems.permify import PermifyEndpoint
-from ringward.bench.systems.system import NotStarted, RunningSystem, StartPostgres, store
+from ringward.bench.systems.system import RunningSystem, StartPostgres, store
+from ringward.local.programs import NotStarted
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import bundles_pb2

@@ -7,17 +7,15 @@ import mmap
 import os
 import re
 import shutil
-import signal
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Protocol, TypeAlias, TypeVar
 
-from ringward import die_with_parent
 from ringward.bench.node_metrics import read_cache_counts, read_check_counts, read_metric
 from ringward.bench.operations import (
     BATCH,
@@ -31,8 +29,9 @@ from ringward.bench.operations import (
 from ringward.bench.priorities import usual_priority
 from ringward.bench.results import CheckCounts, Parameter
 from ringward.config.sources import TARGET_VARIABLES
-from ringward.local.ports import free_port, wait_for_port
+from ringward.local.ports import free_port
 from ringward.local.postgres_server import PostgresServer, postgres_server
+from ringward.local.programs import ChildProcess, Command, NotStarted, last_lines, running
 from ringward.model.tuples import RelationTuple
 
 DURABLE_SETTINGS: Mapping[str, str] = {
@@ -50,19 +49,12 @@ DURABLE_SETTINGS: Mapping[str, str] = {
 _CALLERS = 4
 _BATCHES_BEFORE_ANALYSIS = 4
 _START_TIMEOUT_S = 60.0
-_STOP_TIMEOUT_S = 15.0
-_LAST_LINES = 5
 
-Command: TypeAlias = Sequence[str | Path]
 Load: TypeAlias = Callable[[Dataset], Awaitable[BenchEndpoint]]
 StartPostgres: TypeAlias = Callable[[], PostgresServer]
 """Starts the PostgreSQL server of the run with the first call, and returns it."""
 
 T = TypeVar("T")
-
-
-class NotStarted(Exception):
-    """A program failed to start, or ended with an error; the message includes the end of its output."""
 
 
 class Restart(Protocol):
@@ -208,7 +200,7 @@ def _restart_with(server: PostgresServer, settings: Mapping[str, str]) -> None:
     try:
         server.start()
     except RuntimeError as error:
-        reason = _last_output(server.folder / "log")
+        reason = last_lines(server.folder / "log")
         # The context of the server stops it at its end, which fails unless it runs.
         (server.folder / "data" / "postgresql.auto.conf").unlink()
         server.start()
@@ -304,70 +296,29 @@ async def run_server(
     Raises:
         NotStarted: The program is missing, has ended, or did not listen in time.
     """
-    process = await _start(command, log, environment)
-    try:
-        # Watch for its exit too, so that a program that crashes is reported at once instead of after the timeout.
-        ended = asyncio.create_task(process.wait())
-        listening = asyncio.create_task(wait_for_port(port, within_s=_START_TIMEOUT_S))
-        await asyncio.wait((ended, listening), return_when=asyncio.FIRST_COMPLETED)
-        if ended.done() or listening.exception():
-            listening.cancel()
-            raise NotStarted(f"{command[0]} does not serve: {_last_output(log)}")
-        yield process.pid
-    finally:
-        await _stop(process)
+    async with _running(command, log, environment) as server:
+        await server.wait_until_listening(port, within_s=_START_TIMEOUT_S)
+        yield server.process.pid
 
 
 async def run_program(
     command: Command, *, log: Path, environment: Mapping[str, str] | None = None, within_s: float = _START_TIMEOUT_S
 ) -> None:
     """Run a program to its end; raise NotStarted if it fails or times out."""
-    process = await _start(command, log, environment)
-    try:
-        async with asyncio.timeout(within_s):
-            code = await process.wait()
-    except TimeoutError:
-        raise NotStarted(f"{command[0]} did not end within {within_s:g} s: {_last_output(log)}") from None
-    finally:
-        await _stop(process)
-    if code:
-        raise NotStarted(f"{command[0]} failed: {_last_output(log)}")
+    async with _running(command, log, environment) as program:
+        await program.wait_for_success(within_s=within_s)
 
 
-async def _start(command: Command, log: Path, environment: Mapping[str, str] | None) -> asyncio.subprocess.Process:
+def _running(
+    command: Command, log: Path, environment: Mapping[str, str] | None
+) -> AbstractAsyncContextManager[ChildProcess]:
     if not (program := shutil.which(os.fspath(command[0]))):
         raise NotStarted(f"{command[0]} is not an executable program")
     # Drop the variables that point the command line at a node: they name none of the benchmark's nodes, and a baseline
     # of 0.4.0 refuses to start with them.
     inherited = {name: text for name, text in os.environ.items() if name not in TARGET_VARIABLES.values()}
-    with log.open("wb") as output:
-        return await asyncio.create_subprocess_exec(
-            *(*usual_priority(), *die_with_parent.command_prefix(), program, *command[1:]),
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            env={**inherited, **(environment or {})},
-            start_new_session=True,  # Ctrl-C on the terminal interrupts the benchmark, which then stops its programs
-        )
-
-
-async def _stop(process: asyncio.subprocess.Process) -> None:
-    """Interrupt the program; kill it if it takes too long or this task is cancelled."""
-    with suppress(ProcessLookupError):
-        process.send_signal(signal.SIGINT)
-    try:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_STOP_TIMEOUT_S):
-                await process.wait()
-    finally:
-        with suppress(ProcessLookupError):
-            process.kill()
-        await process.wait()
-
-
-def _last_output(log: Path) -> str:
-    lines = log.read_text(encoding="utf-8", errors="replace").splitlines()
-    return " | ".join(lines[-_LAST_LINES:]) or "no output"
+    wrapped = (*usual_priority(), program, *command[1:])
+    return running(str(command[0]), wrapped, log=log, environment={**inherited, **(environment or {})})
 
 
 @dataclass(frozen=True, slots=True, eq=False)

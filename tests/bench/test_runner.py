@@ -20,9 +20,10 @@ from ringward.bench.options import BenchOptions
 from ringward.bench.report.figures import medians_of
 from ringward.bench.results import BenchRun, Parameter
 from ringward.bench.runner import Runner, schedule_of
-from ringward.bench.systems.system import NotStarted, RunningSystem, StartPostgres
+from ringward.bench.systems.system import RunningSystem, StartPostgres
 from ringward.bench.workloads.workload import Workload
 from ringward.cli.bench_commands.bench_run import ProgressBar
+from ringward.local.programs import NotStarted
 from tests.support.patience import NEVER_S
 from tests.support.stub_system import BROKEN, WRONG, StubEndpoint, StubServer, stub_workload
 

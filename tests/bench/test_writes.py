@@ -18,11 +18,12 @@ from ringward.bench.results import from_json
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.distant_database import distant_database
 from ringward.bench.systems.ringward import RingwardSystem
-from ringward.bench.systems.system import NotStarted, durable_server
+from ringward.bench.systems.system import durable_server
 from ringward.bench.workloads.catalogue import choose_workloads
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.write_loads import ImportLoad
 from ringward.cli.bench_commands.bench import bench
+from ringward.local.programs import NotStarted
 from ringward.model.check import Question
 from ringward.model.tuples import RelationTuple
 

@@ -18,16 +18,8 @@ from unittest.mock import patch
 import asyncpg
 
 from ringward.local.ports import free_port
-from ringward.local.postgres_server import (
-    PROGRAMS,
-    SUPERUSER,
-    PostgresMissing,
-    PostgresServer,
-    give_to_plain_user,
-    migrate,
-    plain_user,
-    server_folder,
-)
+from ringward.local.postgres_server import PROGRAMS, SUPERUSER, PostgresMissing, PostgresServer, migrate, server_folder
+from ringward.local.programs import give_to_plain_user, plain_user
 from ringward.storage.postgres.errors import DRIVER_ERRORS
 from tests.support.eventually import eventually
 from tests.support.extended import require_marker

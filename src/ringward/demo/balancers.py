@@ -10,7 +10,7 @@ import json
 from dataclasses import dataclass
 
 from ringward.demo.layout import HOST, ClusterLayout
-from ringward.demo.processes import Programs
+from ringward.demo.programs import Programs
 
 
 @dataclass(frozen=True, slots=True)

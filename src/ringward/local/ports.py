@@ -6,7 +6,7 @@ import asyncio
 import random
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -79,10 +79,14 @@ def free_port() -> int:
     return free_ports(1)[0]
 
 
-async def wait_for_port(port: int, *, within_s: float = 30.0) -> None:
-    """Wait until a server listens on a port of the loopback interface, or raise TimeoutError."""
+async def wait_for_port(port: int, *, within_s: float = 30.0, until: Callable[[], bool] = lambda: False) -> None:
+    """Wait until a server listens on a port of the loopback interface, or raise TimeoutError.
+
+    Args:
+        until: Ends the wait early by returning true, for example because the server has ended.
+    """
     async with asyncio.timeout(within_s):
-        while True:
+        while not until():
             try:
                 _, writer = await asyncio.open_connection("127.0.0.1", port)
             except OSError:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import pwd
 import shutil
 import signal
 import subprocess
@@ -18,6 +17,7 @@ from pathlib import Path
 
 from ringward.local.ports import free_port
 from ringward.local.processes import process_tree
+from ringward.local.programs import as_plain_user, give_to_plain_user
 from ringward.storage.postgres.admin.migrating import Migrations
 from ringward.storage.postgres.admin.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
@@ -27,6 +27,8 @@ PROGRAMS = Path("/usr/lib/postgresql")
 
 SUPERUSER = "postgres"
 """The user of all connections, who needs no password."""
+
+INITDB_OPTIONS = ("-U", SUPERUSER, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync")
 
 _FAST_SETTINGS = {
     "fsync": "off",
@@ -94,7 +96,7 @@ class PostgresServer:
         """
         data = self.folder / "data"
         log = ("-X", log_at, "--wal-segsize=1") if log_at else ()
-        _run("initdb", "-D", data, "-U", SUPERUSER, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", *log)
+        _run("initdb", "-D", data, *INITDB_OPTIONS, *log)
         # Accept clients from directly connected networks too, for a ``host`` other than the loopback address.
         with (data / "pg_hba.conf").open("a", encoding="ascii") as rules:
             rules.write("host all all samenet trust\n")
@@ -184,21 +186,9 @@ def migrate(uri: str) -> None:
         thread.submit(asyncio.run, migrations.up()).result()
 
 
-def plain_user() -> str | None:
-    """Return the unprivileged user for programs that refuse root, or None if this process does not run as root."""
-    return "nobody" if os.geteuid() == 0 else None
-
-
-def give_to_plain_user(folder: Path) -> None:
-    """Let the user of ``plain_user`` write to a folder."""
-    folder.chmod(0o755)
-    if user := plain_user():
-        shutil.chown(folder, user)
-
-
 def _run(program: str, *arguments: object, through: tuple[str, ...] = (), environment: tuple[str, ...] = ()) -> None:
     """Run one of PostgreSQL's programs as a plain user: initdb and the server refuse root."""
-    command = [*through, *_as_plain_user(), "env", *environment, str(programs_folder() / program), *map(str, arguments)]
+    command = [*through, *as_plain_user(), "env", *environment, str(programs_folder() / program), *map(str, arguments)]
     result = subprocess.run(  # noqa: S603 - a program of PostgreSQL
         command,
         capture_output=True,
@@ -209,16 +199,6 @@ def _run(program: str, *arguments: object, through: tuple[str, ...] = (), enviro
     )
     if result.returncode != 0:
         raise RuntimeError(f"{' '.join(command)}: {result.stdout}{result.stderr}")
-
-
-def _as_plain_user() -> tuple[str, ...]:
-    """Return a command prefix that switches to the plain user; empty if this process does not run as root.
-
-    The ``user`` argument of subprocess would make it fork, and gRPC crashes a forked child.
-    """
-    if not (user := plain_user()):
-        return ()
-    return ("setpriv", f"--reuid={user}", f"--regid={pwd.getpwnam(user).pw_gid}", "--clear-groups")
 
 
 def programs_folder() -> Path:

@@ -15,11 +15,11 @@ from ringward.bench.report.targets import read_targets
 from ringward.bench.results import from_json
 from ringward.bench.suites import large_tenant
 from ringward.bench.suites.large_database import LargeDatabase, large_database
-from ringward.bench.systems.system import NotStarted
 from ringward.bench.workloads.large import LargeData
 from ringward.cli.bench_commands.bench import bench
 from ringward.config import loading
 from ringward.local.postgres_server import server_folder
+from ringward.local.programs import NotStarted
 from ringward.text import value_forms
 
 INDEX_SIZE = "--serve-option=--service-permission-index-max-size"

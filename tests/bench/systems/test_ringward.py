@@ -22,13 +22,14 @@ from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.openfga import openfga
 from ringward.bench.systems.permify import permify
 from ringward.bench.systems.ringward import RingwardSystem
-from ringward.bench.systems.system import BenchSystem, NotStarted
+from ringward.bench.systems.system import BenchSystem
 from ringward.bench.workloads.answers import compare_answers, styled_endpoint
 from ringward.bench.workloads.catalogue import all_workloads, choose_workloads
 from ringward.bench.workloads.company import ChangedCompanyData
 from ringward.bench.workloads.long_lists import LongListData, LongLookups, root_changes
 from ringward.bench.workloads.workload import Workload
 from ringward.local.postgres_server import PostgresServer
+from ringward.local.programs import NotStarted
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from tests.bench.systems.answering import ANN, agrees, answers_all, takes_writes

@@ -14,7 +14,6 @@ import pytest
 from ringward.bench.operations import BATCH, Reply, Request, RequestFailed
 from ringward.bench.systems.system import (
     BenchDatabase,
-    NotStarted,
     _go_version,
     batches,
     new_database,
@@ -24,6 +23,7 @@ from ringward.bench.systems.system import (
 )
 from ringward.local.ports import free_port
 from ringward.local.postgres_server import PostgresServer
+from ringward.local.programs import NotStarted
 from ringward.model.tuples import RelationTuple
 from tests.bench.systems.small_dataset import SmallDataset
 from tests.support.eventually import eventually

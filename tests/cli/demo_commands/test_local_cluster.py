@@ -18,10 +18,9 @@ import pytest
 
 from ringward.cli.main import main
 from ringward.demo.layout import USUAL_PORTS
-from ringward.demo.processes import Programs, run_to_end, running
-from ringward.model.errors import Misconfigured, Unavailable
+from ringward.demo.programs import Programs
+from ringward.model.errors import Misconfigured
 from tests.support.patience import PATIENCE_S
-from tests.support.processes import free_port
 from tests.support.programs import ROOT, read_until, started
 
 
@@ -97,28 +96,11 @@ def test_interrupt_during_startup_stops_all_processes(place: Path, tmp_path: Pat
 
 
 def test_all_programs_that_are_missing_are_named_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ringward.demo.processes._ALSO_IN", "/nowhere")
-    monkeypatch.setattr("ringward.demo.processes._POSTGRES_FOLDERS", Path("/nowhere"))
+    monkeypatch.setattr("ringward.demo.programs._ALSO_IN", "/nowhere")
+    monkeypatch.setattr("ringward.local.postgres_server.PROGRAMS", Path("/nowhere"))
     monkeypatch.setenv("PATH", "/nowhere")
     with pytest.raises(Misconfigured, match=r"initdb, postgres, redis-server, haproxy or traefik; .*apt-get install"):
         Programs.found()
-
-
-async def test_early_exit_error_includes_the_process_output(tmp_path: Path) -> None:
-    port = free_port()
-    async with running("noisy", ["/bin/sh", "-c", "echo no room; exit 3"], tmp_path) as noisy:
-        with pytest.raises(Unavailable, match="noisy has ended: no room"):
-            await noisy.wait_until_listening(port, within_s=PATIENCE_S)
-    with pytest.raises(Unavailable, match="noisy has failed: no room"):
-        await run_to_end("noisy", ["/bin/sh", "-c", "echo no room; exit 3"], tmp_path)
-
-
-async def test_process_that_never_listens_times_out(tmp_path: Path) -> None:
-    port = free_port()
-    async with running("mute", ["/bin/sleep", "60"], tmp_path) as mute:
-        with pytest.raises(Unavailable, match=r"mute is not there after 0\.1 s: it has said nothing"):
-            await mute.wait_until_listening(port, within_s=0.1)
-    assert mute.process.returncode == -signal.SIGINT
 
 
 def test_command_is_hidden_from_help() -> None:

@@ -37,13 +37,14 @@ from ringward.bench.suites.read_lease import LeaseRunner
 from ringward.bench.suites.telemetry import TelemetryRunner
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.running_cluster import RunningCluster
-from ringward.bench.systems.system import BenchSystem, NotStarted, system_label
+from ringward.bench.systems.system import BenchSystem, system_label
 from ringward.bench.workloads.catalogue import choose_workloads, cluster_workloads
 from ringward.bench.workloads.workload import Workload
 from ringward.cli.exit_codes import INTERRUPTED
 from ringward.cli.running import StopRequested, cancel_on, run_until_signal
 from ringward.cli.terminal import TextTable, console, give_up, say, stdout_is_terminal
 from ringward.local.postgres_server import PostgresMissing
+from ringward.local.programs import NotStarted
 
 _SECRETS = ("--token", "--spicedb-key", "--data", "--with")
 

@@ -18,7 +18,6 @@ from ringward.bench.report.trial_tables import trial_table, verdict_text
 from ringward.bench.results import BenchRun, LatencyTarget, Trial
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.running_cluster import RunningCluster
-from ringward.bench.systems.system import NotStarted
 from ringward.bench.trials import MAX_CALLS, NotMeasurable, TrialPlan, TrialRunner
 from ringward.bench.verdict import combined
 from ringward.bench.workloads.catalogue import cluster_workloads
@@ -28,6 +27,7 @@ from ringward.cli.exit_codes import INTERRUPTED
 from ringward.cli.progress import progress_bar
 from ringward.cli.running import StopRequested, cancel_on, raise_open_file_limit, run_until_signal
 from ringward.cli.terminal import TextTable, give_up, say, say_line, warn
+from ringward.local.programs import NotStarted
 from ringward.model.check import Context
 from ringward.node_access.connection import NodeAccess
 from ringward.text.documents import UnusableFile

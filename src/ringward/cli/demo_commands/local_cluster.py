@@ -8,8 +8,7 @@ import signal
 import sys
 import sysconfig
 import tempfile
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -25,7 +24,7 @@ from ringward.cli.terminal import give_up, require_unix, say
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.peers.admin import NodeReport, UnreachableNode
 from ringward.config.loading import cluster_access, load_configuration
-from ringward.demo.processes import ChildProcess, Programs, as_plain_user, give_to_plain_user, run_to_end, running
+from ringward.local.programs import ChildProcess, Command, as_plain_user, give_to_plain_user, last_lines, running
 from ringward.model.errors import Misconfigured, Unavailable
 from ringward.node.cluster_access import cluster_admin_of
 from ringward.text.documents import UnusableFile
@@ -34,6 +33,7 @@ from ringward.validation.file import ValidationFile
 
 if TYPE_CHECKING:
     from ringward.demo.layout import ClusterLayout, NodeLayout
+    from ringward.demo.programs import Programs
 
 # How long to wait for a server to listen, for a node to listen, and for the ring to be complete.
 _SERVER_S = 30.0
@@ -56,6 +56,7 @@ def local_cluster(once: bool) -> None:
     """
     require_unix("running a node")
     from ringward.demo.layout import ClusterLayout  # noqa: PLC0415 - needs Unix, and --help imports this module
+    from ringward.demo.programs import Programs  # noqa: PLC0415 - likewise
 
     try:
         file = read_sample()
@@ -100,7 +101,7 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Cluster
         for node, started in zip(layout.nodes, nodes, strict=True):
             await started.wait_until_listening(node.ports.grpc, within_s=_NODE_S)
         await _wait_for_ring(layout)
-        balancing = await stack.enter_async_context(running(balancer.name.lower(), balancer.command, layout.folder))
+        balancing = await stack.enter_async_context(_running(balancer.name.lower(), balancer.command, layout))
         await balancing.wait_until_listening(layout.grpc, within_s=_SERVER_S)
         address = f"127.0.0.1:{layout.grpc}"
         async with grpc.aio.insecure_channel(address) as channel:
@@ -121,31 +122,35 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Cluster
 
 async def _start_servers(stack: AsyncExitStack, programs: Programs, layout: ClusterLayout) -> None:
     """Start PostgreSQL and Redis with data that is not kept."""
+    from ringward.local.postgres_server import INITDB_OPTIONS  # noqa: PLC0415 - needs Unix, like the layout
+
     folder = layout.folder / "postgres"
     folder.mkdir()
     give_to_plain_user(folder)
-    user = as_plain_user()
-    options = ("-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync")
-    await run_to_end("initdb", [programs.initdb, "-D", str(folder), *options], layout.folder, through=user)
+    async with _running("initdb", [*as_plain_user(), programs.initdb, "-D", folder, *INITDB_OPTIONS], layout) as initdb:
+        await initdb.wait_for_success(within_s=_NODE_S)
     settings = {
         "port": layout.postgres,
         "listen_addresses": "127.0.0.1",
         "unix_socket_directories": "",
         "fsync": "off",
     }
-    command = [programs.postgres, "-D", str(folder), *(f"--{name}={value}" for name, value in settings.items())]
-    database = await stack.enter_async_context(running("postgres", command, layout.folder, through=user))
+    options = (f"--{name}={value}" for name, value in settings.items())
+    # pg_ctl would detach the server, which could then outlive this process.
+    command = [*as_plain_user(), programs.postgres, "-D", str(folder), *options]
+    database = await stack.enter_async_context(_running("postgres", command, layout))
     command = [programs.redis, "--port", str(layout.redis), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]
-    redis = await stack.enter_async_context(running("redis", command, layout.folder))
+    redis = await stack.enter_async_context(_running("redis", command, layout))
     await redis.wait_until_listening(layout.redis, within_s=_SERVER_S)
     await database.wait_until_listening(layout.postgres, within_s=_SERVER_S)
 
 
-@asynccontextmanager
-async def _node(layout: ClusterLayout, node: NodeLayout) -> AsyncIterator[ChildProcess]:
-    command = [*_RINGWARD, "serve", "--config", str(layout.file_of(node))]
-    async with running(node.name, command, layout.folder) as started:
-        yield started
+def _running(name: str, command: Command, layout: ClusterLayout) -> AbstractAsyncContextManager[ChildProcess]:
+    return running(name, command, log=layout.folder / f"{name}.log", folder=layout.folder)
+
+
+def _node(layout: ClusterLayout, node: NodeLayout) -> AbstractAsyncContextManager[ChildProcess]:
+    return _running(node.name, [*_RINGWARD, "serve", "--config", layout.file_of(node)], layout)
 
 
 def _request_stop_of_all(nodes: list[ChildProcess]) -> None:
@@ -184,7 +189,8 @@ async def _wait_for_routes(channel: grpc.aio.Channel, balancer: ChildProcess) ->
                     return
                 await asyncio.sleep(_POLL_INTERVAL_S)
     except TimeoutError:
-        raise Unavailable(f"{balancer.name} reaches no node after {_SERVER_S:g} s: {balancer.last_lines()}") from None
+        output = last_lines(balancer.log)
+        raise Unavailable(f"{balancer.name} reaches no node after {_SERVER_S:g} s: {output}") from None
 
 
 async def _sees_all(layout: ClusterLayout, node: NodeLayout) -> bool:
