@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import click
@@ -22,6 +23,28 @@ def test_no_arguments_print_help_with_all_commands_and_first_steps() -> None:
     assert "First steps" in result.output
     for command in COMMANDS:
         assert f"\n  {command} " in result.output
+
+
+def test_the_help_groups_the_commands_by_task() -> None:
+    groups = CliRunner().invoke(main, ["--help"]).output.split("\n\n")
+    (moving,) = [group for group in groups if group.startswith("Move data:")]
+    assert [line.split()[0] for line in moving.splitlines()[1:]] == [
+        "import",
+        "export",
+        "compare",
+        "reconcile",
+        "shadow",
+    ]
+
+
+def test_the_short_help_of_serve_shows_twenty_of_its_options() -> None:
+    brief, whole = (CliRunner().invoke(main, ["serve", flag]) for flag in ("-h", "--help"))
+    common, every = (
+        set(re.findall(r"^  (?:-c, )?(--(?!help)[\w-]+)", it.output, re.MULTILINE)) for it in (brief, whole)
+    )
+    assert (brief.exit_code, len(common)) == (0, 20)
+    assert {"--config", "--database-uri"} < common < every
+    assert "--help shows all" in " ".join(brief.output.split())
 
 
 @pytest.mark.parametrize("command", COMMANDS)

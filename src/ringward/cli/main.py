@@ -33,44 +33,61 @@ their name. Each has a variable: RINGWARD_ADDRESS, RINGWARD_TLS_CA and so on.
 `ringward COMMAND --help` explains a command. Exit codes of all: 130 for Ctrl-C, 141 if what reads the output has ended,
 74 if the output cannot be written, 2 for a wrong command line."""
 
-# The location of each command, in the order in which --help lists them.
-_COMMANDS = {
-    "serve": "ringward.cli.serve_commands.serve:serve",
-    "health": "ringward.cli.admin_commands.health:health",
-    "quickstart": "ringward.cli.demo_commands.quickstart:quickstart",
-    "validate": "ringward.cli.validation_commands.validate:validate",
-    "coverage": "ringward.cli.validation_commands.coverage:coverage",
-    "ast": "ringward.cli.validation_commands.show_ast:show_ast",
-    "schema": "ringward.cli.schema_commands.schema:schema",
-    "lsp": "ringward.cli.validation_commands.lsp:lsp",
-    "data": "ringward.cli.node_commands.data:data",
-    "check": "ringward.cli.node_commands.questions:check",
-    "lookup": "ringward.cli.node_commands.questions:lookup",
-    "filter": "ringward.cli.node_commands.questions:list_filter",
-    "explain": "ringward.cli.node_commands.explain:explain",
-    "replay": "ringward.cli.validation_commands.replay:replay",
-    "import": "ringward.cli.transfer_commands.import_data:import_file",
-    "export": "ringward.cli.transfer_commands.export:export_file",
-    "compare": "ringward.cli.transfer_commands.compare:compare_node",
-    "reconcile": "ringward.cli.transfer_commands.reconcile:reconcile",
-    "shadow": "ringward.cli.shadow_commands.shadow:shadow",
-    "decisions": "ringward.cli.node_commands.decisions:decisions",
-    "history": "ringward.cli.node_commands.history:history",
-    "undo": "ringward.cli.node_commands.undo:undo",
-    "erase": "ringward.cli.node_commands.erase:erase",
-    "tenant": "ringward.cli.node_commands.tenant:tenant",
-    "key": "ringward.cli.admin_commands.keys:key",
-    "context": "ringward.cli.node_commands.contexts:context",
-    "migrate": "ringward.cli.admin_commands.database:migrate",
-    "repair": "ringward.cli.admin_commands.database:repair",
-    "cluster": "ringward.cli.admin_commands.cluster:cluster",
-    "lease": "ringward.cli.admin_commands.lease:lease",
-    "local-cluster": "ringward.cli.demo_commands.local_cluster:local_cluster",
-    "bench": "ringward.cli.bench_commands.bench:bench",
-    "config": "ringward.cli.serve_commands.show_config:show_config",
-    "version": "ringward.cli.version:print_version",
-    "completion": "ringward.cli.completion:completion",
+# The location of each command, under the heading and in the order in which --help lists it.
+_COMMANDS_BY_TASK = {
+    "Run a node": {
+        "quickstart": "ringward.cli.demo_commands.quickstart:quickstart",
+        "serve": "ringward.cli.serve_commands.serve:serve",
+        "config": "ringward.cli.serve_commands.show_config:show_config",
+        "health": "ringward.cli.admin_commands.health:health",
+    },
+    "Write and test a schema": {
+        "schema": "ringward.cli.schema_commands.schema:schema",
+        "validate": "ringward.cli.validation_commands.validate:validate",
+        "coverage": "ringward.cli.validation_commands.coverage:coverage",
+        "replay": "ringward.cli.validation_commands.replay:replay",
+        "lsp": "ringward.cli.validation_commands.lsp:lsp",
+        "ast": "ringward.cli.validation_commands.show_ast:show_ast",
+    },
+    "Write data and ask questions": {
+        "data": "ringward.cli.node_commands.data:data",
+        "check": "ringward.cli.node_commands.questions:check",
+        "lookup": "ringward.cli.node_commands.questions:lookup",
+        "filter": "ringward.cli.node_commands.questions:list_filter",
+        "tenant": "ringward.cli.node_commands.tenant:tenant",
+    },
+    "Investigate and correct": {
+        "explain": "ringward.cli.node_commands.explain:explain",
+        "history": "ringward.cli.node_commands.history:history",
+        "decisions": "ringward.cli.node_commands.decisions:decisions",
+        "undo": "ringward.cli.node_commands.undo:undo",
+        "erase": "ringward.cli.node_commands.erase:erase",
+    },
+    "Move data": {
+        "import": "ringward.cli.transfer_commands.import_data:import_file",
+        "export": "ringward.cli.transfer_commands.export:export_file",
+        "compare": "ringward.cli.transfer_commands.compare:compare_node",
+        "reconcile": "ringward.cli.transfer_commands.reconcile:reconcile",
+        "shadow": "ringward.cli.shadow_commands.shadow:shadow",
+    },
+    "Operate a cluster": {
+        "cluster": "ringward.cli.admin_commands.cluster:cluster",
+        "local-cluster": "ringward.cli.demo_commands.local_cluster:local_cluster",
+        "lease": "ringward.cli.admin_commands.lease:lease",
+        "key": "ringward.cli.admin_commands.keys:key",
+        "migrate": "ringward.cli.admin_commands.database:migrate",
+        "repair": "ringward.cli.admin_commands.database:repair",
+        "bench": "ringward.cli.bench_commands.bench:bench",
+    },
+    "Set up the command line": {
+        "context": "ringward.cli.node_commands.contexts:context",
+        "completion": "ringward.cli.completion:completion",
+        "version": "ringward.cli.version:print_version",
+    },
 }
+_COMMANDS = {name: place for commands in _COMMANDS_BY_TASK.values() for name, place in commands.items()}
+
+_NAME_WIDTH = len("completion")  # so that the descriptions of all groups begin in one column
 
 # These commands don't warn of an unknown RINGWARD_ variable. `completion` runs at the start of each shell. The others
 # load a node's configuration, which refuses such a variable.
@@ -119,6 +136,17 @@ class _LazyGroup(click.Group):
         if word == "serve":
             ignore_hangup()  # before its imports, which take most of a node's start
         return super().resolve_command(ctx, args)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the commands for ``--help``, grouped by task."""
+        for task, names in _COMMANDS_BY_TASK.items():
+            rows = []
+            for name in names:
+                command = self.get_command(ctx, name)
+                if command and not command.hidden:
+                    rows.append((name.ljust(_NAME_WIDTH), command.get_short_help_str(formatter.width)))
+            with formatter.section(task):
+                formatter.write_dl(rows)
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002 - as click calls it
         return list(_COMMANDS)

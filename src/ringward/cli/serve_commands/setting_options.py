@@ -31,6 +31,17 @@ SECTIONS = {
 }
 """Headings of the groups of settings, by the beginning of their keys."""
 
+# The settings that -h shows. With --config, they make twenty options.
+_COMMON_FLAGS = {
+    "Ports": ("server-host", "grpc-port", "http-port", "http-console"),
+    "Database": ("database-engine", "database-uri", "database-garbage-collection-enabled"),
+    "Security": ("authn-enabled", "authn-keys-file", "grpc-tls-enabled", "grpc-tls-cert-path", "grpc-tls-key-path"),
+    "Cluster": ("distributed-enabled", "distributed-address", "distributed-cluster-key"),
+    "Memory and staleness": ("service-permission-index-max-size", "service-max-outage-staleness"),
+    "Logs": ("log-level", "log-output"),
+}
+_IS_BRIEF = f"{__name__}.is_brief"
+
 
 class SettingsCommand(click.Command):
     """A command with ``--config`` and one option per setting.
@@ -42,15 +53,15 @@ class SettingsCommand(click.Command):
     def __init__(self, *args: object, **kwargs: object) -> None:
         super().__init__(*args, **kwargs)  # type: ignore[arg-type]  # handed on as click passes them
         self.params[:0] = [_config_option(), *(setting_option(setting) for setting in SETTINGS)]
+        self.params.append(_brief_help_option())
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the options for ``--help``: the general ones first, then the settings by section."""
+        """Write the options for the help: the general ones first, then the common settings, or else all by section."""
         settings = {_parameter_name(setting): setting for setting in SETTINGS}
         general = [param for param in self.get_params(ctx) if param.name not in settings]
         with formatter.section("Options"):
             formatter.write_dl([record for param in general if (record := param.get_help_record(ctx))])
-        for prefix, title in SECTIONS.items():
-            members = [setting for setting in SETTINGS if section_of(setting) == prefix]
+        for title, members in (_common_groups() if ctx.meta.get(_IS_BRIEF) else _all_groups()).items():
             with formatter.section(title):
                 formatter.write_dl([(_usage(setting), _explanation(setting)) for setting in members])
 
@@ -59,6 +70,28 @@ def configuration_of(config: Path | None, given: dict[str, Sequence[str]]) -> Co
     """Load the configuration from the options of a SettingsCommand, the process's environment and the file."""
     flags = {name.replace("__", "."): texts for name, texts in given.items()}
     return load_configuration(flags=flags, file=config, environment=os.environ)
+
+
+def _all_groups() -> dict[str, list[Setting]]:
+    return {title: [each for each in SETTINGS if section_of(each) == prefix] for prefix, title in SECTIONS.items()}
+
+
+def _common_groups() -> dict[str, list[Setting]]:
+    by_flag = {setting.flag_name: setting for setting in SETTINGS}
+    return {title: [by_flag[flag] for flag in flags] for title, flags in _COMMON_FLAGS.items()}
+
+
+def _brief_help_option() -> click.Option:
+    """Return ``-h``, which click then leaves out of the names of its own help option."""
+
+    def show(context: click.Context, _option: click.Parameter, is_asked: bool) -> None:
+        if is_asked and not context.resilient_parsing:
+            context.meta[_IS_BRIEF] = True
+            click.echo(context.get_help())
+            context.exit()
+
+    text = "Show the options that most users need, and exit. --help shows all."
+    return click.Option(["-h"], is_flag=True, expose_value=False, is_eager=True, callback=show, help=text)
 
 
 def _config_option() -> click.Option:
