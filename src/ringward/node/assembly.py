@@ -119,8 +119,10 @@ class NodeAssembly:
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Serve while the context lasts."""
-        settings, checks = self._settings, self._checks
-        health, storage = self._resources.health, self._resources.storage
+        settings = self._settings
+        checks = self._checks
+        health = self._resources.health
+        storage = self._resources.storage
         hosts = (self.grpc_host, self.rest_host) if self.rest_host else (self.grpc_host,)
         # The order matters. The node joins and warms up before it listens for clients. At the end, in reverse, it
         # announces its leave and drains, ends the streams, stops the listeners, and only then closes the peer port.
@@ -168,11 +170,13 @@ class NodeAssembly:
         )
 
     def _new_cluster(self, view: RingView) -> Cluster:
-        health, tracer = self._resources.health, self._resources.tracer
+        health = self._resources.health
+        tracer = self._resources.tracer
         return Cluster(view, self._checks, load=self._load, reach=health.reach, stop=self.drained.set, tracer=tracer)
 
     def _new_services(self, invoker: Invoker) -> Services:
-        settings, resources = self._settings, self._resources
+        settings = self._settings
+        resources = self._resources
         cluster = self._cluster
         inspect = InspectService(
             resources.storage,
@@ -215,7 +219,8 @@ class NodeAssembly:
         )
 
     def _background_jobs(self) -> list[Callable[[], Awaitable[None]]]:
-        resources, checks = self._resources, self._checks
+        resources = self._resources
+        checks = self._checks
         jobs: list[Callable[[], Awaitable[None]]] = [
             resources.authenticator.keep_current,
             self._playground.serve,
