@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -41,6 +42,7 @@ def test_the_image_serves_confined_and_keeps_its_data_over_a_restart(engine):
     ensure_confined(engine)
     ensure_the_sbom_lists_what_runs(engine)
     ensure_every_packaged_file_is_installed(engine)
+    ensure_a_start_compiles_no_module(engine)
     engine.in_node("ringward", "schema", "write", "-", stdin=SCHEMA)
     engine.in_node("ringward", "data", "write", "document:1#owner@user:ann")
     stop(engine)
@@ -75,6 +77,13 @@ def ensure_confined(engine):
     assert [mounts[place][:2] for place in ("/", "/data", "/tmp")] == ["ro", "rw", "rw"]
     code = "from ringward.text.value_forms import usable_memory_bytes as limit; print(limit())"
     assert int(engine.in_node("python", "-c", code)) == MEMORY_LIMIT  # from which the node derives its budgets
+
+
+def ensure_a_start_compiles_no_module(engine):
+    """The file system is read-only, so a module with outdated bytecode would be compiled at every start."""
+    log = engine.in_node("sh", "-c", "python -v -c 'import ringward.cli.serve_commands.serve' 2>&1")
+    loaded = re.findall(r"^# code object from '?([^']*?)'?$", log, re.MULTILINE)
+    assert {Path(file).suffix for file in loaded} == {".pyc"}
 
 
 def ensure_the_sbom_lists_what_runs(engine):
