@@ -79,7 +79,7 @@ class Load:
             release.kubectl("expose", "deployment/ringward", "--port=3476")
         service = release.cluster.api.get(f"/api/v1/namespaces/{release.namespace}/services/ringward")
         self.host = service["spec"]["clusterIP"]
-        until(self._connects, "kube-proxy knows a ready pod")
+        until(self.connects, "kube-proxy knows a ready pod")
         self.right = 0
         self.wrong: list[str] = []
         self.failed: list[str] = []
@@ -145,6 +145,11 @@ class Load:
         goal = self.right + 20
         until(lambda: self.right >= goal, "checks are answered")
 
+    def connects(self) -> bool:
+        with suppress(OSError), socket.create_connection((self.host, 3476), timeout=1):
+            return True
+        return False
+
     def _read(self, stop: Event) -> None:
         while not stop.wait(0.1):
             document, user = random.randrange(_DOCUMENTS), random.randrange(_FOLDERS)
@@ -169,11 +174,6 @@ class Load:
             self.right += 1
         else:
             self.wrong.append(f"document:{document} view user:{user} should be {is_allowed}")
-
-    def _connects(self) -> bool:
-        with suppress(OSError), socket.create_connection((self.host, 3476), timeout=1):
-            return True
-        return False
 
     def _post(self, path: str, body: Object) -> Object:
         try:

@@ -29,7 +29,7 @@ REFRESHER = {
         "-c",
         "umask 027; while :; do cat /issued/password >/out/new && mv /out/new /out/db; sleep 0.2; done",
     ],
-    "startupProbe": {"exec": {"command": ["test", "-s", "/out/db"]}},
+    "startupProbe": {"exec": {"command": ["test", "-s", "/out/db"]}, "periodSeconds": 1, "failureThreshold": 60},
     "volumeMounts": [{"name": "issued", "mountPath": "/issued"}, {"name": "token", "mountPath": "/out"}],
 }
 WAYS: dict[str, Object] = {
@@ -78,6 +78,8 @@ def test_a_password_rotates_without_a_restart(release: Release, way: str, is_sid
     release.cluster.postgres.execute(f"ALTER ROLE {user} PASSWORD '{TOKEN}'")
     release.cluster.postgres.execute(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{user}'")
     until(lambda: not answers(load), "the old password is refused")
+    # Otherwise failed readiness probes could take the pod out of the Service only after it has recovered.
+    until(lambda: not load.connects(), "the pod is unready")
     release.put_secret("password", {"password": f"{TOKEN}\n"})
     until(lambda: answers(load), "the node uses the new password")
 
