@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
@@ -101,7 +101,7 @@ def until(claim: Callable[[], T], what: str) -> T:
     deadline = time.monotonic() + PATIENCE_S
     while not (result := claim()):
         assert time.monotonic() < deadline, f"still waiting until {what}"
-        time.sleep(0.5)
+        time.sleep(0.3)
     return result
 
 
@@ -121,7 +121,10 @@ def running_cluster() -> Iterator[Cluster]:
 
         def machines_are_ready() -> bool:
             assert all(each.poll() is None for each in processes), "a machine did not start; see the captured stderr"
-            return cluster.run("kubectl", "get", "nodes").stdout.split().count("Ready") == len(MACHINES)
+            with suppress(OSError):  # the API server starts too
+                states = [it for node in api.get("/api/v1/nodes")["items"] for it in node["status"]["conditions"]]
+                return sum((it["type"], it["status"]) == ("Ready", "True") for it in states) == len(MACHINES)
+            return False
 
         until(machines_are_ready, "the machines are ready")
         cluster.kubectl("create", "--filename", tools() / "crds")

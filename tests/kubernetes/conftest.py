@@ -23,6 +23,8 @@ def cluster() -> Iterator[Cluster]:
 def release(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Release]:
     """An indirect parameter names its namespace."""
     made = Release(cluster, getattr(request, "param", f"test{next(_NUMBERS)}"))
+    failures = request.session.testsfailed
     yield made
-    print(made.describe())  # noqa: T201 - pytest shows it if the test has failed
+    if request.session.testsfailed > failures:
+        print(made.describe())  # noqa: T201 - pytest shows it with the failure
     made.remove()

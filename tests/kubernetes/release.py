@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 from contextlib import suppress
 from pathlib import Path
@@ -11,7 +10,7 @@ from typing import Any
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.kubernetes.api import ApiError, Object
+from tests.kubernetes.api import ApiError, Object, collection
 from tests.kubernetes.cluster import PATIENCE_S, Cluster, until
 from tests.kubernetes.machines import MACHINE_RANGE, inside
 from tests.support.certificates import chain_of
@@ -28,7 +27,8 @@ class Release:
 
     def __init__(self, cluster: Cluster, namespace: str) -> None:
         self.cluster, self.namespace = cluster, namespace
-        cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace, "labels": RESTRICTED}})
+        metadata = {"name": namespace, "labels": RESTRICTED}
+        cluster.api.apply("/api/v1/namespaces", {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
         cluster.postgres.execute(f'CREATE DATABASE "{namespace}"')
         self.connect_as("postgres", owner="postgres")
 
@@ -40,7 +40,7 @@ class Release:
 
     def put_secret(self, name: str, data: dict[str, str]) -> None:
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data}
-        self.cluster.apply(secret, namespace=self.namespace)
+        self.cluster.api.apply(collection("secrets", self.namespace), secret)
 
     def issue_certificates(self) -> None:
         """Do the work of cert-manager: write the Secret of each Certificate."""
@@ -75,7 +75,7 @@ class Release:
         return self.helm("test", RELEASE, f"--timeout={PATIENCE_S}s").returncode == 0
 
     def get(self, kind: str) -> list[Object]:
-        return list(json.loads(self.kubectl("get", kind, "--output=json"))["items"])
+        return self.cluster.api.get(collection(kind, self.namespace))["items"]
 
     def events(self, selector: str) -> list[str]:
         path = f"/api/v1/namespaces/{self.namespace}/events?fieldSelector={selector}"
@@ -139,7 +139,8 @@ class Release:
             "claimRef": {"namespace": self.namespace, "name": RELEASE},
         }
         metadata = {"name": self.namespace}
-        self.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})
+        volume = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}
+        self.cluster.api.apply("/api/v1/persistentvolumes", volume)
 
     def three_az_network(self) -> Object:
         """The ``networkPolicy`` of values/three-az.yaml, with this cluster's database, and the tests as a client."""
@@ -160,5 +161,7 @@ class Release:
 
     def remove(self) -> None:
         """Delete what runs or routes. Deleting the whole namespace would keep the API server busy for seconds."""
-        kinds = "hpa,deployments,replicasets,jobs,pods,services,networkpolicies,httproutes,grpcroutes"
-        self.kubectl("delete", kinds, "--all", "--now", "--wait=false")
+        owners = ("horizontalpodautoscalers", "deployments", "replicasets", "jobs")
+        for kind in (*owners, "pods", "services", "networkpolicies", "httproutes", "grpcroutes"):
+            path = collection(kind, self.namespace)
+            self.cluster.api.delete(f"{path}?gracePeriodSeconds=1&propagationPolicy=Background")

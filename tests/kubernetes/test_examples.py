@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.kubernetes.api import Object
+from tests.kubernetes.api import Object, collection
 from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import Load
 from tests.kubernetes.release import Release
@@ -38,7 +38,7 @@ HTTPServer(("127.0.0.1", 4318), Handler).serve_forever()
 
 def provide_what_examples_need(release: Release) -> None:
     """Create the Secrets that the examples name, and a volume for a claim."""
-    secret = json.loads(release.kubectl("get", "secret", "ringward", "--output=json"))["data"]
+    secret = release.cluster.api.get(f"{collection('secrets', release.namespace)}/ringward")["data"]
     data = {key: base64.b64decode(text).decode() for key, text in secret.items()}
     data |= {"writer-uri": data["uri"], "reader-uri": data["uri"]}
     data["keyring.json"] = json.dumps([base64.b64encode(bytes(range(32))).decode()])

@@ -81,7 +81,7 @@ def test_a_release_of_0_3_gains_the_proxy_with_reused_values(release: Release) -
     (pod,) = release.wait_for_pods(1)
     assert pod["spec"]["initContainers"][0]["name"] == "cloud-sql-proxy"
     assert Load(release).allows(1, "u1")
-    assert [it["type"] for it in release.get("hpa")[0]["spec"]["metrics"]] == ["ContainerResource"]
+    assert [it["type"] for it in release.get("horizontalpodautoscalers")[0]["spec"]["metrics"]] == ["ContainerResource"]
 
 
 def test_a_node_beside_an_application_migrates_through_the_proxy(release: Release, tmp_path: Path) -> None:

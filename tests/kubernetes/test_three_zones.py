@@ -168,7 +168,7 @@ def assert_both_protocols_pass(gateway: str) -> None:
             assert asyncio.run(check_by_grpc(gateway)) == base.CHECK_RESULT_ALLOWED
         except (CallFailed, grpc.RpcError) as failure:  # Traefik takes a moment to learn of routes and pods
             failures.append(failure)
-            if len(failures) == 120:
+            if len(failures) == 200:
                 raise
             return False
         return True
