@@ -13,7 +13,8 @@ from ringward.api.settings import WatchSettings
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.task_group import kept_running
 from ringward.model.errors import AuthzError, Unavailable
-from ringward.node import check_stack, node
+from ringward.node import check_stack
+from ringward.node.services import services_of, tails_of
 from ringward.node.settings import NodeSettings
 from ringward.storage.lease import NO_LEASE, LeaseChange, ReadLease
 from ringward.storage.sqlite import SqliteStorage, writer
@@ -117,9 +118,9 @@ class LeasedNode:
             self.stack = check_stack.CheckStack.over(self.store, settings)
         self.heads = self.stack.heads
         self.invoker = self.stack.invoker()
-        self._tails = node._tails(settings, self.store, self.invoker)
+        self._tails = tails_of(settings, self.store, self.invoker)
         inspect = Mock(["describe_cluster"])
-        self.services = node._services(settings, self.store, self.invoker, self._tails, inspect=inspect, erasure=None)
+        self.services = services_of(settings, self.store, self.invoker, self._tails, inspect=inspect, erasure=None)
         self._tasks = set()
 
     async def travel(self):
