@@ -18,7 +18,7 @@ async def test_early_exit_error_includes_the_process_output(tmp_path):
 
 
 async def test_process_that_never_listens_times_out(tmp_path):
-    async with running("mute", ["/bin/sleep", "60"], log=tmp_path / "log") as mute:
+    async with running("mute", ["sleep", "60"], log=tmp_path / "log") as mute:
         with pytest.raises(NotStarted, match=r"mute does not serve after 0\.1 s: no output"):
             await mute.wait_until_listening(free_port(), within_s=0.1)
     assert mute.process.returncode == -signal.SIGINT

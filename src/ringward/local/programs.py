@@ -93,9 +93,10 @@ async def running(
         folder: Its working folder; by default that of this process.
         environment: All its variables; by default those of this process.
     """
+    program = shutil.which(command[0]) or command[0]  # die_with_parent does not search the path
     with log.open("wb") as output:
         process = await asyncio.create_subprocess_exec(
-            *(*die_with_parent.command_prefix(), *command),
+            *(*die_with_parent.command_prefix(), program, *command[1:]),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=output,
             stderr=output,
@@ -132,7 +133,7 @@ def as_plain_user() -> tuple[str, ...]:
 
     ids = (f"--reuid={user}", f"--regid={pwd.getpwnam(user).pw_gid}", "--clear-groups")
     # Changing the user clears the parent-death signal, so set it again.
-    return (shutil.which("setpriv") or "setpriv", *ids, "--pdeathsig=INT")
+    return ("setpriv", *ids, "--pdeathsig=INT")
 
 
 def give_to_plain_user(folder: Path) -> None:
