@@ -127,7 +127,8 @@ def test_shipped_targets_are_valid_and_name_known_systems() -> None:
     found = read_targets()
     others = {against.system for target in found.target for against in target.against}
     assert {target.system for target in found.target} <= set(RINGWARD)
-    assert {each.measure.partition(":")[0] for each in found.measure} <= {*RINGWARD, "ringward-*"}
+    of_telemetry = ("unsampled", "production")
+    assert {each.measure.partition(":")[0] for each in found.measure} <= {*RINGWARD, "ringward-*", *of_telemetry}
     assert others <= {*RINGWARD, *(f"{name}-baseline" for name in RINGWARD), *PEERS}
 
 
