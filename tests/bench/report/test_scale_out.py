@@ -49,7 +49,7 @@ def test_clusters_are_compared_with_one_node_of_the_same_turn_and_a_full_ring_by
         scale_out.add_carried(rows, turn)
     summary, samples = scale_out.scale_out_tables(rows)
     assert summary.rows[0][2:4] == ("3.00", "1.50")
-    assert [line[samples.columns.index("failed")] for line in samples.rows] == ["7"] * 3 * len(rows)
+    assert [line[samples.columns.index("failed")] for line in samples.rows] == ["7"] * 12
     results = compare_with_targets(bench_run(*rows), read_targets().of_benchmark("scale-out"))
     assert {each.measured: each.outcome.value for each in results if each.measured} == {"3.00": "met", "1.50": "missed"}
 
