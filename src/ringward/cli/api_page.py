@@ -102,7 +102,7 @@ still have been committed. [The runbook](alerts.md) has the remedies for common 
 A 404 also has `details[0].metadata.code`. That is `OUTSIDE_SCHEMA` if the schema lacks the type or permission of a
 check, lookup or filter, and `OTHER` in all other cases, such as a tenant without a schema.
 
-Nodes after 0.7.0 also send that code when they refuse a snap token, a page token's snapshot or a past moment:
+Since 0.8.0, nodes also send that code when they refuse a snap token, a page token's snapshot or a past moment:
 
 | code | cause |
 |--|--|
