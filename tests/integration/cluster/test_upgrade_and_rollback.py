@@ -1,6 +1,7 @@
 """Three nodes go from a release to the current code and back, one at a time and under load, and lose nothing.
 
 The steps are those of docs/reference/upgrades.md. The read lease is on wherever the releases allow it.
+Temporary grants start and end throughout.
 """
 
 import asyncio
@@ -17,6 +18,8 @@ from ringward.convert import tuple_from_proto
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.postgres.admin.readiness import APPLIED_STEPS, step_files
+from tests.integration.cluster import temporary_grants
+from tests.integration.cluster.temporary_grants import temporary_grants_on
 from tests.support.client import TENANT
 from tests.support.cluster_load import BALANCED, SCHEMA, client_of, load_on
 from tests.support.eventually import eventually, wait_until
@@ -32,6 +35,10 @@ CALLERS = ("first", "second", "third")  # each has one writer and three askers
 LEASE = "200ms"  # long enough for nodes on a busy machine to renew it in time
 LAST_MIGRATION = {"0.5.0": 8, "0.6.0": 9, "0.7.0": 13}
 WITHOUT_LEASE = ("0.5.0", "0.6.0")
+FAR_PERIODS = {  # written by an old node and by a new one
+    "o": "doc:far#viewer@user:old from 2099-01-01T09:00:00Z until 2099-02-01T17:00:00Z",
+    "b": "doc:far#viewer@user:new from 2099-03-01T09:00:00Z until 2099-04-01T17:00:00Z",
+}
 LARGE_IMPORT = 10_000  # enough rows for the import to group them, and to write its batches side by side
 
 
@@ -97,6 +104,9 @@ class Rollout:
         _, errors = await self.run(name, "import", "rows.txt")
         await self.expect("+", rows)
         return errors
+
+    async def write_far_period(self, name):
+        await self.run(name, "data", "write", FAR_PERIODS[name], "--tenant", temporary_grants.TENANT)
 
     async def undo(self, name, request_id):
         await self.run(name, "undo", "--request-id", request_id, "--yes")
@@ -173,15 +183,74 @@ async def migration_of(uri):
         await connection.close()
 
 
+async def recorded_changes(rollout, *options):
+    recorded = defaultdict(str)
+    for entry in await rollout.history("y", *options):
+        recorded[entry["item"]] += "+" if entry["operation"] == "HISTORY_OPERATION_WRITE" else "-"
+    return recorded
+
+
+async def ensure_schedule_kept(rollout, grants):
+    """After the rollback, each start and end was applied once, and those to come are still stored."""
+    tenant = ("--tenant", temporary_grants.TENANT)
+    expected = grants.changes()
+
+    async def all_are_applied():
+        recorded = await recorded_changes(rollout, *tenant)
+        return {row: recorded[row] for row in expected} == expected
+
+    await eventually(all_are_applied)
+    for name in ROLLED_BACK:
+        stored, _ = await rollout.run(name, "data", "read", *tenant)
+        assert sorted(stored.splitlines()) == sorted([*FAR_PERIODS.values(), *(pair.starting for pair in grants.pairs)])
+
+
 async def ensure_stored(rollout, expected):
     """After the rollback, the history has exactly the expected changes, and each node reads their result."""
-    recorded = defaultdict(str)
-    for entry in await rollout.history("y"):
-        recorded[entry["item"]] += "+" if entry["operation"] == "HISTORY_OPERATION_WRITE" else "-"
-    assert recorded == expected
+    assert await recorded_changes(rollout) == expected
     for name in ROLLED_BACK:
         stored, _ = await rollout.run(name, "data", "read")
         assert sorted(stored.split()) == sorted(row for row, signs in expected.items() if signs.endswith("+"))
+
+
+async def upgrade(rollout, uri, load, grants):
+    await rollout.write_far_period("o")
+    old_rows = viewers("old", 100)
+    await rollout.import_rows("o", old_rows)
+    before_mistake, _ = await rollout.run("o", "data", "token")
+    await rollout.run("o", "data", "delete", "doc:old0", "--yes")
+    await rollout.expect("-", old_rows)
+
+    # Beside two old nodes, the first new one migrates, and looks into and undoes what they did.
+    await rollout.replace("o", "a", load)
+    assert await migration_of(uri) == max(step_files())
+    past, _ = await rollout.run("a", "data", "read", "doc:old0", "--as-of", before_mistake.strip())
+    assert sorted(past.split()) == sorted(old_rows)
+    mistake = await rollout.history("a", "doc:old0", "--deleted")
+    await rollout.undo("a", mistake[0]["author"]["request_id"])
+    await rollout.expect("+", old_rows)
+    await rollout.import_rows("a", viewers("large", LARGE_IMPORT))
+    await rollout.replace("p", "b", load)
+    await rollout.try_lease_beside_old_node("a", load)
+    await grants.one_passes()
+    await rollout.replace("q", "c", load)
+
+    await rollout.turn_lease_on("a", load)
+    await rollout.write_far_period("b")
+    await grants.one_passes()
+    wrong_rows = viewers("wrong", 500)
+    hint = await rollout.import_rows("b", wrong_rows)
+    await rollout.undo("c", re.search(r"undo --request-id (\S+)", hint)[1])
+    await rollout.expect("-", wrong_rows)
+
+
+async def roll_back(rollout, release, load):
+    # Going back needs no migration, but the database refuses writes of nodes that don't know the lease.
+    if release in WITHOUT_LEASE:
+        await rollout.run("b", "lease", "set", "0")
+    for leaving, joining in zip(UPGRADED, ROLLED_BACK, strict=True):
+        await rollout.replace(leaving, joining, load)
+    await rollout.import_rows("x", viewers("wrong", 100))
 
 
 @pytest.mark.extended  # starts nine nodes
@@ -205,43 +274,18 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
             beginning = await client.write()
 
         async with watching(target, beginning) as watched:
-            async with load_on(dict.fromkeys(CALLERS, target), *BALANCED) as load:
-                old_rows = viewers("old", 100)
-                await rollout.import_rows("o", old_rows)
-                before_mistake, _ = await rollout.run("o", "data", "token")
-                await rollout.run("o", "data", "delete", "doc:old0", "--yes")
-                await rollout.expect("-", old_rows)
-
-                # Beside two old nodes, the first new one migrates, and looks into and undoes what they did.
-                await rollout.replace("o", "a", load)
-                assert await migration_of(uri) == max(step_files())
-                past, _ = await rollout.run("a", "data", "read", "doc:old0", "--as-of", before_mistake.strip())
-                assert sorted(past.split()) == sorted(old_rows)
-                mistake = await rollout.history("a", "doc:old0", "--deleted")
-                await rollout.undo("a", mistake[0]["author"]["request_id"])
-                await rollout.expect("+", old_rows)
-                await rollout.import_rows("a", viewers("large", LARGE_IMPORT))
-                await rollout.replace("p", "b", load)
-                await rollout.try_lease_beside_old_node("a", load)
-                await rollout.replace("q", "c", load)
-
-                await rollout.turn_lease_on("a", load)
-                wrong_rows = viewers("wrong", 500)
-                hint = await rollout.import_rows("b", wrong_rows)
-                await rollout.undo("c", re.search(r"undo --request-id (\S+)", hint)[1])
-                await rollout.expect("-", wrong_rows)
-
-                # Going back needs no migration, but the database refuses writes of nodes that don't know the lease.
-                if release in WITHOUT_LEASE:
-                    await rollout.run("b", "lease", "set", "0")
-                for leaving, joining in zip(UPGRADED, ROLLED_BACK, strict=True):
-                    await rollout.replace(leaving, joining, load)
-                await rollout.import_rows("x", wrong_rows[:100])
+            async with (
+                load_on(dict.fromkeys(CALLERS, target), *BALANCED) as load,
+                temporary_grants_on(target) as grants,
+            ):
+                await upgrade(rollout, uri, load, grants)
+                await roll_back(rollout, release, load)
 
             load.ensure_exact()
             expected = rollout.changes | changes_of(load)
             await wait_until(lambda: sum(map(len, watched.values())) >= sum(map(len, expected.values())))
         assert watched == expected
         await ensure_stored(rollout, expected)
+        await ensure_schedule_kept(rollout, grants)
         assert not fleet.troubles()
     databases.remove(database)
