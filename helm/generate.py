@@ -1,4 +1,4 @@
-"""Generates the chart's JSON schema, its list of defaults and the tables of its README from values.yaml.
+"""Generates the chart's JSON schema, its list of defaults, and the table of sizes in its README.
 
 Run it as ``python -m helm.generate``. With ``--check`` it writes nothing, and exits 1 if a file is out of date.
 """
@@ -25,11 +25,10 @@ def generated() -> dict[Path, str]:
     entries = values_file.entries(values_file.PATH.read_text(encoding="utf-8"))
     readme = (CHART / "README.md").read_text(encoding="utf-8")
     sizes = (CHART / "templates" / "_sizes.tpl").read_text(encoding="utf-8")
-    readme = _filled(readme, "sizes", sizes_table(sizes))
     return {
         CHART / "values.schema.json": json.dumps(schema_of(entries), indent=2, ensure_ascii=False) + "\n",
         CHART / "files" / "defaults.json": json.dumps(flat_defaults(entries), indent=2) + "\n",
-        CHART / "README.md": _filled(readme, "values", values_table(entries)),
+        CHART / "README.md": _filled(readme, "sizes", sizes_table(sizes)),
     }
 
 
@@ -47,16 +46,6 @@ def flat_defaults(entries: list[ChartValue]) -> dict[str, Any]:
         else:
             flat[key] = default
     return dict(sorted(flat.items()))
-
-
-def values_table(entries: list[ChartValue]) -> str:
-    """Return a Markdown table of all values, in which a section with a comment precedes its values."""
-    rows = ["| value | default | meaning |", "|--|--|--|"]
-    for entry in entries:
-        if entry.comment:
-            default = "" if entry.is_section else f"`{_flow(entry.default)}`"
-            rows.append(f"| `{entry.key}` | {_cell(default)} | {_cell(entry.comment)} |")
-    return "\n".join(rows)
 
 
 def sizes_table(template: str) -> str:
@@ -101,17 +90,6 @@ def _filled(text: str, name: str, content: str) -> str:
     if not (found and ended):
         raise ValueError(f"there is no place for {name}")
     return f"{before}{begin}\n{content}\n{end}{after}"
-
-
-def _flow(value: Any) -> str:
-    """Return a value as one line of YAML."""
-    if isinstance(value, dict | list):
-        return yaml.safe_dump(value, default_flow_style=True, width=1000, sort_keys=False).strip()
-    return json.dumps(value, ensure_ascii=False)
-
-
-def _cell(text: str) -> str:
-    return text.replace("|", "\\|")
 
 
 if __name__ == "__main__":

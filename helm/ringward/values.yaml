@@ -1,14 +1,14 @@
-# All values with their defaults. The table in README.md is generated from these comments, and values.schema.json
-# rejects unknown values. Other settings of a node go into `config`.
+# All values with their defaults. values.schema.json, which rejects unknown values, is generated from this file.
+# Other settings of a node go into `config`.
 
 # Name of all objects; empty combines the names of the release and the chart.
 fullnameOverride: ""
-# Labels of all objects and pods; never part of a selector ([details](#labels-and-annotations)).
+# Labels of all objects and pods; never part of a selector (README.md#labels-and-annotations).
 commonLabels: {}
 
 image:
   # Repository of the image, with its registry. A published chart names the image published with it; the chart in the
-  # source tree names a local build ([install](#install)).
+  # source tree names a local build (README.md#install).
   repository: ringward
   # Tag of the image; empty means the chart's appVersion.
   tag: ""
@@ -23,7 +23,7 @@ image:
 replicas: 3
 
 # Size of a node: small, medium or large sets its CPU and memory, its cache and its database connections
-# ([sizes](#sizes)). `config` takes precedence for the last two.
+# (README.md#sizes). `config` takes precedence for the last two.
 size: medium
 
 # CPU and memory in place of those of the size. No size sets a CPU limit, because it would slow nodes in bursts.
@@ -34,10 +34,10 @@ autoscaling:
   enabled: false
   # Smallest number of nodes; at least the number of zones.
   minReplicas: 3
-  # Largest number of nodes. The database must allow [their connections](#database-connections).
+  # Largest number of nodes. The database must allow their connections (README.md#database-connections).
   maxReplicas: 9
   # Target CPU use in percent of the request, averaged over all nodes. The chart lowers a target that is too close to a
-  # node's capacity ([details](#autoscaling)).
+  # node's capacity (README.md#autoscaling).
   cpuPercent: 60
   # Target for the mean time that calls wait in a node, such as 20; needs a metrics adapter. 0 turns this metric off.
   queueWaitMilliseconds: 0
@@ -81,7 +81,7 @@ cluster:
   scope: cluster
   # Which checks a node forwards to the node that is responsible for them: `all`, only the `costly` ones, or with
   # `auto` all until it is busy
-  # ([when to choose which](../../docs/design/scaling.md#forwarding)).
+  # (when to choose which: ../../docs/design/scaling.md#forwarding).
   forward: auto
   # Address family that nodes use among each other: IPv4 or IPv6.
   ipFamily: IPv4
@@ -96,7 +96,7 @@ cluster:
     # redis or dns.
     engine: kubernetes
     # URL for consul, redis or dns, without secrets. `$(HOST_IP)` is the machine's address:
-    # consul://$(HOST_IP):8500/ringward. See [all URL forms](../../docs/guides/membership.md).
+    # consul://$(HOST_IP):8500/ringward. All forms are in ../../docs/guides/membership.md.
     address: ""
     # Secret with the whole URL, if it contains a token or password.
     addressSecret:
@@ -135,14 +135,15 @@ database:
     name: ""
     # Key in the Secret.
     key: password
-  # Like `database.passwordSecret`, but mounted as a file. Changes need no restart ([details](#rotating-database-passwords)).
+  # Like `database.passwordSecret`, but mounted as a file. Changes need no restart
+  # (README.md#rotating-database-passwords).
   passwordFileSecret:
     # Name of the Secret; empty means none.
     name: ""
     # Key in the Secret.
     key: password
   # Path of a file with the password or token, which a sidecar or an injector keeps current
-  # ([details](#rotating-database-passwords)).
+  # (README.md#rotating-database-passwords).
   passwordFile: ""
   # Secret with the CA that signed the servers' certificates. Turns on sslmode=verify-full, unless a URI sets another mode.
   caSecret:
@@ -190,7 +191,7 @@ persistence:
 
 migrations:
   # What migrates the tables: `node` (the first node that starts) or `job` (a Job that the nodes wait for). With `node`,
-  # the nodes' database user must own the tables ([details](#migrations)).
+  # the nodes' database user must own the tables (README.md#migrations).
   by: node
   # Secret with the URI of the tables' owner, for the job; without it the job uses the nodes' URI.
   uriSecret:
@@ -282,7 +283,7 @@ externalSecrets:
   # Name and kind (SecretStore or ClusterSecretStore) of the store.
   store: {name: "", kind: SecretStore}
   # How often they are fetched again; shorten it for a rotating password. Nodes read most secrets only when they start
-  # ([secrets](#secrets)).
+  # (README.md#secrets).
   refreshInterval: 1h
   # For each Secret and each key in it, where the value is stored:
   # `ringward-database: {uri: {key: prod/ringward, property: uri}}`.
@@ -310,12 +311,12 @@ service:
   # Address ranges (CIDR) that may connect to the load balancer; empty means all.
   loadBalancerSourceRanges: []
   # Cluster or Local; empty means Cluster. With Local, a machine passes outside traffic only to its own pods
-  # ([why](#losing-a-zone)).
+  # (README.md#losing-a-zone).
   externalTrafficPolicy: ""
   # PreferClose keeps connections within a zone that has nodes; empty spreads them over all nodes.
   trafficDistribution: ""
   # Also create NAME-clients, a headless service for gRPC clients that balance calls themselves
-  # ([why](#balancing-grpc)).
+  # (README.md#balancing-grpc).
   headless: true
 
 ingress:
@@ -342,17 +343,17 @@ ingress:
 gateway:
   # Gateways to attach to, `{name: …, namespace: …, sectionName: …}` each.
   parentRefs: []
-  # `gke` for a gateway class of GKE, which refuses the default routes; empty for any other ([details](#gke)).
+  # `gke` for a gateway class of GKE, which refuses the default routes; empty for any other (README.md#gke).
   provider: ""
   # Host names of REST; empty means no HTTPRoute.
   httpHostnames: []
   # Host names of gRPC, different from those of REST; empty means no route for gRPC.
   grpcHostnames: []
   # Kind of the route for gRPC: GRPCRoute or HTTPRoute. Empty means HTTPRoute with `tls.public` or the provider `gke`,
-  # else GRPCRoute ([why](#gateway)).
+  # else GRPCRoute (README.md#gateway).
   grpcRouteKind: ""
   # Request timeout of HTTPRoutes for long streams such as Watch; 0s means none. Empty leaves it to the gateway
-  # ([details](#long-streams)).
+  # (README.md#long-streams).
   streamTimeout: 0s
   # How the gateway verifies the nodes, with `tls.public`. By default it trusts the ca.crt in the Secret of `tls.public`.
   backendTLS:
@@ -438,13 +439,13 @@ secretEnv: {}
 
 sidecar:
   # Run nodes as sidecars in an application's pods. The chart then creates only the objects that they share, and no
-  # Deployment ([details](#sidecar)).
+  # Deployment (README.md#sidecar).
   enabled: false
   # Take the application's whole pod out of its Services while the sidecar is not ready. With false, the pod keeps its
-  # traffic, and the application must handle failed checks ([details](#readiness-of-a-sidecar)).
+  # traffic, and the application must handle failed checks (README.md#readiness-of-a-sidecar).
   readinessProbe: true
 
-# Native sidecars for the pods of nodes and migrations (Container each; [details](#extra-containers)).
+# Native sidecars for the pods of nodes and migrations (Container each; README.md#extra-containers).
 extraSidecars: []
 # Init containers for the same pods. They run after those sidecars have started, and before the chart's own.
 extraInitContainers: []
@@ -455,9 +456,9 @@ extraVolumes: []
 # Their mounts in the containers that run Ringward (VolumeMount each).
 extraVolumeMounts: []
 # Folders of those containers that the chart cannot see, because a webhook mounts them or your own image has them, such
-# as /vault/secrets. The chart accepts paths in them ([details](#files)).
+# as /vault/secrets. The chart accepts paths in them (README.md#files).
 injectedFolders: []
-# Environment variables for the containers that run Ringward (EnvVar each; [details](#environment-variables)).
+# Environment variables for the containers that run Ringward (EnvVar each; README.md#environment-variables).
 extraEnv: []
 # ConfigMaps and Secrets whose keys become variables of the same containers (EnvFromSource each).
 envFrom: []

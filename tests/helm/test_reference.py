@@ -1,4 +1,4 @@
-"""The chart's generated files are up to date, and the links of its README work."""
+"""The chart's generated files are up to date, and the links of its README and its values work."""
 
 from __future__ import annotations
 
@@ -102,14 +102,17 @@ def test_chart_version_equals_the_package_version() -> None:
     assert chart["appVersion"] == chart["version"] == project["version"]
 
 
-def test_readme_links_resolve() -> None:
+def test_links_of_the_readme_and_the_values_resolve() -> None:
     readme = (CHART / "README.md").read_text("utf-8")
     headings = {
         re.sub(r"[^a-z0-9 -]", "", line.lstrip("# ").lower()).replace(" ", "-")
         for line in readme.splitlines()
         if line.startswith("#")
     }
-    for target in re.findall(r"\]\((?!https:)([^)]+)\)", readme):
+    in_readme = re.findall(r"\]\((?!https:)([^)]+)\)", readme)
+    in_values = re.findall(r"(?:README|\.\./[\w./]+)\.md(?:#[\w-]+)?", values_file.PATH.read_text("utf-8"))
+    assert in_values
+    for target in in_readme + [link.removeprefix("README.md") for link in in_values]:
         path, _, anchor = target.partition("#")
         if path:
             assert (CHART / path).exists(), target
