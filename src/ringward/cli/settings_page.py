@@ -40,6 +40,8 @@ database:
   [The variables that point client commands at a node](commands.md#choose-the-node) are no error: a node ignores them.
   The prefix `{COMPATIBLE_ENV_PREFIX}` works too, with lower priority. Telemetry also reads
   [the `OTEL_*` variables](../guides/tracing.md#the-otel_-variables).
+- **Flags**: the flag for `{ENV_PREFIX}LOG_LEVEL` is `--log-level`. The tables name those that don't follow this rule,
+  and `ringward serve --help` lists all.
 - **Settings that don't apply** cause a warning, such as `metrics.port` without `metrics.enabled`.
 - **Durations** have units: `30s`, `15m`, `1h30m`.
 - **Sizes** are `10MiB`, `512kB` or a number of bytes; `5%` is a share of the memory that the process may use.
@@ -58,7 +60,7 @@ These keys have no effect. Ringward accepts them so that you can reuse a configu
 def settings_page() -> str:
     """Render the page: an introduction, a table for each group of settings, and the keys without effect."""
     parts = [_INTRODUCTION]
-    heading = ["| key | flag | environment variable | default | what it does |", "|--|--|--|--|--|"]
+    heading = ["| key | environment variable | default | what it does |", "|--|--|--|--|"]
     for prefix, title in SECTIONS.items():
         if rows := [_row(setting) for setting in SETTINGS if setting.has_effect and section_of(setting) == prefix]:
             parts.append("\n".join([f"## {title}", "", *heading, *rows, ""]))
@@ -81,8 +83,10 @@ def _row(setting: Setting) -> str:
     default = f"`{setting.default}`" if setting.default else ""
     # Put URLs in backticks, without the punctuation that follows them.
     help_text = re.sub(r"(?<![\w`])(\S+://\S*?)(?=[,;]? |[,;.]$)", r"`\1`", setting.help)
-    names = f"`{setting.key}` | `--{setting.flag_name}` | `{ENV_PREFIX}{setting.env_suffix}`"
-    return f"| {names} | {default} | {help_text} |"
+    names = f"`{ENV_PREFIX}{setting.env_suffix}`"
+    if setting.flag_name != setting.env_suffix.lower().replace("_", "-"):
+        names += f" (`--{setting.flag_name}`)"
+    return f"| `{setting.key}` | {names} | {default} | {help_text} |"
 
 
 if __name__ == "__main__":
