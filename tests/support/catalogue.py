@@ -11,8 +11,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "reference" / "metrics.md"
 
-_ROW = re.compile(r"^\| `(?P<name>ringward_\w+)` \| (?P<kind>\w+) \|(?P<labels>[^|]*)\| (?P<meaning>[^|]+) \|$")
-_LABEL = re.compile(r"^\| `(?P<label>\w+)` \| (?P<values>[^|]+) \|$")
+_ROW = re.compile(r"^\| `(?P<name>ringward_\w+)(?P<labels>(?:{[\w,]+})?)` \| (?P<meaning>[^|]+) \|$")
+_LABEL = re.compile(r"^\| `(?!ringward_)(?P<label>\w+)` \| (?P<values>[^|]+) \|$")
 
 
 class Described(NamedTuple):
@@ -37,9 +37,15 @@ class Exported(NamedTuple):
 def documented() -> Mapping[str, Described]:
     """Every metric of the document, by name; fails if one is there twice."""
     rows = [row for line in DOCUMENT.read_text().splitlines() if (row := _ROW.match(line))]
-    found = [Described(row["name"], row["kind"], frozenset(re.findall(r"`(\w+)`", row["labels"]))) for row in rows]
+    found = [Described(row["name"], _kind(row), frozenset(re.findall(r"\w+", row["labels"]))) for row in rows]
     assert len({metric.name for metric in found}) == len(found) > 0
     return {metric.name: metric for metric in found}
+
+
+def _kind(row: re.Match[str]) -> str:
+    if row["meaning"].startswith("histogram: "):
+        return "histogram"
+    return "counter" if row["name"].endswith("_total") else "gauge"
 
 
 def documented_values() -> Mapping[str, Set[str]]:
