@@ -53,6 +53,11 @@ def test_a_common_name_with_another_meaning_keeps_its_description() -> None:
     assert "| `page_size` | integer | How many ids to return at most. The default is 50" in TEXT
 
 
+def test_values_without_descriptions_take_one_line() -> None:
+    assert "\n`CHECK_RESULT_UNSPECIFIED`, `CHECK_RESULT_ALLOWED`, `CHECK_RESULT_DENIED`\n" in TEXT
+    assert "\n- `PATHS_ALL`: Every path.\n" in TEXT
+
+
 def test_the_index_links_to_every_call() -> None:
     index = TEXT.partition("## Conventions")[0]
     assert len(re.findall(r"\(#(?:post|get|patch|delete)-", index)) == len(re.findall(r"(?m)^### [A-Z]+ ", TEXT))

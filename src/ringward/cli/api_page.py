@@ -34,6 +34,7 @@ _COMMON_FIELDS = {
         "continuous_token": "PermissionLookupEntityRequest",
     },
     "response": {"snap_token": "DataWriteResponse", "continuous_token": "PermissionLookupEntityResponse"},
+    "AuthZEN": {"properties": "authzen.Entity", "context": "authzen.Decision"},
 }
 
 _INTRODUCTION = """\
@@ -213,7 +214,7 @@ class _Types:
             self._sent.extend(set(_references(self._schemas[name])).difference(self._sent))
 
     def common_tables(self) -> Iterator[str]:
-        """Yield a table of the common fields of requests, and one of those of responses."""
+        """Yield a table for each group of common fields."""
         for label, fields in self._common.items():
             yield _field_table(label, list(self._fields({"properties": fields}, "", is_sent=False)))
 
@@ -247,8 +248,7 @@ class _Types:
 
     def _table(self, label: str, schema: Schema, *, is_sent: bool) -> str:
         if "enum" in schema:
-            described = zip(schema["enum"], schema["x-enum-descriptions"], strict=True)
-            return "\n".join(f"- `{value}`: {text}".removesuffix(": ") for value, text in described)
+            return _enum_values(schema)
         if choices := schema.get("oneOf"):
             if "@type" not in choices[0].get("properties", {}):
                 return "\n\nAlternatively:\n\n".join(self.body(label, choice) for choice in choices)
@@ -308,6 +308,14 @@ class _Types:
         if name not in self._linked:
             self._linked.append(name)
         return _link(_title(name))
+
+
+def _enum_values(schema: Schema) -> str:
+    """Return a list of the values with their descriptions, or one line if none has a description."""
+    if not any(schema["x-enum-descriptions"]):
+        return ", ".join(f"`{value}`" for value in schema["enum"])
+    described = zip(schema["enum"], schema["x-enum-descriptions"], strict=True)
+    return "\n".join(f"- `{value}`: {text}".removesuffix(": ") for value, text in described)
 
 
 def _field_table(label: str, fields: list[_FieldRow]) -> str:
