@@ -248,6 +248,11 @@ class MemberTable:
             # The timeouts count only if another node answers meanwhile. Otherwise this node may be the one cut off.
             self._probe_another(now_s)
 
+    def add_reason(self, address: str, reason: str) -> bool:
+        """Record why the probe of an address has failed, and return whether that is new since its last answer."""
+        node = self._nodes.get(address)
+        return node is not None and node.probes.add_reason(reason)
+
     def left(self, address: str, now_s: float) -> None:
         """Record that a member has announced its leave.
 

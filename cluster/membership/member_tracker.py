@@ -238,8 +238,11 @@ class MemberTracker:
             self._table.answered(address, info, _now_s())
         except PeerRefused as refusal:
             self._table.rejected(address, str(refusal), _now_s())
-        except NoAnswer:
+        except NoAnswer as failure:
             self._table.timed_out(address, _now_s())
+            # No warning, since nodes are listed before they listen, and after they have stopped.
+            if self._table.add_reason(address, str(failure)):
+                log.info("a probe of a node failed", peer=address, reason=str(failure))
         except Exception as error:  # node info that can't be handled must not end the node
             log.exception("asking a node for its card failed", peer=address, exc_info=error)
             self._table.timed_out(address, _now_s())

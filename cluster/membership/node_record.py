@@ -13,6 +13,7 @@ NEVER_S = float("-inf")
 STAY_S = 60.0  # a member that leaves earlier is flapping
 _KEPT_OUT_S = 10.0  # for a member that flaps twice in a row; doubled each further time
 _MAX_KEPT_OUT_S = 120.0
+_MAX_REASONS = 5  # a reason may differ each time, as by a port number
 
 
 class MemberState(Enum):
@@ -38,6 +39,7 @@ class ProbeHistory:
         has_result: Whether any probe has ended.
         silent_since_s: The time of the first timeout since the last answer.
         timeouts: Those in a row since the listing has changed.
+        reasons: Why probes have failed since the last answer.
     """
 
     due_at_s: float | None = None
@@ -47,6 +49,7 @@ class ProbeHistory:
     silent_since_s: float | None = None
     timeouts: int = 0
     first_timeout_at_s: float = NEVER_S
+    reasons: set[str] = field(default_factory=set)
 
     def schedule(self, at_s: float) -> None:
         """Schedule a probe for this time, unless an earlier one is scheduled."""
@@ -57,6 +60,14 @@ class ProbeHistory:
         self.timeouts = 0
         self.silent_since_s = None
         self.answered_at_s = now_s
+        self.reasons.clear()
+
+    def add_reason(self, reason: str) -> bool:
+        """Record why a probe has failed, and return whether that is new."""
+        if reason in self.reasons or len(self.reasons) >= _MAX_REASONS:
+            return False
+        self.reasons.add(reason)
+        return True
 
     def timed_out(self, now_s: float) -> float:
         """Record a timeout, and return ``silent_since_s``."""

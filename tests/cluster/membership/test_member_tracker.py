@@ -380,3 +380,31 @@ def test_stopping_takes_back_the_announcement_and_closes_the_views() -> None:
 
     scene = played(story)
     assert (scene.engine.taken_back, scene.engine.views_closed, scene.peers.at_once) == (1, 1, 0)
+
+
+def test_each_reason_for_failed_probes_is_logged_once_until_the_node_answers() -> None:
+    async def story(scene: Scene) -> None:
+        scene.engine.tell("a")
+        for answer in (NoAnswer("refused"), NoAnswer("bad certificate"), NoAnswer("refused"), info("a")):
+            scene.peers.answers["a:5000"] = answer
+            await asyncio.sleep(30.0)
+        scene.peers.answers["a:5000"] = NoAnswer("refused")
+        await asyncio.sleep(300.0)
+
+    assert logged_probe_failures(story) == ["refused", "bad certificate", "refused"]
+
+
+def test_reasons_that_keep_changing_do_not_fill_the_log() -> None:
+    async def story(scene: Scene) -> None:
+        scene.engine.tell("a")
+        for port in range(100):
+            scene.peers.answers["a:5000"] = NoAnswer(f"reset at port {port}")
+            await asyncio.sleep(10.0)
+
+    assert len(logged_probe_failures(story)) == 5
+
+
+def logged_probe_failures(story: Callable[[Scene], Awaitable[None]]) -> list[str]:
+    with capture_logs() as logs:
+        played(story)
+    return [line["reason"] for line in logs if line["event"] == "a probe of a node failed"]
