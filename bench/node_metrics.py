@@ -36,8 +36,10 @@ async def read_metric(address: str, name: str, **labels: str) -> float:
 async def read_check_counts(addresses: Sequence[str]) -> CheckCounts:
     """Return the check counters, summed over all nodes, or raise MetricsUnavailable."""
     texts = [await _read(address) for address in addresses]
+    # A refused check is not evaluated, so counting it would make it look like a cache hit.
+    answered = {"rpc": "base.v1.Permission/Check", "code": "OK"}
     return CheckCounts(
-        asked=round(sum(_sum(text, "ringward_requests_total", {"rpc": "base.v1.Permission/Check"}) for text in texts)),
+        asked=round(sum(_sum(text, "ringward_requests_total", answered) for text in texts)),
         evaluated=round(sum(_sum(text, "ringward_check_rounds_count", {}) for text in texts)),
         rounds=round(sum(_sum(text, "ringward_check_rounds_sum", {}) for text in texts)),
     )

@@ -35,7 +35,7 @@ class CheckCounts:
     """A system's counters of checks.
 
     Attributes:
-        asked: Checks by clients; for a peer, lookups in its cache of checks and sub-checks.
+        asked: Checks by clients that were answered; for a peer, lookups in its cache of checks and sub-checks.
         evaluated: How many of these were not answered from a cache.
         rounds: The rounds that these evaluations took; one each if all data was in memory. None for a peer.
     """

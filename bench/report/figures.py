@@ -181,7 +181,8 @@ def sample_figures(sample: Sample, items: int = 1) -> Mapping[str, float]:
     if sample.checks and sample.checks.asked:
         if sample.checks.rounds is not None:
             figures["round_trips"] = sample.checks.rounds / sample.checks.asked
-        figures["hit_ratio"] = 1 - sample.checks.evaluated / sample.checks.asked
+        # A check can time out after its evaluation, so there may be more evaluations than answers.
+        figures["hit_ratio"] = max(0.0, 1 - sample.checks.evaluated / sample.checks.asked)
     return {**figures, **sample.figures}
 
 

@@ -54,8 +54,8 @@ async def test_a_metric_is_the_sum_of_its_series_or_of_those_with_a_label(addres
     assert await read_metric(address, "there_is_no_such_metric") == 0
 
 
-async def test_checks_are_counted_over_all_nodes(address: str) -> None:
-    assert await read_check_counts([address, address]) == CheckCounts(asked=84, evaluated=20, rounds=210)
+async def test_answered_checks_are_counted_over_all_nodes(address: str) -> None:
+    assert await read_check_counts([address, address]) == CheckCounts(asked=80, evaluated=20, rounds=210)
     assert await read_check_counts([]) == CheckCounts(0, 0, 0)
 
 

@@ -104,6 +104,11 @@ def test_round_trips_and_hits_are_reported_per_check() -> None:
     assert (median(found["round_trips"]), median(found["hit_ratio"])) == (1.5, 0.75)
 
 
+def test_checks_that_failed_after_their_evaluation_make_no_negative_share_of_hits():
+    found = figures_of(row(samples=[sample(checks=CheckCounts(asked=200, evaluated=210, rounds=210))]))
+    assert median(found["hit_ratio"]) == 0
+
+
 def test_without_checks_there_are_neither_round_trips_nor_hits() -> None:
     for checks in (None, CheckCounts(asked=0, evaluated=5, rounds=9)):
         assert not {"round_trips", "hit_ratio"} & set(figures_of(row(samples=[sample(checks=checks)])))
