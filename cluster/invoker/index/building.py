@@ -63,6 +63,9 @@ async def pack_scan(
             parsing.cancel()
         size_bytes = packer.peak_bytes + _BATCH_COPIES * sum(page.size_bytes for page in batch)
         if not reserve(size_bytes):
+            # The count was too low, so all that is known is that these rows need more room than there is.
+            if packer.live_rows > expected_rows:
+                return Overflow(size_bytes, packer.live_rows, packer.expired_rows)
             # Estimate with the share that batches take in a whole scan. The first ones are relatively larger, and
             # would distort the size of a row.
             usual_bytes = round(packer.peak_bytes * (1 + _BATCH_COPIES / _BATCHES))

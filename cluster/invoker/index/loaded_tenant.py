@@ -189,12 +189,13 @@ class LoadedTenant:
         for entity_type, missing in self.missing.items():
             missing.rows = counts.get(entity_type, 0)
 
-    def note_overflow(self, entity_type: str, estimate: MemoryEstimate) -> None:
+    def note_overflow(self, entity_type: str, estimate: MemoryEstimate, *, scanned_rows: int) -> None:
         """Record what a missing type would need, after packing it ran out of room.
 
         A type that is in the shared part just stays there.
         """
         if (missing := self.missing.get(entity_type)) is not None:
+            missing.rows = max(missing.rows, scanned_rows)
             missing.estimate = estimate
             missing.estimated_at = None
 

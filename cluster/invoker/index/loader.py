@@ -10,7 +10,6 @@ the tenant's own parts take up that room, it is reloaded. So a node eventually h
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
@@ -267,13 +266,18 @@ class Loader:
         try:
             # A copy, since packing removes types from ``missing``.
             types = dict(loaded.missing)
+            # These expire with their estimates, since the rows may have been deleted.
+            measured_rows = {entity_type: each.rows for entity_type, each in types.items() if each.estimate}
             for entity_type, missing in types.items():
                 missing.rows = await self._count(name, entity_type, _MAX_COUNTED_ROWS)
             for entity_type, missing in sorted(types.items(), key=lambda each: each[1].rows):
                 # Finish the count of a huge type only now, so that the smaller ones don't wait for it.
                 if missing.rows == _MAX_COUNTED_ROWS:
-                    with suppress(AuthzError):
+                    try:
                         missing.rows = await self._count(name, entity_type, _MAX_REPORTED_ROWS)
+                    except AuthzError:
+                        # The count can take longer than a statement may. The type may fit all the same.
+                        missing.rows = max(missing.rows, measured_rows.get(entity_type, 0))
                 # The tenant may have been dropped at any await.
                 if loaded in self._budget and self._budget.make_room(missing.min_bytes(PACKED), name):
                     began_at = now()

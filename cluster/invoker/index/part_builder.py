@@ -107,7 +107,7 @@ class PartBuilder:
             if isinstance(index, building.Overflow):
                 size_bytes, live, expired = index
                 estimate = MemoryEstimate.of(PACKED, size_bytes, live=live, expired=expired, horizon=head.horizon)
-                loaded.note_overflow(entity_type, estimate)
+                loaded.note_overflow(entity_type, estimate, scanned_rows=live)
             elif self.holds(loaded, packed):
                 packed.index = index
                 packed.horizon = loaded.head.reading.head.horizon

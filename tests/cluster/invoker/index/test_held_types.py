@@ -3,11 +3,13 @@
 import pytest
 from structlog.testing import capture_logs
 
+from ringward.cluster.invoker.index import estimates, loader
 from ringward.cluster.invoker.index.loader import NO_ROOM_S
 from ringward.cluster.invoker.index.packed import packer
 from ringward.cluster.invoker.index.reader import IndexReader
 from ringward.cluster.task_group import kept_running
 from ringward.model.erasure import Erasure, SubjectMentions
+from ringward.model.errors import DeadlineExceeded
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.reads import EntitiesHolding
@@ -113,6 +115,51 @@ async def test_a_type_that_almost_fits_is_scanned_only_once(storage, monkeypatch
         pipeline.skipped_s += MUCH_LATER_S
         assert await pipeline.load() is None
         assert ("scan_versions" in pipeline.store.calls) is is_scanned
+
+
+@pytest.fixture
+def slow_to_count(storage, monkeypatch):
+    """Make pipelines whose store can't count over 100 rows of a type in time."""
+
+    async def count(tenant, limit, *types):
+        counts = await storage.count_versions(tenant, limit, *types)
+        if max(counts.values()) > 100:
+            raise DeadlineExceeded("the statement took too long")
+        return counts
+
+    def make(index_bytes):
+        pipeline = Pipeline(storage, index_bytes=index_bytes)
+        pipeline.store.count_versions = count
+        return pipeline
+
+    force_packing(monkeypatch, rows=50)
+    monkeypatch.setattr(loader, "_MAX_COUNTED_ROWS", 100)
+    return make
+
+
+async def test_a_type_that_cannot_be_counted_and_does_not_fit_is_reported_and_not_scanned_again(storage, slow_to_count):
+    await write(storage, *docs(2000))
+    pipeline = slow_to_count(60_000)
+    with capture_logs() as logs:
+        assert await pipeline.load() is None
+    assert [log["missing_types"] for log in logs if "does not fit" in log["event"]] == [["doc"]]
+    assert pipeline.indexes.needed_bytes > 60_000
+    pipeline.store.calls.clear()
+    pipeline.skipped_s += MUCH_LATER_S
+    await pipeline.load()
+    assert "scan_versions" not in pipeline.store.calls
+
+
+async def test_a_type_that_cannot_be_counted_is_loaded_once_it_fits(storage, slow_to_count):
+    await write(storage, *docs(2000))
+    pipeline = slow_to_count(60_000)
+    assert await pipeline.load() is None
+    await write(storage, deleted=docs(2000)[150:])
+    await storage.collect_garbage(0)
+    for _ in range(2):
+        pipeline.skipped_s += estimates.LIFETIME_S + 1
+        await pipeline.load()
+    assert states(pipeline) == {"doc": "held", "group": "held"}
 
 
 async def test_small_types_answer_while_a_large_one_is_loading(storage, pipeline, monkeypatch):
