@@ -1,6 +1,7 @@
 """A real node counts how calls end, and tells its own failures from the faults of its callers."""
 
 import asyncio
+import time
 from collections import Counter
 from contextlib import AsyncExitStack, suppress
 from urllib.parse import urlsplit
@@ -122,6 +123,25 @@ async def test_a_tiny_deadline_is_invalid_even_if_a_busy_node_notices_it_late(tr
     monkeypatch.setattr(Batch, "read_head", hang)
     async with AsyncExitStack() as stack:
         node, client = await opened(stack, grpc_transport=GrpcTransport.AUTO if transport == "rest" else transport)
+        await eventually(is_counted)
+        assert list(await counted(client)) == [("check", "invalid")]
+
+
+@pytest.mark.native
+async def test_a_tiny_deadline_is_invalid_even_if_it_passes_before_the_node_begins_the_call(monkeypatch):
+    async def is_counted():
+        # A blocking call keeps the node's event loop from beginning it.
+        with suppress(grpc.RpcError):
+            check(check_request(QUESTION).SerializeToString(), timeout=0.02)
+        time.sleep(0.05)  # noqa: ASYNC251 - so that the transport notices the deadline first
+        return bool(await counted(client))
+
+    wait_for_callers(monkeypatch, NEVER_S)
+    monkeypatch.setattr(CurrentCall, "waits_s", lambda _: {"queue": NEVER_S})
+    async with AsyncExitStack() as stack:
+        node, client = await opened(stack)
+        channel = stack.enter_context(grpc.insecure_channel(node.grpc_address))
+        check = channel.unary_unary("/base.v1.Permission/Check")
         await eventually(is_counted)
         assert list(await counted(client)) == [("check", "invalid")]
 

@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager, suppress
 from contextvars import Context
 from dataclasses import replace
 from functools import partial
+from math import inf
 
 from google.protobuf.message import Message
 
@@ -39,7 +40,7 @@ from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
 from ringward.api.tls import ListenerTls
-from ringward.model.current_call import EXACT, note_queue_wait, time_limited
+from ringward.model.current_call import EXACT, note_queue_wait, note_timeout, time_limited
 from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import (
     SMALL_MESSAGE_BYTES,
@@ -207,12 +208,14 @@ class GrpcHost:
         observe = self._context.observation.of(EdgeTransport.GRPC, name)
 
         def record_wait(call: ServerCall) -> None:
-            waited_s = call.waited_s()
-            # The node is late, so the caller may have stopped waiting long ago.
-            if timeout := call.header("grpc-timeout"):
+            timeout_s = inf
+            if header := call.header("grpc-timeout"):
                 with suppress(InvalidRequest):  # the native transport has its own parser, which may accept more
-                    waited_s = min(waited_s, parse_timeout(timeout))
+                    timeout_s = parse_timeout(header)
+            # The node is late, so the caller may have stopped waiting long ago.
+            waited_s = min(call.waited_s(), timeout_s)
             record = observe(call)
+            note_timeout(timeout_s)
             record.began_s -= waited_s
             note_queue_wait(waited_s)
             record.end("CANCELLED")
