@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from contextvars import Context
 from dataclasses import replace
 from functools import partial
-from math import inf
 
 from google.protobuf.message import Message
 
@@ -35,13 +34,12 @@ from ringward.api.ignored_input import warn_of_headers
 from ringward.api.limits.admission import Admission, AdmissionControl, CallOrigin, tenant_in
 from ringward.api.limits.request_memory import Reservation
 from ringward.api.limits.send_budget import LargeResponse
-from ringward.api.limits.time_limits import TimeLimits, parse_timeout
+from ringward.api.limits.time_limits import TimeLimits, known_timeout_s
 from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
 from ringward.api.tls import ListenerTls
 from ringward.model.current_call import EXACT, note_queue_wait, note_timeout, time_limited
-from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import (
     SMALL_MESSAGE_BYTES,
     Handle,
@@ -208,10 +206,7 @@ class GrpcHost:
         observe = self._context.observation.of(EdgeTransport.GRPC, name)
 
         def record_wait(call: ServerCall) -> None:
-            timeout_s = inf
-            if header := call.header("grpc-timeout"):
-                with suppress(InvalidRequest):  # the native transport has its own parser, which may accept more
-                    timeout_s = parse_timeout(header)
+            timeout_s = known_timeout_s(call.header("grpc-timeout"))
             # The node is late, so the caller may have stopped waiting long ago.
             waited_s = min(call.waited_s(), timeout_s)
             record = observe(call)

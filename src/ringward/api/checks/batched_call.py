@@ -29,7 +29,7 @@ from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.limits.admission import AdmissionControl, usable_tenant
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED, Flow, FlowKey, flow_key
-from ringward.api.limits.time_limits import parse_timeout
+from ringward.api.limits.time_limits import known_timeout_s
 from ringward.api.observation.observation import CallHead, CallRecord, GroupRecord, RpcRecords
 from ringward.api.observation.traces import describe
 from ringward.cluster.invoker.results import Checked, CheckResults, PeerCall, PendingResult
@@ -283,9 +283,7 @@ class ClientCheck(BatchedCall):
         if not self._is_open:
             return
         self._stop()
-        if header := self._head.header("grpc-timeout"):
-            with suppress(InvalidRequest):  # the native transport has its own parser, which may accept more
-                self._context.run(note_timeout, parse_timeout(header))
+        self._context.run(note_timeout, known_timeout_s(self._head.header("grpc-timeout")))
         # Overload control counts a call with a deadline of 0 as abandoned; see OverloadControl.leave.
         self._deadline_s = 0.0
         if error is None:

@@ -6,6 +6,7 @@ import asyncio
 import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from math import inf
 from typing import Protocol
 
 from ringward.model.current_call import time_limited
@@ -24,6 +25,15 @@ def parse_timeout(text: str) -> float:
     if found is None:
         raise InvalidRequest(f"Grpc-Timeout: expected up to 8 digits and one of H M S m u n, as in 100m, got {text!r}")
     return int(found[1]) * _UNIT_S[found[2]]
+
+
+def known_timeout_s(header: str | None) -> float:
+    """Return the seconds in a call's ``Grpc-Timeout`` header; infinite if it has none, or one that we cannot read."""
+    try:
+        return parse_timeout(header) if header else inf
+    except InvalidRequest:
+        # The native transport has its own parser, which may accept more.
+        return inf
 
 
 def timed_out() -> DeadlineExceeded:
