@@ -31,7 +31,10 @@ from tests.support.redis import redis_server
 from tests.support.serf import serf_agents
 
 SCHEMA = "entity user {} entity doc { relation viewer @user }"
-_ALERTS_OF_A_BUSY_MACHINE = "Ringward(Latency.*|EventLoopLag|DispatchFailing|BreakerOpen|StoreSlow|Pool.*)"
+# The load asks each node once, so only forwarded checks hit a cache, and a busy node does not forward cheap ones.
+_ALERTS_OF_A_BUSY_MACHINE = (
+    "Ringward(Latency.*|EventLoopLag|DispatchFailing|BreakerOpen|StoreSlow|Pool.*|CacheHitsCollapsed)"
+)
 _TICK_S = 0.1
 _PAUSE_S = 0.3
 _MINUTES_BEFORE, _MINUTES_OF_STEP, _MINUTES_AFTER = 10, 2, 30
