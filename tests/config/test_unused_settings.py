@@ -25,6 +25,15 @@ def warnings_of(tmp_path, text):
         ),
         ("decisions: {enabled: true, keep: 1h}", "decisions.keep: ignored, since decisions.sink is file"),
         ("server.http: {enabled: false, console: true}", "server.http.console: ignored, since server.http.enabled"),
+        ("tracer.sample_ratio: 0.01", "FILE:1: tracer.sample_ratio: ignored, since tracer.enabled is false"),
+        ("meter.interval: 10", "meter.interval: ignored, since meter.enabled is false"),
+        ("logger: {level: debug, protocol: grpc}", ": logger.protocol: ignored, since logger.enabled is false"),
+        ("distributed.forward: costly", "distributed.forward: ignored, since distributed.enabled is false"),
+        ("authn.method: preshared", "authn.method: ignored, since authn.enabled is false"),
+        ("authn.oidc.audience: a", "authn.oidc.audience: ignored, since authn.enabled is false"),
+        ("tracer: {endpoint: localhost:4318, sample_ratio: 0.01}", "tracer.enabled is false: nothing is sent"),
+        ("distributed: {address: localhost:5000, zone: a}", "distributed.enabled is false: this node is alone"),
+        (f"authn: {{method: preshared, preshared.keys: {KEY}}}", "authn.enabled is false: EVERYBODY MAY ASK"),
         ("logger.level: info\nlogger: {Level: debug}", "FILE:1: logger.level: ignored, since FILE:2 sets it again"),
         (
             f"authn: {{enabled: true, method: preshared, preshared.keys: {KEY}, oidc.audience: a}}",
@@ -41,6 +50,20 @@ def test_a_setting_without_effect_is_named_once(tmp_path, text, warning):
     assert warning in found
 
 
-@pytest.mark.parametrize("text", ["metrics: {enabled: true, port: 9000}", "metrics: {enabled: false, port: 9464}"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "metrics: {enabled: true, port: 9000}",
+        "metrics: {enabled: false, port: 9464}",
+        "distributed.warm_up: 5s",  # also limits the preload of a single node
+        "decisions: {enabled: true, sink: otlp}\nlogger: {endpoint: localhost:4317, protocol: grpc}",
+    ],
+)
 def test_a_setting_in_use_or_at_its_default_causes_no_warning(tmp_path, text):
     assert warnings_of(tmp_path, text) == []
+
+
+def test_otel_variables_that_a_platform_gives_every_program_cause_no_warning(tmp_path):
+    (file := tmp_path / "node.yaml").write_text("server.host: localhost")
+    environment = {"OTEL_SERVICE_NAME": "shop", "OTEL_TRACES_SAMPLER": "always_on"}
+    assert not load_configuration(flags={}, file=file, environment=environment).warnings

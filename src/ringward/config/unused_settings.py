@@ -10,11 +10,16 @@ from ringward.config.settings_table import SETTINGS_BY_KEY
 
 
 class _Dependency(NamedTuple):
-    """Settings whose keys begin with one of ``prefixes`` count only if the setting ``key`` has ``value``."""
+    """Settings whose keys begin with one of ``prefixes`` count only if the setting ``key`` has ``value``.
+
+    Attributes:
+        unless_given: If one of these settings is given, checks.py or security_checks.py decides whether to warn.
+    """
 
     prefixes: tuple[str, ...]
     key: str
     value: Value = True
+    unless_given: tuple[str, ...] = ()
 
 
 # Settings for which checks.py and security_checks.py have specific warnings are not listed here.
@@ -39,6 +44,24 @@ _DEPENDENCIES = (
     ),
     _Dependency(("decisions.path", "decisions.max_"), "decisions.sink", "file"),
     _Dependency(("decisions.keep",), "decisions.sink", "postgres"),
+    _Dependency(("tracer.",), "tracer.enabled", unless_given=("tracer.endpoint",)),
+    _Dependency(("meter.",), "meter.enabled", unless_given=("meter.endpoint",)),
+    _Dependency(
+        tuple(f"logger.{name}" for name in ("exporter", "insecure", "urlpath", "headers", "protocol", "service_name")),
+        "logger.enabled",
+        unless_given=("logger.endpoint",),
+    ),
+    # A single node uses distributed.warm_up and distributed.cluster_key too.
+    _Dependency(
+        tuple(f"distributed.{name}" for name in ("port", "advertise", "zone", "weight", "scope", "forward")),
+        "distributed.enabled",
+        unless_given=("distributed.address",),
+    ),
+    _Dependency(
+        ("authn.method", "authn.oidc."),
+        "authn.enabled",
+        unless_given=("authn.preshared.keys", "authn.keys_file", "authn.oidc.issuer"),
+    ),
 )
 
 
@@ -49,7 +72,11 @@ def unused_setting_warnings(values: Mapping[str, Value], places: Mapping[str, st
         places: The flag, variable or ``file:line`` of each given value, by key.
     """
     changed = [key for key in places if values[key] != SETTINGS_BY_KEY[key].default_value]
-    for prefixes, needed, value in _DEPENDENCIES:
+    # A platform may give the OTEL_* variables to every program, whether or not it sends telemetry.
+    changed = [key for key in changed if not places[key].startswith("OTEL_")]
+    for prefixes, needed, value, unless_given in _DEPENDENCIES:
+        if any(values[key] for key in unless_given):
+            continue
         keys = [key for key in changed if key.startswith(prefixes)]
         if keys and values[needed] != value:
             yield f"{places[keys[0]]}: {', '.join(keys)}: ignored, since {needed} is {str(values[needed]).lower()}"
