@@ -44,6 +44,7 @@ def test_the_short_help_of_serve_shows_twenty_of_its_options() -> None:
     )
     assert (brief.exit_code, len(common)) == (0, 20)
     assert {"--config", "--database-uri"} < common < every
+    assert {"--authn-enabled", "--authn-method", "--authn-keys-file"} < common  # keys need all three
     assert "--help shows all" in " ".join(brief.output.split())
 
 

@@ -35,10 +35,11 @@ SECTIONS = {
 _COMMON_FLAGS = {
     "Ports": ("server-host", "grpc-port", "http-port", "http-console"),
     "Database": ("database-engine", "database-uri", "database-garbage-collection-enabled"),
-    "Security": ("authn-enabled", "authn-keys-file", "grpc-tls-enabled", "grpc-tls-cert-path", "grpc-tls-key-path"),
+    "Authentication": ("authn-enabled", "authn-method", "authn-keys-file"),
+    "TLS": ("grpc-tls-enabled", "grpc-tls-cert-path", "grpc-tls-key-path"),
     "Cluster": ("distributed-enabled", "distributed-address", "distributed-cluster-key"),
     "Memory and staleness": ("service-permission-index-max-size", "service-max-outage-staleness"),
-    "Logs": ("log-level", "log-output"),
+    "Logs": ("log-level",),
 }
 _IS_BRIEF = f"{__name__}.is_brief"
 
