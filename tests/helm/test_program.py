@@ -28,6 +28,7 @@ MORE: dict[str, dict[str, Any]] = {
     },
     "secrets": {
         "cluster__membership": {"engine": "consul", "addressSecret": {"name": "consul"}},
+        "config": {"tracer": {"enabled": True, "exporter": "otlp", "endpoint": "localhost:4318"}},
         "database": {"writer": {"uriSecret": {"name": "d"}}, "reader": {"uriSecret": {"name": "d"}}},
         "rateLimit__redisSecret__name": "redis",
         "secretEnv": {"RINGWARD_TRACER_HEADERS": {"name": "collector", "key": "headers"}},
