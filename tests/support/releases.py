@@ -29,6 +29,7 @@ RELEASES = {
     "0.5.0": "a2c490d32effd165b41192f33365eec821040592",
     "0.6.0": "44095668e61a412415f1db6b9b8caa18634572a8",
     "0.7.0": "3e7766cd0e2c02295f43960088791f1a6b2bdb4f",
+    "0.8.0": "14f7387ab54f25eb1708abf4ee1db2eafdd615ea",
 }
 """The commit of each release, oldest first. Three had the version 0.1.0."""
 
