@@ -287,6 +287,10 @@ def _import_one(
     log = None
     try:
         source = _open_checked(file, options, kind_of=target.kind_of, encoding=given["encoding"], tenant=node.tenant)
+        if isinstance(source, FileSource) and source.shape.export_problem:
+            # Programs rely on the code of rejected rows here, and on FAILED for a tenant without a schema.
+            code = REJECTED if schema_versions(node) else FAILED
+            give_up(source.shape.export_problem, "nothing was written", code=code)
         warn_of_ignored_input(source, options, choice=given["schema"], tenant=node.tenant)
         files = source.files if isinstance(source, FileSource) else [file]
         warnings = source.warnings
@@ -380,7 +384,7 @@ def _open_checked(
         return ExportFile(file)
     source = open_source(file, options, kind_of, encoding=encoding, tenant=tenant)
     if errors := source.check_columns():
-        raise UnusableFile(*errors, "nothing was written")
+        raise UnusableFile(*filter(None, [source.shape.export_problem]), *errors, "nothing was written")
     return source
 
 

@@ -7,7 +7,7 @@ it rejects its row, stops the import, or gives a warning.
 
     shared    reading.py has the options, the warnings and the base class of readers
     formats   table_file.py reads CSV and TSV; json_file.py reads JSON, with json_values.py (splits a file into
-              values) and json_bodies.py (recognizes the bodies of API calls)
+              values), json_bodies.py (recognizes the bodies of API calls) and export_lines.py (pieces of exports)
     mapping   row_mapping.py turns cells into items, with the templates of columns.py
     limits    time_columns.py parses times, condition_cells.py conditions;
               unmapped_columns.py recognizes other columns that may limit access

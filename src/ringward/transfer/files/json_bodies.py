@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from ringward.model.errors import InvalidRequest
 from ringward.transfer.files.columns import column_name
+from ringward.transfer.files.export_lines import export_problem
 
 is_comment_key = re.compile(r"(_+|\$)(comment|note)s?(_\w*|\d+)?|//", re.IGNORECASE).fullmatch
 """Matches the keys under which people write comments. Other keys with ``_``, such as ``_deleted``, may limit access."""
@@ -23,7 +24,6 @@ _METADATA_KEYS = {
     **dict.fromkeys(("schema_version", "schemaVersion"), "the rows must fit the tenant's latest schema"),
     **dict.fromkeys(("snap_token", "snapToken", "depth"), "it applies only to checks and reads"),
 }
-_EXPORTED_SCHEMA_KEYS = frozenset({"schema", "version", "created_at"})
 _PERMIFY_KEYS = frozenset({*_PERMIFY_LISTS, *_TENANT_KEYS, "metadata", "schema"})
 _ROW_KEYS = {"tuples": {"entity", "relation", "subject"}, "attributes": {"entity", "attribute", "value"}}
 _ROW_PART_KEYS = {"entity": {"type", "id"}, "subject": {"type", "id", "relation"}}
@@ -168,8 +168,8 @@ def _permify_row(list_name: str, row: object) -> object:
 
 def _permify_problem(fields: Mapping[str, Any]) -> str:
     """Return why the body of a write cannot be read, or "" if it can."""
-    if fields.keys() == _EXPORTED_SCHEMA_KEYS:
-        return "is a schema version of an export that has lost its first line; copy or export the file again"
+    if problem := export_problem(fields):
+        return problem
     if unknown := fields.keys() - _PERMIFY_KEYS:
         return f"unexpected key {min(unknown)!r} in the body of a write; remove it, or rename it to _comment"
     shapes = (("tuples", list, "a list"), ("attributes", list, "a list"), ("metadata", dict, "an object"))

@@ -17,6 +17,7 @@ from ringward.text.not_json import why_not_json
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.files.columns import column_name, references_in
 from ringward.transfer.files.condition_cells import parse_limited_item
+from ringward.transfer.files.export_lines import export_problem, timed_relationship
 from ringward.transfer.files.json_bodies import Body, InvalidSchemaBody, RefusedRow, body_of, is_comment_key
 from ringward.transfer.files.json_values import json_texts
 from ringward.transfer.files.reading import FileReader, ReadContext, checked_schema, with_unique_positions
@@ -120,11 +121,16 @@ class JsonMapper:
     def check(self, texts: Iterable[tuple[int, str]], place: str) -> Sequence[str]:
         """Return the errors of ``RowMapper.check`` for JSON texts with their lines, one for each column.
 
-        Raises UnusableFile for a body that is for another tenant, or whose schema cannot be read.
+        Raises UnusableFile for a body that is for another tenant, or whose schema cannot be read. A line of an export
+        is recorded in the context's ``shape``.
         """
         errors: dict[str, str] = {}
+        shape = self._context.shape
         for line, text in texts:
             for value in self._objects_in(text, place, line):
+                problem = export_problem(value)
+                if problem and not self._expects_export_line(value):
+                    shape.export_problem = shape.export_problem or f"{place}:{line}: {problem}"
                 try:
                     mapper, cells = self._mapper_and_cells(value)
                 except InvalidRequest:
@@ -132,6 +138,10 @@ class JsonMapper:
                 if found := mapper.check(cells, line):
                     errors = found | errors
         return [f"{place}: {error}" for error in errors.values()]
+
+    def _expects_export_line(self, value: Mapping[str, Any]) -> bool:
+        """Return whether an object is among the rejected rows of an export, or the options say what its keys mean."""
+        return self._context.shape.is_retry or not self._named_columns.isdisjoint(map(column_name, value))
 
     def _without_later_values(self, rows: Iterable[Row], line: int) -> Iterator[Row]:
         """Yield the rows without the values that differ from the first one of their attribute."""
@@ -182,6 +192,9 @@ class JsonMapper:
                 return [parse_limited_item(value) if is_text(value) else Rejected(NO_TEXT)]
             if not isinstance(value, dict):
                 return [Rejected("expected a text or an object")]
+            timed = timed_relationship(value) if self._context.shape.is_retry else None
+            if timed:
+                return [timed]  # a rejected row of an export
             if _is_deletion(value):
                 self._context.warnings.add("a deletion is not imported, so what it removes still counts", line)
             mapper, cells = self._mapper_and_cells(value)

@@ -114,12 +114,14 @@ class InputShape:
         has_table: Whether it has CSV or TSV.
         has_times: Whether a column holds a start or an end.
         is_retry: Whether it is a file of rejected rows.
+        export_problem: If it is a piece of an export, an error that names the first line that shows this.
     """
 
     columns: set[str] = field(default_factory=set)
     has_table: bool = False
     has_times: bool = False
     is_retry: bool = False
+    export_problem: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -118,6 +118,10 @@ class TableFile(FileReader):
             rows = ((line, cells) for line, cells, fault in records if not fault)
             if isinstance(mapper, JsonMapper):
                 return mapper.check(((line, cells[0]) for line, cells in rows), place)
+            if layout.delimiter == _NO_DELIMITER and self._file.head().partition("\n")[0].rstrip().endswith('"'):
+                # An export that was cut inside of a relationship begins like a list of relationships in text form.
+                JsonMapper(self._context).check(((line, cells[0]) for line, cells in rows), place)
+                return ()
             if not mapper.unmapped:
                 return ()
             return [f"{place}: {error}" for line, cells in rows for error in mapper.check(cells, line).values()]
