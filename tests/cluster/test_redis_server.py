@@ -11,6 +11,7 @@ import trustme
 from ringward.cluster.redis_server import RedisServer
 from ringward.model.errors import Misconfigured, Unavailable
 from tests.support.certificates import Files, issue
+from tests.support.loopback import serving
 from tests.support.processes import free_port
 from tests.support.redis import redis_cluster, redis_server
 
@@ -77,13 +78,8 @@ async def test_a_password_echoed_by_the_server_is_not_leaked() -> None:
     async def repeat(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         said = await reader.read(1000)
         writer.write(b"-ERR unknown command " + said.replace(b"\r\n", b" ") + b"\r\n")
-        await writer.drain()
-        writer.close()
-        await writer.wait_closed()
 
-    host = await asyncio.start_server(repeat, "127.0.0.1", 0)
-    async with host:
-        port = host.sockets[0].getsockname()[1]
+    async with serving(repeat) as port:
         with pytest.raises(Unavailable, match="unknown command") as refused:
             await ping(RedisServer.of(f"redis://:{PASSWORD}@127.0.0.1:{port}"))
     assert PASSWORD not in str(refused.value)

@@ -9,14 +9,14 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Collection, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AsyncExitStack, contextmanager, suppress
 from functools import cache, partial
 from pathlib import Path
 from threading import Thread
 
+from tests.support.loopback import connection, serving
 from tests.support.patience import PATIENCE_S
 
-_TURNS_TO_ACCEPT = 10  # of the event loop, until the handler of an accepted connection has started
 _Way = Callable[[], tuple[str, str]]  # returns the names of a connection's two nodes
 
 
@@ -31,7 +31,7 @@ class Cables:
         self._loop = asyncio.new_event_loop()
         self._cut: frozenset[tuple[str, str]] = frozenset()
         self._changed = asyncio.Event()
-        self._servers: list[asyncio.Server] = []
+        self._servers = AsyncExitStack()
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -41,17 +41,17 @@ class Cables:
         try:
             yield
         finally:
-            asyncio.run_coroutine_threadsafe(self._close(), self._loop).result(PATIENCE_S)
-            self._loop.call_soon_threadsafe(self._loop.stop)
-            thread.join()
-            self._loop.close()
+            try:
+                asyncio.run_coroutine_threadsafe(self._servers.aclose(), self._loop).result(PATIENCE_S)
+            finally:
+                self._loop.call_soon_threadsafe(self._loop.stop)
+                thread.join()
+                self._loop.close()
 
     def lay(self, name: str, port: int) -> int:
         """The port at which others reach a node that listens at another one."""
-        start = asyncio.start_server(partial(self._connected, name, port), "127.0.0.1", 0)
-        server = asyncio.run_coroutine_threadsafe(start, self._loop).result(PATIENCE_S)
-        self._servers.append(server)
-        return int(server.sockets[0].getsockname()[1])
+        start = self._servers.enter_async_context(serving(partial(self._connected, name, port)))
+        return asyncio.run_coroutine_threadsafe(start, self._loop).result(PATIENCE_S)
 
     def separate(self, *sides: Collection[str]) -> None:
         """From now on nothing flows between nodes of different sides, and all that does between others."""
@@ -71,25 +71,16 @@ class Cables:
     async def _connected(
         self, name: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        there_writer = None
-        try:
-            if (opener := writer.get_extra_info("peername")) is None:  # it has hung up already
-                return
-            way = cache(lambda: (self._opener_of(opener[1]), name))
-            await self._flows(way)
-            there_reader, there_writer = await asyncio.open_connection("127.0.0.1", port)
-            async with asyncio.TaskGroup() as group:
-                group.create_task(self._pass_on(way, reader, there_writer))
-                group.create_task(self._pass_on(way, there_reader, writer))
-        except (OSError, asyncio.CancelledError):  # there, a node that does not run; or the end of the test
-            pass
-        finally:
-            for end in (writer, there_writer):
-                if end is not None:
-                    end.transport.abort()
+        if (opener := writer.get_extra_info("peername")) is None:  # it has hung up already
+            return
+        way = cache(lambda: (self._opener_of(opener[1]), name))
+        await self._flows(way)
+        async with connection("127.0.0.1", port) as (there_reader, there_writer), asyncio.TaskGroup() as group:
+            group.create_task(self._pass_on(way, reader, there_writer))
+            group.create_task(self._pass_on(way, there_reader, writer))
 
     async def _pass_on(self, way: _Way, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with suppress(ConnectionError):
+        with suppress(OSError):
             while chunk := await reader.read(65_536):
                 await self._flows(way)
                 writer.write(chunk)
@@ -101,20 +92,6 @@ class Cables:
         """Finding the opener searches /proc, which stalls all proxies. So it is put off until something is cut."""
         while self._cut and way() in self._cut:
             await self._changed.wait()
-
-    async def _close(self) -> None:
-        """Stop accepting first: a connection whose server closes before its handler has started is never closed."""
-        for listening in (one for server in self._servers for one in server.sockets):
-            self._loop.remove_reader(listening.fileno())
-        for _ in range(_TURNS_TO_ACCEPT):
-            await asyncio.sleep(0)
-        for server in self._servers:
-            server.close()
-        tasks = asyncio.all_tasks() - {asyncio.current_task()}
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks)
 
     def _opener_of(self, port: int) -> str:
         """The node that has opened a connection from a port; empty if none of them has."""

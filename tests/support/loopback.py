@@ -1,37 +1,78 @@
-"""A server on loopback that behaves as a test wants."""
+"""Servers and proxies on loopback that behave as a test wants, and close every socket when they stop.
+
+Use ``serving`` instead of ``asyncio.start_server``, which needs several turns of the event loop to pass an accepted
+socket to its handler. If that server or the handler's task ends in between, nothing closes the socket.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
+from typing import Any
 
-Conversation = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+Conversation = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[object]]
 
 
 @asynccontextmanager
 async def serving(conversation: Conversation) -> AsyncIterator[int]:
-    """Its port. Each client is spoken to so; it is hung up on when there is no more to say, or the context ends."""
-    group = asyncio.TaskGroup()
+    """Run a conversation with each client, and yield the port.
 
-    async def speak(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        try:
-            with suppress(OSError):
+    A connection is closed when its conversation or the context ends. An OSError only ends its conversation. Any other
+    error is raised at the end of the context.
+    """
+    loop = asyncio.get_running_loop()
+    running: dict[asyncio.Task[None], socket.socket] = {}
+    errors: list[BaseException] = []
+
+    async def speak(accepted: socket.socket) -> None:
+        with suppress(OSError):
+            async with connection(sock=accepted) as (reader, writer):
                 await conversation(reader, writer)
-        finally:
-            writer.close()
-            with suppress(OSError):
-                await writer.wait_closed()
 
-    def start(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        speaking.append(group.create_task(speak(reader, writer)))
+    def accept() -> None:
+        with suppress(BlockingIOError, ConnectionAbortedError):
+            accepted, _ = listener.accept()
+            accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            task = loop.create_task(speak(accepted))
+            running[task] = accepted
+            task.add_done_callback(end)
 
-    speaking: list[asyncio.Task[None]] = []
-    async with group:
-        server = await asyncio.start_server(start, "127.0.0.1", 0)
+    def end(task: asyncio.Task[None]) -> None:
+        running.pop(task).close()  # a task that is cancelled before its start has not closed it
+        if not task.cancelled() and (error := task.exception()):
+            errors.append(error)
+
+    # No TaskGroup: a fixture enters and leaves this context in different tasks.
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        loop.add_reader(listener, accept)
         try:
-            yield server.sockets[0].getsockname()[1]
+            yield listener.getsockname()[1]
         finally:
-            server.close()
-            for task in speaking:
+            loop.remove_reader(listener)
+            for task in running:
                 task.cancel()
+            if running:
+                await asyncio.wait(running)
+            if errors:
+                raise errors[0]
+
+
+@asynccontextmanager
+async def connection(*address: Any, **options: Any) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
+    """Open a connection as ``asyncio.open_connection`` does, and close it at the end of the context.
+
+    Unsent bytes are sent first, unless the context ends with an error or is cancelled.
+    """
+    reader, writer = await asyncio.open_connection(*address, **options)
+    try:
+        yield reader, writer
+        writer.close()
+        with suppress(OSError):
+            await writer.wait_closed()
+    finally:
+        writer.close()
+        if writer.transport.get_write_buffer_size():  # ``close`` would wait for the other end to read
+            writer.transport.abort()

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
+
+from tests.support.loopback import connection, serving
 
 
 class Proxy:
@@ -23,21 +25,15 @@ class Proxy:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[Proxy]:
-        server = await asyncio.start_server(self._connected, "127.0.0.1", 0)
-        self.port = server.sockets[0].getsockname()[1]
-        try:
+        async with serving(self._connected) as self.port:
             yield self
-        finally:
-            server.close()
 
     async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections += 1
         host, _, port = self._address.rpartition(":")
-        there_reader, there_writer = await asyncio.open_connection(host, int(port))
-        with suppress(asyncio.CancelledError):
-            async with asyncio.TaskGroup() as group:
-                group.create_task(self._pass_on(reader, there_writer))
-                group.create_task(self._pass_on(there_reader, writer))
+        async with connection(host, int(port)) as (there_reader, there_writer), asyncio.TaskGroup() as group:
+            group.create_task(self._pass_on(reader, there_writer))
+            group.create_task(self._pass_on(there_reader, writer))
 
     async def _pass_on(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:

@@ -7,6 +7,8 @@ import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 
+from tests.support.loopback import connection, serving
+
 
 class ServerName:
     """An address on loopback. New connections go to the server it names now; those that are open stay where they are.
@@ -17,44 +19,25 @@ class ServerName:
     def __init__(self, server_port: int) -> None:
         self.port = 0
         self.server_port = server_port
-        self._connections: set[asyncio.Task[None]] = set()
 
     @asynccontextmanager
     async def listening(self) -> AsyncIterator[None]:
         """Connections are taken while the context lasts, and closed at its end."""
-        server = await asyncio.start_server(self._connected, "127.0.0.1", 0)
-        self.port = server.sockets[0].getsockname()[1]
-        try:
+        async with serving(self._forward) as self.port:
             yield
-        finally:
-            server.close()
-            for connection in self._connections:
-                connection.cancel()
-            if self._connections:
-                await asyncio.wait(self._connections)
-
-    def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        connection = asyncio.get_running_loop().create_task(self._forward(reader, writer))
-        self._connections.add(connection)
-        connection.add_done_callback(self._connections.discard)
 
     async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        try:
-            server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self.server_port)
-        except OSError:  # no server there
-            writer.transport.abort()
-            return
-        directions = [
-            asyncio.create_task(_copy(reader, server_writer)),
-            asyncio.create_task(_copy(server_reader, writer)),
-        ]
-        try:
+        async with (
+            connection("127.0.0.1", self.server_port) as (server_reader, server_writer),
+            asyncio.TaskGroup() as group,
+        ):
+            directions = [
+                group.create_task(_copy(reader, server_writer)),
+                group.create_task(_copy(server_reader, writer)),
+            ]
             await asyncio.wait(directions, return_when=asyncio.FIRST_COMPLETED)
-        finally:
             for direction in directions:
                 direction.cancel()
-            for end in (writer, server_writer):
-                end.close()
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

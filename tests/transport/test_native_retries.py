@@ -2,7 +2,6 @@
 
 import asyncio
 import struct
-from contextlib import closing, suppress
 
 import pytest
 from grpc import StatusCode
@@ -11,6 +10,7 @@ from ringward.cluster.peers.settings import PeerSettings
 from ringward.transport.calls import StatusError
 from tests.support import http2
 from tests.support.http2 import Kind, Wire
+from tests.support.loopback import serving
 from tests.support.needs import native_transport
 from tests.support.patience import PATIENCE_S
 
@@ -30,29 +30,30 @@ async def outcome_after(failures, *, hangs_up=False):
     requests, failures = [], iter(failures)
 
     async def serve(reader, writer):
-        with closing(writer), suppress(ConnectionError):
-            await reader.readexactly(len(http2.PREFACE))
-            wire = Wire(reader, writer)
-            await wire.send(http2.settings())
-            while frame := await wire.take():
-                if frame.kind == Kind.DATA and frame.payload:
-                    requests.append(frame.payload)
-                    success = http2.head(frame.stream, [(b":status", b"200"), (b"grpc-status", b"0")], ends=True)
-                    await wire.send(next(failures, success))
-                    if hangs_up:
-                        wire.answers = False
-                        writer.write_eof()
+        await reader.readexactly(len(http2.PREFACE))
+        wire = Wire(reader, writer)
+        await wire.send(http2.settings())
+        while frame := await wire.take():
+            if frame.kind == Kind.DATA and frame.payload:
+                requests.append(frame.payload)
+                success = http2.head(frame.stream, [(b":status", b"200"), (b"grpc-status", b"0")], ends=True)
+                await wire.send(next(failures, success))
+                if hangs_up:
+                    wire.answers = False
+                    writer.write_eof()
 
     client = native_transport().client(PeerSettings().bounds)
-    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as tasks:
-        server = await asyncio.start_server(lambda *ends: tasks.create_task(serve(*ends)), "127.0.0.1", 0)
-        address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        async with server, client.running(), client.call(address, "/test/Ask", message=b"ask") as call:
-            try:
-                await call.next()
-                code = StatusCode.OK
-            except StatusError as error:
-                code = error.code
+    async with (
+        asyncio.timeout(PATIENCE_S),
+        serving(serve) as port,
+        client.running(),
+        client.call(f"127.0.0.1:{port}", "/test/Ask", message=b"ask") as call,
+    ):
+        try:
+            await call.next()
+            code = StatusCode.OK
+        except StatusError as error:
+            code = error.code
     assert set(requests) == {http2.message(b"ask")}
     return code, len(requests)
 

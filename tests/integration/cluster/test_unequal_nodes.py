@@ -6,7 +6,7 @@ tells which generation it saw. The ring has more than three nodes, so that looku
 
 import asyncio
 from collections import Counter
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from itertools import count
 from math import inf
@@ -20,8 +20,9 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import changes_pb2, inspect_pb2, lookup_pb2
 from tests.support.client import tuple_message
 from tests.support.cluster_load import client_of
-from tests.support.eventually import eventually, wait_until
+from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, fleet_of
+from tests.support.loopback import connection, serving
 from tests.support.postgres import postgres_server, replica_of
 from tests.support.seeds import seeded
 
@@ -60,23 +61,20 @@ class Link:
 
     async def connect(self, reader, writer):
         async def pass_on(source, sink):
-            while chunk := await source.read(65_536):
-                sink.write(chunk)
+            with suppress(OSError):
+                while chunk := await source.read(65_536):
+                    sink.write(chunk)
             sink.close()
 
-        ends = {writer}
-        self.open |= ends
+        if not self.target:
+            return
+        self.open.add(writer)
         try:
-            if self.target:
-                there_reader, there = await asyncio.open_connection("127.0.0.1", self.target)
-                ends.add(there)
-                await asyncio.gather(pass_on(reader, there), pass_on(there_reader, writer))
-        except (OSError, asyncio.CancelledError):
-            pass
+            async with connection("127.0.0.1", self.target) as (there_reader, there), asyncio.TaskGroup() as group:
+                group.create_task(pass_on(reader, there))
+                group.create_task(pass_on(there_reader, writer))
         finally:
-            self.open -= ends
-            for end in ends:
-                end.transport.abort()
+            self.open.remove(writer)
 
 
 class History:
@@ -208,10 +206,9 @@ async def test_each_answer_is_one_that_the_called_node_could_give_alone(tmp_path
         primary.execute("CREATE DATABASE staging")
         links, nodes = {name: Link(primary.port) for name in SETTINGS}, []
         for name, link in links.items():
-            server = await stack.enter_async_context(await asyncio.start_server(link.connect, "127.0.0.1", 0))
-            stack.push_async_callback(wait_until, lambda link=link: not link.open)
+            port = await stack.enter_async_context(serving(link.connect))
             uri = primary.uri("staging" if name == "s" else "postgres")
-            uri = uri.replace(f":{primary.port}", f":{server.sockets[0].getsockname()[1]}")
+            uri = uri.replace(f":{primary.port}", f":{port}")
             nodes.append(ClusterNode(name, tmp_path, f"--database-uri={uri}", *SETTINGS[name]))
         fleet = stack.enter_context(fleet_of(nodes))
         await fleet.begins_anew("abcd")
