@@ -35,6 +35,7 @@ from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, Storage
 from ringward.storage.postgres.admin import readiness
 from ringward.storage.postgres.admin.readiness import NEWER_TABLES, ensure_server_supported
 from ringward.storage.postgres.errors import translated
+from ringward.storage.postgres.pool.connection import READ_ONLY_IN_RECOVERY
 from ringward.storage.postgres.pool.sessions import MAINTENANCE
 
 Connect = Callable[[], Awaitable[asyncpg.Connection]]
@@ -180,6 +181,7 @@ class Migrations:
             async with engine.begin() as connection:
                 for setting in MAINTENANCE.local_settings(lock_timeout=int(self._patience_s * 1000)):
                     await connection.execute(text(setting))
+                await connection.execute(text(READ_ONLY_IN_RECOVERY))
                 ensure_server_supported(int((await connection.execute(text("SHOW server_version_num"))).scalar_one()))
                 yield connection
         except DBAPIError as error:

@@ -225,7 +225,8 @@ class Repair:
         """
         async with self._connection() as connection:
             lagging = await lagging_sequences(connection.fetch)
-            if not is_dry:
+            if lagging and not is_dry:
+                _ensure_primary(connection)
                 await set_sequences(connection.fetch, lagging)
         return [sequence.table for sequence in lagging]
 
@@ -249,6 +250,7 @@ class Repair:
         Raises as ``examine``.
         """
         async with self._connection() as connection:
+            _ensure_primary(connection)
             await _change_triggers(connection, ADD_TRIGGERS)
             if await _lacking_fence(connection):
                 with suppress(asyncpg.InsufficientPrivilegeError):  # the result names those tables
@@ -268,6 +270,7 @@ class Repair:
             # Ask first, so that a user who may only read can examine a sound database.
             if not await connection.fetchval(f"SELECT {LACKS_FIRST_MOMENT} FROM {HORIZON}"):  # noqa: S608 - constants
                 return False
+            _ensure_primary(connection)
             await connection.execute(ADD_FIRST_MOMENT)
         return True
 
@@ -285,6 +288,7 @@ class Repair:
             with suppress(
                 asyncpg.LockNotAvailableError, asyncpg.InsufficientPrivilegeError, asyncpg.ReadOnlySQLTransactionError
             ):
+                _ensure_primary(connection)
                 async with connection.transaction():  # head reads queue behind the lock, so the wait is short
                     await connection.execute(_REWRITE_HORIZON)
             return bool(await connection.fetchval(f"SELECT {TIMELINE}") != before)
@@ -301,6 +305,7 @@ class Repair:
     async def _close_gap(
         self, connection: PooledConnection, report: Callable[[Counter], None], ends_at: float
     ) -> Counter:
+        _ensure_primary(connection)
         await _ensure_no_writes(connection)
         counter = await self._counter(connection)
         if counter.is_lowering:
@@ -379,6 +384,12 @@ async def _run_outside_transaction(connection: PooledConnection, statement: str)
     except (asyncpg.QueryCanceledError, asyncpg.LockNotAvailableError):
         if connection.is_direct:
             raise
+
+
+def _ensure_primary(connection: PooledConnection) -> None:
+    """Raise the error with which a standby refuses a write, since not every server in recovery does that itself."""
+    if connection.is_standby:
+        raise asyncpg.ReadOnlySQLTransactionError("the server is in recovery")
 
 
 async def _ensure_step(connection: PooledConnection, needed: int) -> None:

@@ -31,8 +31,14 @@ log = structlog.get_logger(__name__)
 
 CONNECTION_LOST = "the connection to the database was lost during the commit"
 
-IS_WRITABLE = "current_setting('transaction_read_only') = 'off'"
-"""SQL: whether the server accepts writes. The setting is always on during recovery."""
+IS_WRITABLE = "(NOT pg_is_in_recovery() AND current_setting('transaction_read_only') = 'off')"
+"""SQL: whether the server is the writer.
+
+Stock PostgreSQL turns the setting on during recovery, but the replica of a managed service may leave it off.
+"""
+
+READ_ONLY_IN_RECOVERY = "SELECT set_config('transaction_read_only', 'on', true) WHERE pg_is_in_recovery()"
+"""SQL: makes such a replica refuse the writes of this transaction, as any other standby does."""
 
 _NO_LIMIT_S = 1e8  # in effect no timeout; None would mean the default, at which the driver cancels the statement
 _BYTE_COUNTS = slice(120, 136)  # tcpi_bytes_acked and tcpi_bytes_received in Linux's struct tcp_info

@@ -25,7 +25,7 @@ from ringward.model.current_call import waiting_for
 from ringward.model.errors import ErrorCode, LimitExceeded, OutcomeUnknown, StorageFailed, Unavailable
 from ringward.storage.postgres.errors import DRIVER_ERRORS, is_lost_connection, translated
 from ringward.storage.postgres.lease_fence import MARK
-from ringward.storage.postgres.pool.connection import PooledConnection, commit
+from ringward.storage.postgres.pool.connection import READ_ONLY_IN_RECOVERY, PooledConnection, commit
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.pool.sessions import POOLED, time_limits
 from ringward.storage.postgres.pool.watchdog import Watchdog
@@ -149,8 +149,12 @@ class Pool:
             first: SQL without parameters that is sent together with BEGIN, and takes the locks.
         """
         async with self._connection(ErrorCode.DATASTORE) as connection:
+            begin = self._begin(connection, _WRITING)
+            # A primary becomes a standby only by a restart, but a pooler can change servers at any time.
+            if connection.is_standby or not connection.is_direct:
+                begin = f"{begin};{READ_ONLY_IN_RECOVERY}"
             with waiting_for("lock" if first else "store"):
-                await connection.execute(f"{self._begin(connection, _WRITING)};{MARK};{first}")
+                await connection.execute(f"{begin};{MARK};{first}")
             yield connection
             await commit(connection, patience_s=self._settings.statement_timeout_s)
 
