@@ -1,4 +1,9 @@
-"""Translates errors of the driver, the server and poolers into ours."""
+"""Translates errors of the driver, the server and poolers into ours.
+
+What an unknown error means depends on when it happens. In a statement it is a fault that the operator has to look at.
+While a session is opened it is temporary, since each proxy has its own SQLSTATE and words for "the server is down" and
+"I am full". So only the permanent refusals are listed here, such as a wrong password or a missing database.
+"""
 
 from __future__ import annotations
 
@@ -38,8 +43,13 @@ class SessionSilent(TimeoutError):
     """A login succeeded, but its first statements got no answer, as from a pooler that has no server for them."""
 
 
+class SessionRefused(Exception):
+    """The server or a proxy refused a new session for now (``is_temporary_refusal``); raised from its error."""
+
+
 DRIVER_ERRORS = (
     LoginFailed,
+    SessionRefused,
     asyncpg.PostgresError,
     asyncpg.InterfaceError,
     asyncpg.InternalClientError,
@@ -67,6 +77,13 @@ _REFUSALS: tuple[tuple[type[BaseException], str], ...] = (
 _FENCE_IS_PUBLISHED = "RW001"  # raised by migration 6
 _KEY_WITH_SEQUENCE = re.compile(r"(tuples|attributes|schedule|moments)(_\d+)?_pkey")  # or that of a partition
 
+WRONG_LOGIN = r"authentication failed|no such user|Wrong password|[Tt]enant(/| or )user .*not found"
+"""A regular expression for the words in which a wrong user or password is refused without its own SQLSTATE."""
+
+# The SQLSTATEs for a start-up option that is unsupported, has an invalid value, is unknown, or cannot be changed.
+_INVALID_OPTION = ("0A", "22", "42", "55P02")
+_POOLER_FULL = re.compile(r"no more connections allowed|client connections exceeded")
+
 _REFUSED_OPTION = "refuses an option in its URI"
 _REFUSED_USER = "refuses the user or its password"  # a pooler may log in only at the first statement
 _NO_DATABASE = "does not have the database named in its URI"
@@ -86,18 +103,20 @@ _FAILURES: tuple[tuple[type[BaseException], str], ...] = (
 
 _FAILURES_BY_TEXT: tuple[tuple[str, str], ...] = (
     (r"rejected SSL upgrade", "does not encrypt connections, as sslmode in its URI asks it to"),
+    (r"connection is insecure|SSL (connection is )?required", "accepts only encrypted connections; set sslmode"),
     (r"unrecognized configuration parameter|unsupported startup parameter", _REFUSED_OPTION),
-    (r"no such user|authentication failed", _REFUSED_USER),
+    (WRONG_LOGIN, _REFUSED_USER),
     (r"no such database|database \".*\" does not exist", _NO_DATABASE),
 )
 """Failures that only the message identifies.
 
-pgbouncer uses one SQLSTATE for nearly all errors, and the driver reports a rejected SSL upgrade as a ConnectionError.
+Proxies use one SQLSTATE for nearly all errors, and the driver reports a rejected SSL upgrade as a ConnectionError.
 """
 
 _OUTAGES: tuple[tuple[type[BaseException], str], ...] = (
     (asyncpg.TooManyConnectionsError, "has no connection left"),
     (asyncpg.CannotConnectNowError, "is starting or stopping"),
+    (SessionRefused, "accepts no new connection now"),
     (asyncpg.ReadOnlySQLTransactionError, "is read-only: a standby, or a primary told to be"),
     (asyncpg.QueryCanceledError, "ended the statement before it was done"),
     (asyncpg.InsufficientResourcesError, "lacks memory or another resource"),
@@ -120,6 +139,15 @@ def is_lost_connection(error: BaseException | None) -> bool:
     return isinstance(error, _LOST_CONNECTION)
 
 
+def is_temporary_refusal(error: BaseException | None) -> bool:
+    """Return whether an error from opening a session is an answer that names no fault of the address or the login."""
+    # The driver raises ConnectionDoesNotExistError itself, if the connection ends without an answer.
+    if not isinstance(error, asyncpg.PostgresError) or isinstance(error, asyncpg.ConnectionDoesNotExistError):
+        return False
+    sqlstate: str = getattr(error, "sqlstate", None) or ""
+    return not sqlstate.startswith(_INVALID_OPTION) and not _failure(error, cause_of(error))
+
+
 def is_server_full(error: BaseException) -> bool:
     """Return whether the server or pgbouncer refused a connection because it has too many."""
     return isinstance(error, asyncpg.TooManyConnectionsError) or is_pooler_full(error)
@@ -127,7 +155,7 @@ def is_server_full(error: BaseException) -> bool:
 
 def is_pooler_full(error: BaseException) -> bool:
     """Return whether pgbouncer refused a connection because it has too many clients."""
-    return "no more connections allowed" in str(error)
+    return _POOLER_FULL.search(str(error)) is not None
 
 
 def writer_read_only() -> StorageReadOnly:
@@ -184,8 +212,9 @@ def _store_error(error: BaseException, *, place: str, code: ErrorCode) -> Storag
     cause = cause_of(error)
     if failure := _failure(error, cause):
         return StorageFailed(f"the store {place} {failure} ({cause})", code)
+    answer = error.__cause__ if isinstance(error, SessionRefused) else None
     for kind, text in _OUTAGES:
-        if isinstance(error, kind):
+        if isinstance(error, kind) or isinstance(answer, kind):
             return Unavailable(f"the store {place} {text}", code)
     return StorageFailed(f"the store {place} failed: {cause}", code)
 

@@ -1,21 +1,28 @@
-"""A proxy in front of PostgreSQL that can silence its open connections, be slow, or refuse start-up options."""
+"""A proxy in front of PostgreSQL that can silence its open connections, be slow, or refuse new ones."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from math import inf
 from urllib.parse import urlsplit
 
 _STARTUP = (3 << 16).to_bytes(4)
 _ALWAYS_ACCEPTED = {b"user", b"database", b"client_encoding", b""}
-_REFUSAL = b"SFATAL\0VFATAL\0C0A000\0MFeature not supported: start-up options\0\0"
+
+
+def fatal_error(sqlstate: str, text: str) -> bytes:
+    """The message with which a server ends a session."""
+    fields = f"SFATAL\0VFATAL\0C{sqlstate}\0M{text}\0\0".encode()
+    return b"E" + (4 + len(fields)).to_bytes(4) + fields
 
 
 class DatabaseProxy:
     """uri: of the database through the proxy. sessions: how many were requested.
 
     delay_s: for each part of a response. connect_delay_s: for each new session.
+    refusal: the answer to a new session while the server is down, or ``max_sessions`` are open.
     """
 
     def __init__(self, server_port: int) -> None:
@@ -24,6 +31,9 @@ class DatabaseProxy:
         self.sessions = 0
         self.delay_s = self.connect_delay_s = 0.0
         self.refuses_options = False
+        self.refusal = b""
+        self.max_sessions = inf
+        self._clients: set[asyncio.StreamWriter] = set()
         self._silent_up_to = 0
         self._tasks: set[asyncio.Task[None]] = set()
         self._ends: list[asyncio.StreamWriter] = []
@@ -31,6 +41,12 @@ class DatabaseProxy:
     def silence(self) -> None:
         """Drop all further traffic of the open sessions, without closing either end."""
         self._silent_up_to = self.sessions
+
+    def end_sessions(self) -> None:
+        """Send ``refusal`` to the open sessions, and close them."""
+        for client in self._clients:
+            client.write(self.refusal)
+            client.close()
 
     def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._ends.append(writer)
@@ -48,13 +64,27 @@ class DatabaseProxy:
         if first[4:8] == _STARTUP:
             session = self.sessions = self.sessions + 1
             if self.refuses_options and not _ALWAYS_ACCEPTED.issuperset(first[8:].split(b"\0")[::2]):
-                writer.write(b"E" + (4 + len(_REFUSAL)).to_bytes(4) + _REFUSAL)
+                writer.write(fatal_error("0A000", "Feature not supported: start-up options"))
                 writer.close()
                 return
+            if len(self._clients) >= self.max_sessions:
+                writer.write(self.refusal)
+                writer.close()
+                return
+            self._clients.add(writer)
             await asyncio.sleep(self.connect_delay_s)
+        try:
+            await self._relay(first, session, reader, writer)
+        finally:
+            self._clients.discard(writer)
+
+    async def _relay(
+        self, first: bytes, session: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
         try:
             server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self.server_port)
         except OSError:  # no server there
+            writer.write(self.refusal)
             writer.close()
             return
         self._ends.append(server_writer)

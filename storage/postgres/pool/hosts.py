@@ -30,6 +30,7 @@ from ringward.storage.postgres.errors import (
     is_pooler_full,
     is_server_down,
     is_server_full,
+    is_temporary_refusal,
 )
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.uri_options import LayeredOptions
@@ -159,9 +160,10 @@ class HostSearch:
                 connection = await result_of(number)
             except DRIVER_ERRORS as error:
                 order.note_failure(host, error)
-                # Clients pile up in a pooler whose server is silent. But it may also be the busy pooler of the writer,
-                # so its error is a better outcome than a read-only server.
-                if is_pooler_full(error) and not order.is_live_writer(host):
+                # A proxy may refuse because it has lost its server, and clients pile up in a pooler whose server is
+                # silent. But it may also be the busy pooler of the writer, so its error is a better outcome than a
+                # read-only server.
+                if _is_down_or_full(error) or (is_pooler_full(error) and not order.is_live_writer(host)):
                     fallback = number
                     continue
                 has_alternative = fallback is not None or host is not hosts[-1]
@@ -185,6 +187,11 @@ class HostSearch:
 def _allows_next(error: BaseException) -> bool:
     """Return whether the search goes on after an error; a refused login, for example, ends it."""
     return isinstance(error, asyncpg.TargetServerAttributeNotMatched) or is_server_down(error)
+
+
+def _is_down_or_full(error: BaseException) -> bool:
+    """Return whether a refusal is temporary, but does not tell which of the two is its cause."""
+    return is_temporary_refusal(error) and not is_server_down(error) and not is_server_full(error)
 
 
 class _HostOrder:
@@ -213,7 +220,7 @@ class _HostOrder:
         if isinstance(error, TimeoutError):
             self._silent_until[host] = monotonic() + _SILENT_LAST_S
         # A former writer that refuses logins would otherwise end every search.
-        if host == self._writer and not _allows_next(error) and not is_server_full(error):
+        if host == self._writer and not _allows_next(error) and not is_temporary_refusal(error):
             self._writer = None
 
 

@@ -4,7 +4,8 @@ It replaces the driver's pool, whose acquire and release took 125 µs of CPU whe
 and which does not limit the age of connections. Only opening and closing are asynchronous.
 
 A caller that finds none idle gets the first that is opened or released. Attempts to connect run in tasks of their
-own, so a slow one succeeds even if its caller gives up. While the server is full, callers share the open connections.
+own, so a slow one succeeds even if its caller gives up. While new sessions are refused, as by a full server or pooler,
+callers share the open connections.
 
 No settings are changed on a connection, so none have to be reset. That saves a round trip after each use, and lets a
 pooler give each transaction another connection.
@@ -29,7 +30,7 @@ from math import inf, nextafter
 
 import structlog
 
-from ringward.storage.postgres.errors import DRIVER_ERRORS, LoginFailed, is_server_full
+from ringward.storage.postgres.errors import DRIVER_ERRORS, LoginFailed, SessionRefused
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import MONITORING, POOLED, Opener, SessionKind
 from ringward.storage.postgres.settings import PostgresSettings, place_of
@@ -68,6 +69,7 @@ class IdleConnections:
         self._oldest_at = 0.0  # connections that were opened before this time are closed on release
         self._full_until = 0.0  # until when the server is assumed to have no free connection
         self._login_failure = ""  # why logins with a rotating password fail; empty while they succeed
+        self._refusal = ""  # why the last session was refused for now; empty once one was opened
         self._is_login_refused = False  # with a password of any kind
         self._logins_fail_since = 0.0
         self._next_login_at = 0.0
@@ -275,12 +277,17 @@ class IdleConnections:
         if isinstance(error, LoginFailed) and error.can_rotate:
             self._note_failed_login(error, began_at=began_at)
             return
+        # Clients don't get the cause, so only the log has the words of a proxy.
+        if isinstance(error, SessionRefused) and self._refusal != str(error):
+            self._refusal = str(error)
+            log.warning("the database refuses new connections", place=place_of(self._uri), reason=self._refusal)
         if error is not None:
             # Callers that came after the attempt began get one of their own: the server may be back by now.
             self._fail_waiters(error, arrived_by=began_at)
             self._open_more()
             return
         connection = attempt.result()
+        self._refusal = ""
         self._is_login_refused = False
         # The name leads to a primary again, so older connections may be to the demoted server.
         if self._is_trying_for_writes and not connection.is_read_only:
@@ -314,9 +321,9 @@ class IdleConnections:
 
     def _fail_waiters(self, error: BaseException, *, arrived_by: float) -> None:
         """Fail the waiters that arrived by a given time with the error of an attempt to connect."""
-        # A full server is treated like a full pool: callers wait for one of our other connections, and fail only after
-        # ``acquire_timeout_s``.
-        if is_server_full(error) and (self.in_use or self._idle or self._attempts):
+        # A server that refuses a session while we have others is taken to be full, and treated like a full pool:
+        # callers wait for one of those, and fail only after ``acquire_timeout_s``. If it is down, those end soon.
+        if isinstance(error, SessionRefused) and (self.in_use or self._idle or self._attempts):
             now_s = self._loop.time()
             self._full_until = now_s + _ATTEMPTS_APART_S
             arrived_by = now_s - self._settings.acquire_timeout_s

@@ -13,7 +13,7 @@ from functools import lru_cache
 
 import asyncpg
 
-from ringward.storage.postgres.errors import LoginFailed, cause_of
+from ringward.storage.postgres.errors import WRONG_LOGIN, LoginFailed, cause_of, is_temporary_refusal
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.password_source import FixedPassword, PasswordSource, password_sources
 from ringward.storage.postgres.pool.passwords import Password, read_passwords
@@ -24,8 +24,8 @@ _log = logging.getLogger(__name__)  # commands use this module too, and structlo
 Connect = Callable[[str], Awaitable[PooledConnection]]
 """Connects to one host with a password."""
 
-# PAM, as RDS uses for IAM tokens, and LDAP have the SQLSTATE of any refused login. pgbouncer has one for all errors.
-_WRONG_PASSWORD = re.compile(r"authentication failed|empty password|no such user")
+# PAM, as RDS uses for IAM tokens, and LDAP have the SQLSTATE of any refused login. Proxies have one for all errors.
+_WRONG_PASSWORD = re.compile(f"{WRONG_LOGIN}|empty password")
 _NEEDS_NO_PASSWORD = re.compile(r"(certificate|gssapi|ident|peer|sspi|trust\"?) authentication", re.IGNORECASE)
 
 _read_literally: set[PasswordSource] = set()
@@ -73,7 +73,13 @@ async def _connect_with(sent: Password, connect: Connect) -> PooledConnection:
     try:
         connection = await connect(sent.text)
     except asyncpg.PostgresError as error:
-        if refusal := _refusal_of(error, sent):
+        refusal = _refusal_of(error, sent)
+        # With sslmode=prefer the driver tries again without TLS. A proxy that demands TLS refuses that for good, which
+        # must not hide that its first refusal was temporary.
+        first = error.__cause__
+        if first and is_temporary_refusal(first) and not isinstance(refusal, _WrongPassword):
+            raise type(first)(cause_of(first)) from error
+        if refusal:
             raise refusal from error
         raise
     connection.has_rotating_password = sent.can_rotate and bool(sent.text)

@@ -21,7 +21,7 @@ import asyncpg
 import structlog
 
 from ringward.model.errors import Misconfigured
-from ringward.storage.postgres.errors import SessionSilent
+from ringward.storage.postgres.errors import SessionRefused, SessionSilent, cause_of, is_temporary_refusal
 from ringward.storage.postgres.pool.connection import IS_WRITABLE, PooledConnection, keepalive_settings
 from ringward.storage.postgres.pool.hosts import DatabaseHost, HostSearch
 from ringward.storage.postgres.pool.login import log_in
@@ -123,6 +123,10 @@ class Opener:
         try:
             search = HostSearch(self._uri, self._open_at, seeks_writer=self._seeks_writer, settings=self._settings)
             connection = await search.connect()
+        except asyncpg.PostgresError as error:
+            if is_temporary_refusal(error):
+                raise SessionRefused(cause_of(error)) from error
+            raise
         except OSError:
             # An untrusted certificate is both an OSError and a ValueError, and must not count as a bad address.
             raise

@@ -10,6 +10,7 @@ import asyncpg
 import pytest
 
 from ringward.model.errors import Misconfigured
+from ringward.storage.postgres.errors import SessionRefused
 from ringward.storage.postgres.pool.connection import keepalive_settings
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.pool.sessions import POOLED, Opener
@@ -186,7 +187,7 @@ async def test_a_full_pooler_is_passed_over_for_a_writer_unless_it_leads_to_the_
     with postgres_server() as other, pooled(other, more="max_client_conn = 1") as pooler:
         client = await asyncpg.connect(pooler.uri())
         assert await reached(uri_of(pooler.port, primary.port)) == primary.folder
-        with pytest.raises(asyncpg.PostgresError, match="max_client_conn"):
+        with pytest.raises(SessionRefused, match="max_client_conn"):
             await reached(uri_of(pooler.port, standby.port))
 
         name = ServerName(other.port)
@@ -194,7 +195,7 @@ async def test_a_full_pooler_is_passed_over_for_a_writer_unless_it_leads_to_the_
             uri = uri_of(name.port, primary.port)
             assert await reached(uri) == other.folder
             name.server_port = pooler.port
-            with pytest.raises(asyncpg.PostgresError, match="max_client_conn"):
+            with pytest.raises(SessionRefused, match="max_client_conn"):
                 await reached(uri)
         await client.close()
 

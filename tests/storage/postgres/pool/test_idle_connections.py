@@ -3,9 +3,9 @@
 import asyncio
 from contextlib import asynccontextmanager
 
-import asyncpg
 import pytest
 
+from ringward.storage.postgres.errors import SessionRefused
 from ringward.storage.postgres.pool import idle_connections
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.settings import PostgresSettings
@@ -78,6 +78,6 @@ async def test_the_wait_at_a_full_server_has_a_limit(one_connection_only, monkey
     monkeypatch.setattr(idle_connections, "_ATTEMPTS_APART_S", 0.05)
     async with through_proxy(one_connection_only, acquire_timeout_s=0.1) as (_, connections):
         held = await connections.take()
-        with pytest.raises(asyncpg.TooManyConnectionsError):
+        with pytest.raises(SessionRefused, match="too many connections"):
             await connections.take()
         connections.release(held)
