@@ -43,6 +43,9 @@ database:
 - **Flags**: the flag for `{ENV_PREFIX}LOG_LEVEL` is `--log-level`. The tables name those that don't follow this rule,
   and `ringward serve --help` lists all.
 - **Settings that don't apply** cause a warning, such as `metrics.port` without `metrics.enabled`.
+- **Other commands** check only the settings that they use, so a node's file works for them without that node's
+  variables. `cluster` uses the peer port, its key and its certificates. `migrate`, `repair` and `lease` use the
+  connections to the writer. For these commands, an unknown key in a section that they don't use causes only a warning.
 - **Durations** have units: `30s`, `15m`, `1h30m`.
 - **Sizes** are `10MiB`, `512kB` or a number of bytes; `5%` is a share of the memory that the process may use.
 - **Switches** are `true` or `false`; a flag without a value means `true`.

@@ -78,6 +78,11 @@ def check_together(values: Mapping[str, Value], places: Mapping[str, str]) -> tu
     return problems, warnings
 
 
+def check_database(values: Mapping[str, Value], places: Mapping[str, str]) -> tuple[list[str], list[str]]:
+    """Check only the choice of the database and its addresses, and return as ``check_together`` does."""
+    return list(_database_problems(values, places)), list(_database_warnings(values, places))
+
+
 def sqlite_path(uri: str) -> Path:
     """Return the file that ``database.uri`` names, as a path or as ``sqlite:///absolute/path``.
 

@@ -29,14 +29,14 @@ from ringward.api.settings import (
 )
 from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.redis_server import RedisServer
-from ringward.config.checks import check_together, decision_rule, destination_of, profiler_port, sqlite_path
+from ringward.config.checks import decision_rule, destination_of, profiler_port, sqlite_path
 from ringward.config.default_file import choose_file
 from ringward.config.memory_budget import derived_budgets, overcommit_warning
 from ringward.config.postgres_uri import PostgresUri, is_postgres_address
+from ringward.config.scopes import NODE, SettingScope
 from ringward.config.setting import Secrecy, Setting, Value
 from ringward.config.settings_table import SETTINGS, SETTINGS_BY_KEY
 from ringward.config.sources import RawSetting, SourceSettings, from_environment, from_file, from_flags
-from ringward.config.unused_settings import unused_setting_warnings
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import InvalidRequest
 from ringward.node.cluster_access import ClusterAccess
@@ -141,7 +141,12 @@ class InvalidConfiguration(InvalidRequest):
 
 
 def load_configuration(
-    *, flags: Mapping[str, Sequence[str]], file: Path | None, environment: Mapping[str, str], folder: Path = Path()
+    *,
+    flags: Mapping[str, Sequence[str]],
+    file: Path | None,
+    environment: Mapping[str, str],
+    folder: Path = Path(),
+    scope: SettingScope = NODE,
 ) -> Configuration:
     """Load the configuration from all sources, collecting its problems and warnings.
 
@@ -149,22 +154,26 @@ def load_configuration(
         flags: The texts on the command line, by the key of their setting.
         file: The configuration file; None to look for one in config/ below ``folder``.
         environment: All variables; those of other programs are ignored.
+        scope: The settings to read and check.
     """
     path, file_warnings = choose_file(file, folder)
     readings = {
         ValueSource.FLAG: from_flags(flags),
         ValueSource.ENVIRONMENT: from_environment(environment),
-        ValueSource.FILE: from_file(path) if path else SourceSettings(),
+        ValueSource.FILE: from_file(path, scope.keys) if path else SourceSettings(),
     }
     problems = [problem for reading in readings.values() for problem in reading.problems]
     warnings = [warning for reading in readings.values() for warning in reading.warnings]
     values: dict[str, Value] = {}
     origins: dict[str, Origin] = {}
     for setting in SETTINGS:
-        values[setting.key], origins[setting.key] = _resolve(setting, readings, problems)
+        values[setting.key], origins[setting.key] = _resolve(
+            setting, readings if setting.key in scope.keys else {}, problems
+        )
     # Implied values have the lowest priority, so they are applied once it is known which settings are given.
     _apply_address_options(values, origins, problems)
-    warnings += _apply_otel_variables(values, origins, environment)
+    if scope is NODE:
+        warnings += _apply_otel_variables(values, origins, environment)
     if values["database.engine"] == "postgres" and environment.get("PGOPTIONS"):
         warnings.append("PGOPTIONS: ignored; put its value into the database's address, as the option `options`")
     if values["database.engine"] == "sqlite" and not values["database.uri"]:
@@ -177,8 +186,7 @@ def load_configuration(
     values.update(derived_budgets(values, given=places, limit=limit))
     if warning := overcommit_warning(values, limit=limit):
         warnings.append(warning)
-    more_problems, more_warnings = check_together(values, places)
-    more_warnings += unused_setting_warnings(values, places)
+    more_problems, more_warnings = scope.check(values, places)
     return Configuration(
         values, origins, (*problems, *more_problems), (*file_warnings, *warnings, *more_warnings), path
     )

@@ -34,7 +34,7 @@ def security_problems(values: Mapping[str, Value]) -> Iterator[str]:
         if not all(_items(values, "insight.keys")):
             yield "insight.keys: a key is empty; whoever sent nothing would be let in"
     for prefix in ("server.grpc.tls", "server.http.tls", "distributed.tls"):
-        yield from _tls_problems(values, prefix)
+        yield from tls_problems(values, prefix)
     yield from _limit_problems(str(values["server.rate_limit_redis"]))
 
 
@@ -114,7 +114,8 @@ def _is_issuer(text: str) -> bool:
     return parts.scheme in ("http", "https") and bool(parts.hostname) and is_bare
 
 
-def _tls_problems(values: Mapping[str, Value], prefix: str) -> Iterator[str]:
+def tls_problems(values: Mapping[str, Value], prefix: str) -> Iterator[str]:
+    """Yield the problems of one group of TLS settings, such as ``distributed.tls``."""
     is_on = values[f"{prefix}.enabled"] is True
     for name in ("cert", "key"):
         if is_on and not values[f"{prefix}.{name}"]:

@@ -6,7 +6,7 @@ Values are parsed later, in ``loading.py``, once it is known which source wins.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -115,10 +115,13 @@ def _is_service_link(suffix: str, text: str) -> bool:
     return _SERVICE_LINK.fullmatch(suffix) is not None
 
 
-def from_file(path: Path) -> SourceSettings:
+def from_file(path: Path, used: Collection[str] = SETTINGS_BY_KEY.keys()) -> SourceSettings:
     """Return the settings in a YAML file, whose nested keys may be in any case.
 
     A file that cannot be read is reported as one problem.
+
+    Args:
+        used: The keys of the settings to read. An unknown key is only a warning if its section has none of them.
     """
     try:
         root = read_yaml(decode_text(read_limited(path)), name=str(path))
@@ -129,7 +132,7 @@ def from_file(path: Path) -> SourceSettings:
         return SourceSettings(problems=[f"{path}: cannot read the configuration file: {reason}"])
     if _is_empty(root):
         return SourceSettings(warnings=[f"{path}: has no settings"])
-    reader = _ConfigFileReader(path)
+    reader = _ConfigFileReader(path, used)
     reader.read_section("", root, line=1)
     return reader.readings
 
@@ -137,29 +140,37 @@ def from_file(path: Path) -> SourceSettings:
 class _ConfigFileReader:
     """Collects the settings in the sections of a file."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, used: Collection[str]) -> None:
         self.readings = SourceSettings()
+        self._used = used
         self._path = path
 
     def read_section(self, prefix: str, node: YamlNode, *, line: int) -> None:
         if _is_empty(node):
             return
         if not isinstance(node, YamlMap):
-            self._complain(line, f"{prefix.removesuffix('.') or 'the file'}: expected a section with keys")
+            if self._uses_section(prefix):
+                self._complain(line, f"{prefix.removesuffix('.') or 'the file'}: expected a section with keys")
             return
         for name, entry in node.entries.items():
             self._read_entry(prefix + name.lower(), entry, line=node.lines[name])
 
     def _read_entry(self, key: str, node: YamlNode, *, line: int) -> None:
         if key in SETTINGS_BY_KEY:
-            self._read_setting(key, node, line=line)
+            if key in self._used:
+                self._read_setting(key, node, line=line)
         elif key in UNUSED_KEYS:
-            if not _is_empty(node):
+            if not _is_empty(node) and self._uses_section(_section_of(key)):
                 self.readings.warnings.append(f"{self._path}:{line}: {key}: nothing reads this key")
         elif any(known.startswith(f"{key}.") for known in SETTINGS_BY_KEY):
             self.read_section(f"{key}.", node, line=line)
         else:
-            self._complain(line, f"{key}: unknown key{_suggested_key(key)}")
+            # In a section that is used, the key may be a misspelling of a setting that the command needs.
+            found = self.readings.problems if self._uses_section(_section_of(key)) else self.readings.warnings
+            found.append(f"{self._path}:{line}: {key}: unknown key{_suggested_key(key)}")
+
+    def _uses_section(self, prefix: str) -> bool:
+        return any(key.startswith(prefix) for key in self._used)
 
     def _read_setting(self, key: str, node: YamlNode, *, line: int) -> None:
         place = f"{self._path}:{line}"
@@ -189,6 +200,12 @@ class _ConfigFileReader:
 
 def _is_empty(node: YamlNode) -> bool:
     return isinstance(node, YamlScalar) and node.value is None
+
+
+def _section_of(key: str) -> str:
+    """Return the innermost known section that a key is in, with a final dot; empty if there is none."""
+    prefixes = (key[: dot.end()] for dot in re.finditer(r"\.", key))
+    return max((each for each in prefixes if any(known.startswith(each) for known in SETTINGS_BY_KEY)), default="")
 
 
 def _suggested_key(key: str) -> str:

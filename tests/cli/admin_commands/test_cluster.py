@@ -222,7 +222,7 @@ def test_unreachable_node_is_reported_in_one_line() -> None:
 def test_key_and_port_come_from_the_configuration_of_a_node(shared: Nodes, tmp_path: Path) -> None:
     port = int(shared.running[2].peer.rpartition(":")[2])
     file = tmp_path / "node.yaml"
-    file.write_text(json.dumps({"distributed": {"port": port, "cluster_key": KEY}}))
+    file.write_text(json.dumps({"distributed": {"enabled": True, "port": port, "cluster_key": KEY}}))
     result = CliRunner().invoke(main, ["cluster", "zones", f"--config={file}"])
     assert result.exit_code == 0, result.stderr
     assert "west" in result.stdout

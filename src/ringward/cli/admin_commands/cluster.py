@@ -25,6 +25,7 @@ from ringward.cli.admin_commands.cluster_report import (
     zones_json,
     zones_table,
 )
+from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.output import format_options
 from ringward.cli.node_commands.target import describe_variables, read_variables
 from ringward.cli.node_commands.transport_variables import warn_of_unused_tls
@@ -32,8 +33,8 @@ from ringward.cli.serve_commands.setting_options import setting_option
 from ringward.cli.terminal import TextTable, give_up, say, say_json, warn
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.peers.admin import RemoteClusterAdmin
-from ringward.config.default_file import choose_file
 from ringward.config.loading import InvalidConfiguration, cluster_access, load_configuration
+from ringward.config.scopes import PEER_CALLS
 from ringward.config.settings_table import SETTINGS_BY_KEY
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError, InvalidRequest
@@ -109,12 +110,13 @@ class ClusterCommand(click.Command):
 
 
 def access_of(given: dict[str, Any]) -> ClusterAccess:
-    """Return the address and credentials of the node to call, or exit with all configuration problems."""
+    """Return the address and credentials of the node to call, or exit with all problems of their settings."""
     flags = {key: given[key.replace(".", "__")] for key in _SETTINGS}
-    file, warnings = choose_file(given["config"])
-    for warning in warnings:
+    warn_of_ignored("authn__method", reason="by this command: the peer port takes the same key with every method")
+    scope = PEER_CALLS.without("distributed.port") if given["address"] else PEER_CALLS
+    configuration = load_configuration(flags=flags, file=given["config"], environment=os.environ, scope=scope)
+    for warning in configuration.warnings:
         warn(warning)
-    configuration = load_configuration(flags=flags, file=file, environment=os.environ)
     try:
         access = cluster_access(configuration, given["address"])
     except InvalidConfiguration as error:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -17,6 +17,7 @@ import click
 
 from ringward.cli.terminal import confirm, give_up, say
 from ringward.config.loading import Configuration, InvalidConfiguration, ValueSource, load_configuration, node_settings
+from ringward.config.scopes import DATABASE_CONNECTIONS
 from ringward.model.errors import AuthzError, Misconfigured
 from ringward.node.maintenance import migrations_of, name_of, postgres_of, repair_of
 from ringward.node.settings import DatabaseSettings
@@ -60,9 +61,9 @@ def database_options(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def database_of(given: Mapping[str, Any], *, code: int = 1) -> DatabaseSettings:
-    """Return the database settings that a node would use, with PostgreSQL as the default engine.
+    """Return the settings with which a node would connect to its writer, with PostgreSQL as the default engine.
 
-    Prints the configuration's warnings. If it has problems, prints them all and exits with ``code``.
+    Prints their warnings. If they have problems, prints them all and exits with ``code``.
 
     Args:
         given: The values of ``DATABASE_OPTIONS``.
@@ -70,11 +71,12 @@ def database_of(given: Mapping[str, Any], *, code: int = 1) -> DatabaseSettings:
     config = given["config"]
     texts = {f"database.{name}": given[f"database_{name}"] for name in ("engine", "uri", "password_file")}
     flags = {key: [text] for key, text in texts.items() if text is not None}
-    configuration = load_configuration(flags=flags, file=config, environment=os.environ)
+    load = partial(load_configuration, file=config, environment=os.environ, scope=DATABASE_CONNECTIONS)
+    configuration = load(flags=flags)
     # A node defaults to SQLite, but these commands work only on PostgreSQL.
     if _names_no_engine(configuration):
         flags["database.engine"] = ["postgres"]
-        configuration = load_configuration(flags=flags, file=config, environment=os.environ)
+        configuration = load(flags=flags)
     for warning in configuration.warnings:
         say(f"warning: {warning}", style="yellow", is_error=True)
     try:
