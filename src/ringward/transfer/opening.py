@@ -169,6 +169,11 @@ class ScenarioFile(FileReader):
         context.files.extend(TextFile(name) for name in sorted(named - {document.place}) if not is_web_address(name))
         for warning in self._file.warnings:
             context.warnings.add(warning)
+        if any(scenario.relationships for scenario in self._file.scenarios):
+            context.warnings.add(
+                f"{document.place}: the relationships of its scenarios are not imported, since each holds only in its"
+                " scenario"
+            )
         self._context = context
         self._read = 0
         self.tenant = self._file.tenant

@@ -20,7 +20,7 @@ def admit_data(file: ValidationFile) -> CompiledSchema:
     """
     schema = file.composed.compile() if file.composed else compile_schema(file.schema)
     problems = []
-    for relationship, _ in file.relationships:
+    for relationship in dict.fromkeys(key for key, _ in file.all_relationships):
         try:
             admit_tuple(schema, relationship)
         except (InvalidRequest, NotFound) as error:
@@ -45,6 +45,6 @@ def file_warnings(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]
     # Several cases may share a context, so report each warning only once.
     yield from dict.fromkeys(warning for case in cases for warning in context_warnings(schema, case.context))
     contextual = (row for case in cases for row in case.context.tuples)
-    for row in dict.fromkeys((*(key for key, _ in file.relationships), *contextual)):
+    for row in dict.fromkeys((*(key for key, _ in file.all_relationships), *contextual)):
         if is_undeclared_wildcard(schema, row):
             yield f"{file.places[row]}: {plain_id_warning(row)}" if row in file.places else plain_id_warning(row)

@@ -4,8 +4,8 @@
     attributes      ``entity#attribute``: a value for it is in the file
     assertions      ``entity#permission``, once for each scenario: the scenario says what the permission should give
 
-Tuples and values count wherever the file has them, under ``relationships`` and ``attributes`` or in the context of a
-case. Percentages are whole and rounded down, so that 100 means everything.
+Tuples and values count wherever the file has them, under ``relationships`` and ``attributes``, in a scenario, or in the
+context of a case. Percentages are whole and rounded down, so that 100 means everything.
 """
 
 from __future__ import annotations
@@ -131,7 +131,7 @@ def _share(names: Sequence[str], exercised: Collection[str]) -> Share:
 
 
 def _relationships(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
-    stored = (item.key for item in chain(file.relationships, _written(file)) if isinstance(item, Relationship))
+    stored = (item.key for item in chain(file.all_relationships, _written(file)) if isinstance(item, Relationship))
     for item in chain(stored, *(case.context.tuples for case in _cases(file))):
         entity = schema.entities.get(item.entity_type)
         kind = str(item.subject) if entity and entity.is_wildcard(item.relation, item.subject) else item.subject_type

@@ -1,7 +1,7 @@
 """Defines the validation file: a schema, data written under it, and scenarios that say who may do what.
 
 schema, relationships[], attributes[], scenarios[]
-  scenarios: name, description, at, changes[], checks[], entity_filters[], subject_filters[]
+  scenarios: name, description, at, relationships[], changes[], checks[], entity_filters[], subject_filters[]
     changes: require[], forbid[], delete[], write[], expect
     checks: entity, subject, assertions{permission: bool}
     entity_filters: entity_type, subject, assertions{permission: [ids]}
@@ -12,7 +12,7 @@ schema, relationships[], attributes[], scenarios[]
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import NamedTuple, Self
 
@@ -126,6 +126,7 @@ class Scenario:
     Attributes:
         changes: Applied before the cases. No other scenario sees them.
         at: The Unix time at which the scenario takes place; None for now.
+        relationships: Stored in addition to the file's, before the changes. No other scenario sees them.
     """
 
     name: str
@@ -133,6 +134,7 @@ class Scenario:
     cases: tuple[Case, ...]
     changes: tuple[ChangeCase, ...] = ()
     at: float | None = None
+    relationships: tuple[Relationship, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,3 +157,14 @@ class ValidationFile:
     warnings: tuple[str, ...] = ()
     composed: ComposedSchema | None = field(default=None, compare=False)
     tenant: str = field(default="", compare=False)
+
+    @property
+    def all_relationships(self) -> tuple[Relationship, ...]:
+        """The file's relationships, and then those of each scenario."""
+        return (*self.relationships, *(row for scenario in self.scenarios for row in scenario.relationships))
+
+    def as_seen_by(self, scenario: Scenario) -> ValidationFile:
+        """Return the file with a scenario's relationships added to its own."""
+        if not scenario.relationships:
+            return self
+        return replace(self, relationships=tuple(dict.fromkeys((*self.relationships, *scenario.relationships))))

@@ -106,7 +106,7 @@ async def _run(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
     )
     async with open_services(NodeSettings()) as services:
         server = InProcessClient(services)
-        times = await load(server, file)
+        loaded = await load(server, file)
         results = [await run_assertion(server, assertion) for assertion in assertions]
     response.assertions.extend(map(_result_to_proto, results))
     if 0 < request.explain <= len(results):
@@ -115,8 +115,9 @@ async def _run(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
         chosen_id = request.explain_id or next(iter(ids), "")
         if case := _as_check(assertion, chosen_id):
             changes = _applied_changes(results, assertion.tenant)
+            data = loaded[assertion.tenant]
             response.explained.CopyFrom(
-                await _explain(file, case, permission=assertion.permission, at=times[assertion.tenant], changes=changes)
+                await _explain(data.file, case, permission=assertion.permission, at=data.at, changes=changes)
             )
     if response.ByteSize() > _MAX_RESPONSE_BYTES:
         raise too_much(f"has more than {_MAX_RESPONSE_BYTES} bytes of results")

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections import ChainMap
+from collections.abc import Callable, Iterator, Mapping, MutableMapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import TypeVar
 
 from ringward.model.attributes import Attribute, list_warning
@@ -45,6 +47,8 @@ _SECTIONS = ("tenant_id", "schema", "relationships", "attributes", "scenarios")
 _KEY = re.compile(rf"^(?:{'|'.join(_SECTIONS)})[ \t]*:", re.MULTILINE)  # of a validation file; no schema has one
 _BLOCK = re.compile(r"^schema[ \t]*:[ \t]*\|", re.MULTILINE)
 _DEFINITION = re.compile(r"^[ \t]*(?:extend[ \t]+)?(?:entity|rule)[ \t]+\w+[ \t]*[({]", re.MULTILINE)
+
+_Periods = MutableMapping[RelationTuple, Period]
 
 T = TypeVar("T")
 D = TypeVar("D", RelationTuple, Relationship, Attribute)
@@ -154,7 +158,7 @@ class _ValidationFileReader:
         schema = self._schema(Field("", root), sections.get("schema"))
         file = ValidationFile(
             schema="",
-            relationships=self._parsed_items(sections.get("relationships"), self._timed_relationship),
+            relationships=self._relationships(sections.get("relationships"), self._periods),
             attributes=self._parsed_items(sections.get("attributes"), _parse_attribute),
             scenarios=tuple(self._scenario(field) for field in self._fields.items(sections.get("scenarios"))),
             places=self._places,
@@ -202,17 +206,8 @@ class _ValidationFileReader:
             self._fields.warnings.append(f"{self._fields.place_of(field)}: {warning}")
         return item
 
-    def _timed_relationship(self, text: str) -> Relationship:
-        """Parse a relationship with its times.
-
-        Raises InvalidRequest if it is invalid, or was given before with other times.
-        """
-        key, period = parse_relationship(text)
-        # Only for its errors: this validates the names and ids.
-        _parse_relationship(text if period == ALWAYS else str(key))
-        if self._periods.setdefault(key, period) != period:
-            raise InvalidRequest(f"{key} is given twice, with different times")
-        return Relationship(key, period)
+    def _relationships(self, field: Field | None, periods: _Periods) -> tuple[Relationship, ...]:
+        return self._parsed_items(field, partial(_parse_timed_relationship, periods=periods))
 
     def _scenario(self, field: Field) -> Scenario:
         kinds: dict[str, Callable[[Field], Case | None]] = {
@@ -220,15 +215,17 @@ class _ValidationFileReader:
             "entity_filters": self._entity_filter,
             "subject_filters": self._subject_filter,
         }
-        sections = self._fields.section(field, ("name", "description", "at", "changes", *kinds))
+        sections = self._fields.section(field, ("name", "description", "at", "relationships", "changes", *kinds))
         if isinstance(field.node, YamlMap) and "assertions" in field.node.entries:
             self._fields.complain(field, f"these assertions would not run; put them below {' or '.join(kinds)}")
+        # Their times must agree with the file's, but not with those of another scenario.
+        relationships = self._relationships(sections.get("relationships"), ChainMap({}, self._periods))
         changes = tuple(self._change(item) for item in self._fields.items(sections.get("changes")))
         cases = [read(item) for kind, read in kinds.items() for item in self._fields.items(sections.get(kind))]
         name, description = (self._optional_text(sections.get(key)) for key in ("name", "description"))
         at = self._fields.parsed(sections["at"], parse_time) if "at" in sections else None
         found = tuple(case for case in cases if case is not None)
-        return Scenario(name or field.path, description, found, changes, at.timestamp() if at else None)
+        return Scenario(name or field.path, description, found, changes, at.timestamp() if at else None, relationships)
 
     def _change(self, field: Field) -> ChangeCase:
         sections = self._fields.section(field, ("require", "forbid", "delete", "write", "expect"))
@@ -347,6 +344,19 @@ def _parse_relationship(text: str) -> RelationTuple:
     _check_identifiers(text, relationship.entity, relationship.relation)
     _check_identifiers(text, relationship.subject, relationship.subject_relation)
     return relationship
+
+
+def _parse_timed_relationship(text: str, *, periods: _Periods) -> Relationship:
+    """Parse a relationship with its times, and add them to ``periods``.
+
+    Raises InvalidRequest if it is invalid, or has other times there.
+    """
+    key, period = parse_relationship(text)
+    # Only for its errors: this validates the names and ids.
+    _parse_relationship(text if period == ALWAYS else str(key))
+    if periods.setdefault(key, period) != period:
+        raise InvalidRequest(f"{key} is given twice, with different times")
+    return Relationship(key, period)
 
 
 def _parse_attribute(text: str) -> Attribute:

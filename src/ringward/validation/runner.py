@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import Enum
 from functools import partial
-from typing import assert_never
+from typing import NamedTuple, assert_never
 
 from google.protobuf.message import Message
 
@@ -123,6 +123,13 @@ class AssertionResult:
     error: str = ""
 
 
+class LoadedData(NamedTuple):
+    """The data of one tenant: what holds of a file's relationships and attributes at a Unix time."""
+
+    file: ValidationFile
+    at: float
+
+
 def answer_text(answer: Answer) -> str:
     """Return an answer as text, such as ``allowed`` or ``[ann, ben]``."""
     if isinstance(answer, ChangeResult | Undecided):
@@ -152,20 +159,21 @@ def assertions_of(file: ValidationFile) -> list[Assertion]:
     return assertions
 
 
-async def load(server: ServiceClient, file: ValidationFile) -> dict[str, float]:
-    """Write the schema, then the data; return the Unix time of each tenant's data.
+async def load(server: ServiceClient, file: ValidationFile) -> dict[str, LoadedData]:
+    """Write the schema, then the data; return what each tenant has got.
 
     Raises AuthzError where the server refuses, InvalidSchema for the schema.
     """
     now = time.time()
-    times = {TENANT: now}
-    times |= {_tenant_of(number, one): now if one.at is None else one.at for number, one in enumerate(file.scenarios)}
-    for tenant, at in times.items():
+    loaded = {TENANT: LoadedData(file, now)}
+    for number, one in enumerate(file.scenarios):
+        loaded[_tenant_of(number, one)] = LoadedData(file.as_seen_by(one), now if one.at is None else one.at)
+    for tenant, data in loaded.items():
         client = _TenantClient(server, tenant)
         await client.answer(WRITE_SCHEMA, schema_request(file))
-        for request in data_requests(file, at):
+        for request in data_requests(data.file, data.at):
             await client.answer(WRITE_DATA, request)
-    return times
+    return loaded
 
 
 async def run_assertion(server: ServiceClient, assertion: Assertion) -> AssertionResult:
@@ -187,9 +195,10 @@ async def run_assertion(server: ServiceClient, assertion: Assertion) -> Assertio
 def _tenant_of(number: int, scenario: Scenario) -> str:
     """Return the tenant in which a scenario runs.
 
-    One that changes data or sets the time gets a tenant of its own, with a copy of the file's data.
+    One that adds or changes data or sets the time gets a tenant of its own, with a copy of the file's data.
     """
-    return f"scenario-{number}" if scenario.changes or scenario.at is not None else TENANT
+    has_own_data = scenario.relationships or scenario.changes or scenario.at is not None
+    return f"scenario-{number}" if has_own_data else TENANT
 
 
 @dataclass(frozen=True, slots=True)
