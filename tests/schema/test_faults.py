@@ -168,3 +168,23 @@ def test_going_on_changes_neither_the_verdict_nor_the_first_error(edits):
     with suppress(InvalidSchema):
         composed = ComposedSchema([SchemaFile("a", text), SchemaFile("b", "extend entity doc { action a = view }")])
         assert not any(file.parsed[1] for file in composed.files)
+
+
+@pytest.mark.parametrize(
+    ("use", "advice"),
+    [
+        ("permission p = plan.export", "`permission has_export = export` to `plan`, and use `plan.has_export`"),
+        ("permission p = plan.seats", "pass it to a rule in a permission of `plan`"),
+        ("permission p = member.export", "`permission has_export = export` to `user`, and use `member.has_export`"),
+        ("relation r @plan#export", "'export' is an attribute; a userset target names a relation or permission"),
+    ],
+)
+def test_an_attribute_of_another_entity_is_refused_with_advice(use, advice):
+    (fault,) = faults_of(f"""
+        entity user {{ attribute export boolean }}
+        entity team {{ relation member @user }}
+        entity plan {{ attribute export boolean  attribute seats integer  relation exports @user }}
+        entity account {{ relation plan @plan  relation member @user @team#member  {use} }}
+    """)
+    assert advice in fault.advice
+    assert advice in fault.hint

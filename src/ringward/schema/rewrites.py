@@ -128,6 +128,9 @@ class Resolver:
             raise self._fault(relation, ErrorCode.NOT_SUPPORTED_RELATION_WALK, summary, hint)
         lacking = [target.type.text for target in node.targets if self._lacks(target.type.text, name.text)]
         if lacking and not self._userset_ends_have(relation, name):
+            attribute = self.names.member(lacking[0], name.text)
+            if isinstance(attribute, AttributeNode):
+                raise self._arrow_to_attribute(relation, name, entity=lacking[0], kind=attribute.kind)
             raise self._no_member(lacking[0], name)
         return Arrow(relation.text, name.text)
 
@@ -202,11 +205,20 @@ class Resolver:
             summary = f"attribute `{name.text}` has the wrong type for rule `{rule.name.text}`"
             raise self._fault(name, ErrorCode.INVALID_ARGUMENT, summary, hint)
 
-    def _no_member(self, entity: str, name: Name) -> InvalidSchema:
+    def _arrow_to_attribute(self, relation: Name, name: Name, *, entity: str, kind: Name) -> InvalidSchema:
+        wrapper = f"has_{name.text}"
+        remedy = (
+            f"add `permission {wrapper} = {name.text}` to `{entity}`, and use `{relation.text}.{wrapper}`"
+            if kind_of(kind) is AttributeKind.BOOLEAN
+            else f"pass it to a rule in a permission of `{entity}`, and end the path in that permission"
+        )
+        return self._no_member(entity, name, f"`{name.text}` is an attribute, in which a path cannot end: {remedy}")
+
+    def _no_member(self, entity: str, name: Name, advice: str = "") -> InvalidSchema:
         known = [
             member for member in self.names.members.get(entity, {}) if self._is_relation_or_permission(entity, member)
         ]
-        advice = self.names.did_you_mean(name.text, known)
+        advice = advice or self.names.did_you_mean(name.text, known)
         hint = f"{entity!r} has no relation or permission {name.text!r}; {advice}".rstrip("; ")
         return self._undefined(name, f"entity `{entity}` has no relation or permission `{name.text}`", hint, advice)
 
