@@ -37,14 +37,15 @@ def test_the_help_groups_the_commands_by_task() -> None:
     ]
 
 
-def test_the_short_help_of_serve_shows_twenty_of_its_options() -> None:
+def test_the_short_help_of_serve_shows_the_common_options() -> None:
     brief, whole = (CliRunner().invoke(main, ["serve", flag]) for flag in ("-h", "--help"))
     common, every = (
         set(re.findall(r"^  (?:-c, )?(--(?!help)[\w-]+)", it.output, re.MULTILINE)) for it in (brief, whole)
     )
-    assert (brief.exit_code, len(common)) == (0, 20)
+    assert (brief.exit_code, len(common)) == (0, 21)
     assert {"--config", "--database-uri"} < common < every
     assert {"--authn-enabled", "--authn-method", "--authn-keys-file"} < common  # keys need all three
+    assert {"--database-garbage-collection-enabled", "--database-garbage-collection-window"} < common
     assert "--help shows all" in " ".join(brief.output.split())
 
 

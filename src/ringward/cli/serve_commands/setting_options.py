@@ -31,10 +31,15 @@ SECTIONS = {
 }
 """Headings of the groups of settings, by the beginning of their keys."""
 
-# The settings that -h shows. With --config, they make twenty options.
+# The settings that -h shows. With --config, they make about twenty options.
 _COMMON_FLAGS = {
     "Ports": ("server-host", "grpc-port", "http-port", "http-console"),
-    "Database": ("database-engine", "database-uri", "database-garbage-collection-enabled"),
+    "Database": (
+        "database-engine",
+        "database-uri",
+        "database-garbage-collection-enabled",
+        "database-garbage-collection-window",
+    ),
     "Authentication": ("authn-enabled", "authn-method", "authn-keys-file"),
     "TLS": ("grpc-tls-enabled", "grpc-tls-cert-path", "grpc-tls-key-path"),
     "Cluster": ("distributed-enabled", "distributed-address", "distributed-cluster-key"),
