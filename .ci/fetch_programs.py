@@ -29,7 +29,9 @@ LINKS = FOLDER / "bin"
 LOCK = Path(__file__).with_name("programs.lock")
 CHANNEL = "conda-forge"
 LOCKED_PLATFORM = rattler.Subdir("linux-64")
-OLDEST_SYSTEM = {"__unix": "0", "__linux": "4.18", "__glibc": "2.28"}  # as for the wheels of our libraries
+# The virtual packages of the oldest systems that we support, as for the wheels of our libraries.
+OLDEST_LINUX = {"__unix": "0", "__linux": "4.18", "__glibc": "2.28"}
+OLDEST_MACOS = {"__unix": "0", "__osx": "11.0"}
 MIN_RUST = (1, 85)
 
 Packages = dict[str, str]
@@ -147,9 +149,10 @@ def record_of(path: str, checksum: str) -> rattler.RepoDataRecord:
 
 async def solve(program: Program, platform: rattler.Subdir) -> Packages:
     """Choose the packages of a program, so that it and what it compiles run on the oldest system that we support."""
+    oldest = OLDEST_MACOS if str(platform).startswith("osx-") else OLDEST_LINUX
     system = [
         rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(version), rattler.BuildString("0"))
-        for name, version in OLDEST_SYSTEM.items()
+        for name, version in oldest.items()
     ]
     records = await rattler.solve(
         [CHANNEL], program.specifications, platforms=[platform, "noarch"], virtual_packages=system

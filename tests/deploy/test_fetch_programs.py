@@ -123,3 +123,33 @@ def test_the_lock_has_the_versions_that_the_script_names():
     lock = (ROOT / ".ci/programs.lock").read_text("utf-8")
     assert pins
     assert [name for name, version in pins if f"/{name}-{version}-" not in lock] == []
+
+
+SOLVE = """
+import asyncio, sys, fetch_programs
+fetch_programs.CHANNEL = sys.argv[1]
+program = fetch_programs.Program(["server"], [], bool)
+print(*sorted(asyncio.run(fetch_programs.solve(program, fetch_programs.rattler.Subdir(sys.argv[2])))))
+"""
+
+
+@pytest.mark.parametrize(
+    ("platform", "needs", "system"),
+    [("osx-arm64", "__osx >=11.0", "osx"), ("osx-64", "__osx >=11.0", "osx"), ("linux-aarch64", "__glibc", "linux")],
+)
+def test_packages_are_chosen_for_the_system_of_an_unlocked_platform(tmp_path, platform, needs, system):
+    def package(name, build, *depends):
+        fields = {"name": name, "version": "1", "build": build, "build_number": 0, "sha256": "0" * 64}
+        return {f"{name}-1-{build}.tar.bz2": fields | {"depends": depends}}
+
+    helpers = package("helper", "osx", "__osx") | package("helper", "linux", "__linux")
+    for subdir, packages in ((platform, package("server", "0", needs, "__unix", "helper")), ("noarch", helpers)):
+        (tmp_path / subdir).mkdir()
+        (tmp_path / subdir / "repodata.json").write_text(json.dumps({"info": {"subdir": subdir}, "packages": packages}))
+    command = [sys.executable, "-Bc", SOLVE, tmp_path.as_uri(), platform]
+    done = subprocess.run(
+        command, cwd=ROOT / ".ci", env={"HOME": str(tmp_path)}, capture_output=True, text=True, check=False
+    )
+    assert set(done.stdout.split()) == {f"{platform}/server-1-0.tar.bz2", f"noarch/helper-1-{system}.tar.bz2"}, (
+        done.stderr
+    )
