@@ -71,6 +71,17 @@ def pages(node: NodeClient, method: str, request: PagedRequest, response: type[_
         yield page
 
 
+def stored_tenant_ids(node: NodeClient) -> list[str]:
+    """Return the ids of the caller's tenants that were created or have anything stored, in order.
+
+    Raises:
+        CallFailed: A call failed. Permify and the earliest releases answer UNIMPLEMENTED.
+    """
+    request = backup_pb2.BackupListTenantsRequest(page_size=PAGE_SIZE)
+    listed = pages(node, "/ringward.v1.Backup/ListTenants", request, backup_pb2.BackupListTenantsResponse)
+    return [tenant for page in listed for tenant in page.tenant_ids]
+
+
 def schema_versions(node: NodeClient) -> list[str]:
     """Return the ids of the tenant's schema versions, newest first, or an empty list if it has no schema."""
     return [each.version for each in listed_schemas(node)]

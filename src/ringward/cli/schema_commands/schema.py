@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import chain
 from typing import Any
 
@@ -31,10 +32,11 @@ from ringward.cli.terminal import give_up, say, warn
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.pages import pages, read_schema, read_version
+from ringward.node_access.pages import pages, read_schema, read_version, schema_versions
 from ringward.node_access.retries import TRANSIENT
 from ringward.node_access.schema_diff import changes_between
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.composition import ComposedSchema
@@ -42,6 +44,7 @@ from ringward.schema.syntax.parser import parse_schema
 from ringward.schema.syntax.printer import print_schema, shown_text
 from ringward.transfer.backup.catalog import read_latest_version, read_text, write_version
 from ringward.transfer.orphans import find_orphans, find_revived
+from ringward.transfer.refusals import if_implemented
 
 _EPILOG = """\b
 Examples:
@@ -104,6 +107,8 @@ def write(
         return
     compiled = _compile_and_warn(node, composed)
     if dry_run:
+        if compiled and (first := _first_schema(node)):
+            say(f"this would be {first}", is_error=True)
         _compare(node, composed, compiled, version="", output=output, options=options)
         return
     latest = read_latest_version(node) if skip_unchanged else None
@@ -122,13 +127,7 @@ def write(
             if violations := options.violations(impacts):
                 print_impacts(impacts, options, is_error=True)
                 give_up(*violations, "the schema was not stored", code=ACCESS_CHANGES)
-        try:
-            version = write_version(node, text).version
-        except CallFailed:
-            if not compiled:
-                # Report all errors of the schema: the node names only the first.
-                compile_or_exit(composed)
-            raise
+        version = _store(node, composed, is_valid=compiled is not None)
     print_one({"schema_version": version}, version, output)
 
 
@@ -192,6 +191,40 @@ def diff(node: NodeClient, sources: Sequence[str], version: str, output: str, **
         return
     compiled = _compile_and_warn(node, composed)
     _compare(node, composed, compiled, version=version, output=output, options=ImpactOptions(**more))
+
+
+def _store(node: NodeClient, composed: ComposedSchema, *, is_valid: bool) -> str:
+    """Store a schema, say so if it is the tenant's first, and return its version.
+
+    Args:
+        is_valid: Whether the schema compiles here.
+    """
+    first = _first_schema(node)
+    try:
+        version = write_version(node, composed.text).version
+    except CallFailed:
+        if not is_valid:
+            # Report all errors of the schema: the node names only the first.
+            compile_or_exit(composed)
+        raise
+    if first:
+        say(f"this is {first}", is_error=True)
+    return version
+
+
+def _first_schema(node: NodeClient) -> str:
+    """Describe the next version if the tenant has no schema, which may mean that its id is mistyped; else return ""."""
+    first = f"the first schema of tenant {node.tenant!r}"
+    # A key that may write schemas but not read them must still be able to write.
+    with suppress(CallFailed):
+        with if_implemented():
+            request = BackupReadTenantRequest(tenant_id=node.tenant)
+            found = node.call("/ringward.v1.Backup/ReadTenant", request, BackupReadTenantResponse)
+            if found.schema_version:
+                return ""
+            return first if found.HasField("tenant") else f"{first}, which was never created"
+        return "" if schema_versions(node) else first
+    return ""
 
 
 def _is_unchanged(stored: str, text: str) -> bool:

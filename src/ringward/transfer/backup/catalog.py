@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 
 from ringward.convert import time_from_proto, time_to_proto
 from ringward.node_access.connection import NodeClient
-from ringward.node_access.pages import PAGE_SIZE, pages, read_schema, read_version
+from ringward.node_access.pages import pages, read_schema, read_version, stored_tenant_ids
 from ringward.node_access.retries import RetryingCaller
 from ringward.node_access.schema_text import print_definition
 from ringward.proto.base.v1 import base_pb2
@@ -29,9 +29,7 @@ _MAX_WRITE_BYTES = 512 * 1024  # schema text per call; the node compiles all ver
 def list_tenant_ids(node: NodeClient) -> tuple[list[str], bool]:
     """Return the ids of the node's tenants, and whether they include tenants that were never registered."""
     with if_implemented():
-        request = backup.BackupListTenantsRequest(page_size=PAGE_SIZE)
-        listed = pages(node, "/ringward.v1.Backup/ListTenants", request, backup.BackupListTenantsResponse)
-        return [tenant for page in listed for tenant in page.tenant_ids], True
+        return stored_tenant_ids(node), True
     return [tenant.id for tenant in registered_tenants(node)], False
 
 
