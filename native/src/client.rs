@@ -202,12 +202,12 @@ async fn answered(
     call: &Arc<Call>,
     arrivals: &Arc<Arrivals>,
 ) -> Result<Status, Status> {
-    if response.status() != StatusCode::OK {
-        return Err(Status::new(code::UNIMPLEMENTED, format!("it answers {}", response.status())));
-    }
     let (head, body) = response.into_parts();
     if let Some(status) = Status::of_trailers(&head.headers) {
         return Ok(status);
+    }
+    if head.status != StatusCode::OK {
+        return Err(Status::of_http(head.status));
     }
     arrivals.push(Event::Opened(call.id, head.headers));
     let unframer = Unframer::new(Encoding::Identity, max_message_bytes);

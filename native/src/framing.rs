@@ -8,10 +8,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flate2::bufread::{GzDecoder, ZlibDecoder};
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
 
 const PREFIX_BYTES: usize = 5;
+const MAX_QUOTED_BYTES: usize = 64;
 /// What a status message may not hold as it is: all but printable ASCII, and the percent sign itself.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
@@ -24,11 +25,14 @@ const GRPC_PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-m
 pub mod code {
     pub const OK: i32 = 0;
     pub const CANCELLED: i32 = 1;
+    pub const UNKNOWN: i32 = 2;
     pub const DEADLINE_EXCEEDED: i32 = 4;
+    pub const PERMISSION_DENIED: i32 = 7;
     pub const RESOURCE_EXHAUSTED: i32 = 8;
     pub const UNIMPLEMENTED: i32 = 12;
     pub const INTERNAL: i32 = 13;
     pub const UNAVAILABLE: i32 = 14;
+    pub const UNAUTHENTICATED: i32 = 16;
 }
 
 /// How a call ends. `details` is a serialized google.rpc.Status, or empty.
@@ -57,6 +61,20 @@ impl Status {
         Some(Self::new(code, percent_decode(message).decode_utf8_lossy()))
     }
 
+    /// The status of a response that has only an HTTP status, such as a proxy's.
+    /// Source: gRPC, "HTTP to gRPC Status Code Mapping".
+    pub fn of_http(status: StatusCode) -> Self {
+        let code = match status.as_u16() {
+            400 => code::INTERNAL,
+            401 => code::UNAUTHENTICATED,
+            403 => code::PERMISSION_DENIED,
+            404 => code::UNIMPLEMENTED,
+            429 | 502..=504 => code::UNAVAILABLE,
+            _ => code::UNKNOWN,
+        };
+        Self::new(code, format!("a proxy or web server answers with HTTP status {status}"))
+    }
+
     /// The trailers that say it.
     pub fn trailers(&self) -> HeaderMap {
         let mut trailers = HeaderMap::with_capacity(3);
@@ -78,6 +96,13 @@ impl Status {
         }
         trailers
     }
+}
+
+/// The start of a client's header, for an error. All of it could make the error too large for a proxy.
+pub fn quoted(value: &[u8]) -> String {
+    let start = &value[..value.len().min(MAX_QUOTED_BYTES)];
+    let rest = if start.len() < value.len() { "..." } else { "" };
+    format!("{}{rest}", start.escape_ascii())
 }
 
 /// A message in its frame, never compressed.
@@ -127,7 +152,7 @@ impl Encoding {
             "deflate" => Ok(Self::Deflate),
             _ => Err(Status::new(
                 code::UNIMPLEMENTED,
-                format!("messages compressed by {name} are not supported, only {ACCEPTED}"),
+                format!("messages compressed by {} are not supported, only {ACCEPTED}", quoted(name.as_bytes())),
             )),
         }
     }

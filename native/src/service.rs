@@ -17,7 +17,7 @@ use crate::answer::Answer;
 use crate::arrivals::{Arrivals, Event};
 use crate::budget::{Budget, ConnectionMemory, RequestMemory};
 use crate::call::{Call, Lease, Reply};
-use crate::framing::{Encoding, Status, Unframer, code, timeout_of};
+use crate::framing::{Encoding, Status, Unframer, code, quoted, timeout_of};
 use crate::refusals::{Reason, Refusals};
 use crate::unsent::{Message, Unsent};
 
@@ -325,7 +325,9 @@ fn too_slow() -> Status {
 fn deadline_of(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
     let Some(header) = headers.get("grpc-timeout") else { return Ok(None) };
     let timeout = header.to_str().ok().and_then(timeout_of);
-    let timeout = timeout.ok_or_else(|| Status::new(code::INTERNAL, format!("grpc-timeout is {header:?}")))?;
+    let Some(timeout) = timeout else {
+        return Err(Status::new(code::INTERNAL, format!("grpc-timeout is \"{}\"", quoted(header.as_bytes()))));
+    };
     Ok(Instant::now().checked_add(timeout))
 }
 
