@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import gc
 import time
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 from unittest.mock import patch
+from urllib.parse import unquote
 
 import grpc
 import pytest
 from google.protobuf.message import Message
+from google.rpc.error_details_pb2 import ErrorInfo
+from google.rpc.status_pb2 import Status
 from grpc_health.v1.health_pb2 import HealthCheckRequest
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest
 
@@ -26,7 +31,7 @@ from ringward.api.limits.admission import AdmissionControl
 from ringward.api.services import Rpc, Services, StreamEndpoint, UnaryEndpoint
 from ringward.api.settings import LimitSettings
 from ringward.api.streams import Responses
-from ringward.model.errors import InvalidRequest
+from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, PermissionDenied, Unavailable
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.node.transports import Transports
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -213,6 +218,56 @@ async def test_refusal_has_all_its_details(transport: GrpcTransport) -> None:
             assert (told.value.code(), told.value.details()) == (grpc.StatusCode.INVALID_ARGUMENT, message_of(error))
             trailers: Any = told.value.trailing_metadata()
             assert dict(trailers)["grpc-status-details-bin"] == rich_status(error).SerializeToString()
+
+
+def header_bytes(answer: Answer) -> int:
+    """The size of all headers as nginx counts it, whose default buffer has 4 KiB."""
+    return sum(len(name) + len(value) for name, value in answer.fields.items())
+
+
+async def refused_with(transport: GrpcTransport, error: AuthzError) -> Answer:
+    async def refuse(_: Message) -> Message:
+        raise error
+
+    async with serving(transport, refuse) as host:
+        return await answered(host, http2.call(1, LIST, b""))
+
+
+@pytest.mark.parametrize("character", ["x", "%", "\N{GRINNING FACE}"], ids=["letter", "percent", "emoji"])
+@pytest.mark.parametrize(
+    "error_of",
+    [
+        InvalidRequest,
+        partial(LimitExceeded, retry_after_s=1.5),
+        partial(PermissionDenied, tenants=tuple(f"{number}{'t' * 127}*" for number in range(10))),
+    ],
+    ids=["invalid", "limit", "denied"],
+)
+async def test_a_long_error_fits_into_4_kib_and_keeps_its_start_and_end(
+    transport: GrpcTransport, error_of: Callable[[str], AuthzError], character: str
+) -> None:
+    answer = await refused_with(transport, error_of(f"there is no version {character * 5_000}; leave it out"))
+    assert header_bytes(answer) <= 4_096
+    status, info = Status.FromString(base64.b64decode(answer.fields["grpc-status-details-bin"] + "==")), ErrorInfo()
+    assert status.details[0].Unpack(info)
+    # gRPC's libraries refuse details whose message differs from that of the call.
+    assert unquote(answer.fields["grpc-message"]) == status.message == info.metadata["explanation"]
+    assert status.message.startswith(f"there is no version {character}")
+    assert status.message.endswith(f"{character}; leave it out")
+
+
+async def test_a_plain_error_of_1000_characters_is_sent_whole(transport: GrpcTransport) -> None:
+    """Clients read the token at the end of this error, and a busy database has long tokens."""
+    text = "the node is stopping; go on from the snap token ".ljust(1_000, "A")
+    assert (await refused_with(transport, Unavailable(text))).fields["grpc-message"] == text
+
+
+@pytest.mark.parametrize("name", [b"grpc-timeout", b"grpc-encoding"])
+async def test_an_error_about_a_long_header_fits_into_4_kib(transport: GrpcTransport, name: bytes) -> None:
+    async with serving(transport) as host:
+        answer = await answered(host, http2.call(1, LIST, b"", (name, b"%" * 10_000)))
+    assert answer.code != 0
+    assert header_bytes(answer) <= 4_096
 
 
 async def once(call: Any) -> AsyncIterator[bytes]:

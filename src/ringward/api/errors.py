@@ -2,6 +2,8 @@
 
 The message of a status is what the contract promises its clients: the name of the error code where there is one, the
 text where there is none. The explanation that quotes the offending value travels beside it, as a status detail.
+
+Over gRPC a status travels in headers, which proxies and clients limit. ``grpc_status`` shortens its texts to fit.
 """
 
 from __future__ import annotations
@@ -43,6 +45,13 @@ log = structlog.get_logger(__name__)
 ERROR_DOMAIN = "ringward"
 _MAX_EXPLAINED = 1_000  # characters, of up to four bytes each
 _MAX_TENANTS_NAMED = 10  # of up to 129 bytes each
+_MAX_STATUS_BYTES = 3_900
+"""The limit for the message and the details of a gRPC status, as they are encoded in headers.
+
+With the other headers they fit into 4 KiB, which is nginx's default buffer. nginx takes a larger response for a failure
+of the node, so a few bad requests would make it drop every node.
+"""
+_UNESCAPED = bytes(range(0x20, 0x7F)).replace(b"%", b"")  # Source: gRPC over HTTP/2, "Percent-Encoded"
 
 
 class EdgeStatus(NamedTuple):
@@ -92,15 +101,15 @@ def code_of(error: Exception) -> StatusCode:
     return status_of(error).grpc if isinstance(error, AuthzError) else StatusCode.INTERNAL
 
 
-def message_of(error: AuthzError) -> str:
+def message_of(error: AuthzError, max_characters: int = _MAX_EXPLAINED) -> str:
     """Return the status message of an error.
 
     Schema errors keep their ``line:col: text`` form.
     """
     if isinstance(error, InvalidSchema):
-        return shorten(str(error))
+        return shorten(str(error), max_characters)
     if error.code is None:
-        return shorten(explanation_of(error))
+        return shorten(explanation_of(error), max_characters)
     return error.code.wire_name
 
 
@@ -119,19 +128,20 @@ def reason_of(error: AuthzError) -> str:
     return error.code.wire_name if error.code is not None else type(error).__name__
 
 
-def shorten(text: str) -> str:
-    """Cut the middle out of a long text, since clients accept only 8 KiB of trailing metadata in all."""
-    if len(text) <= _MAX_EXPLAINED:
+def shorten(text: str, max_characters: int = _MAX_EXPLAINED) -> str:
+    """Cut the middle out of a long text: an error starts with what is wrong, and ends with what to do."""
+    if len(text) <= max_characters:
         return text
-    return f"{text[: _MAX_EXPLAINED // 2]} … {text[-_MAX_EXPLAINED // 2 :]}"
+    half = max_characters // 2
+    return f"{text[:half]} … {text[len(text) - half :]}"
 
 
-def rich_status(error: AuthzError) -> Status:
+def rich_status(error: AuthzError, max_characters: int = _MAX_EXPLAINED) -> Status:
     """Return the google.rpc.Status of an error, with an ErrorInfo and, where waiting helps, a RetryInfo."""
     info = ErrorInfo(
         reason=reason_of(error),
         domain=ERROR_DOMAIN,
-        metadata={"explanation": shorten(explanation_of(error))},
+        metadata={"explanation": shorten(explanation_of(error), max_characters)},
     )
     if status_of(error) is NOT_FOUND:
         # Without a code, clients would match the explanation, which may quote the request.
@@ -149,7 +159,21 @@ def rich_status(error: AuthzError) -> Status:
     if isinstance(error, StorageFailed):
         details += _request_info()
     number: int = status_of(error).grpc.value[0]
-    return Status(code=number, message=message_of(error), details=details)
+    return Status(code=number, message=message_of(error, max_characters), details=details)
+
+
+def grpc_status(error: AuthzError) -> tuple[str, bytes]:
+    """Return the message and the serialized google.rpc.Status of an error, within ``_MAX_STATUS_BYTES``.
+
+    One character can take over 20 bytes there: it is percent-encoded in the message, and twice in the base64 details.
+    """
+    max_characters = _MAX_EXPLAINED
+    while True:
+        status = rich_status(error, max_characters)
+        details: bytes = status.SerializeToString()
+        if not max_characters or _header_bytes(status.message, details) <= _MAX_STATUS_BYTES:
+            return status.message, details
+        max_characters = max_characters * 3 // 4
 
 
 class LimitRefusal(NamedTuple):
@@ -174,11 +198,9 @@ def refusal_of(error: Exception) -> LimitRefusal | None:
     return None
 
 
-@lru_cache(256)
 def details_of(refusal: LimitRefusal) -> bytes:
     """Return the serialized google.rpc.Status of a refusal."""
-    serialized: bytes = rich_status(refusal.error).SerializeToString()
-    return serialized
+    return _refusal_status(refusal)[1]
 
 
 def fail_call(rpc: str, call: ServerCall, record: CallRecord, error: Exception) -> None:
@@ -188,27 +210,39 @@ def fail_call(rpc: str, call: ServerCall, record: CallRecord, error: Exception) 
     """
     if refusal := refusal_of(error):
         record.failed(StatusCode.RESOURCE_EXHAUSTED, error)
-        call.fail(StatusCode.RESOURCE_EXHAUSTED, refusal.text, details_of(refusal), refusal.retry_after_ms)
+        call.fail(StatusCode.RESOURCE_EXHAUSTED, *_refusal_status(refusal), refusal.retry_after_ms)
         return
     if isinstance(error, AuthzError):
         if isinstance(error, StorageFailed):
             log.error("the store failed", method=rpc, error=str(error))
         code = status_of(error).grpc
-        text = message_of(error)
-        status = rich_status(error)
+        text, details = grpc_status(error)
     else:
         log.error("call failed", method=rpc, exc_info=error)
         status = status_of_bug()
         code = StatusCode.INTERNAL
         text = status.message
+        details = status.SerializeToString()
     record.failed(code, error)
-    call.fail(code, text, status.SerializeToString())
+    call.fail(code, text, details)
 
 
 def status_of_bug() -> Status:
     """Return the status for an unexpected exception, with the request id under which the log has the details."""
     number: int = StatusCode.INTERNAL.value[0]
     return Status(code=number, message="internal error", details=_request_info())
+
+
+@lru_cache(256)
+def _refusal_status(refusal: LimitRefusal) -> tuple[str, bytes]:
+    return grpc_status(refusal.error)
+
+
+def _header_bytes(message: str, details: bytes) -> int:
+    """Return the size of the percent-encoded message and the base64 details."""
+    text = message.encode()
+    escaped = len(text.translate(None, _UNESCAPED))
+    return len(text) + 2 * escaped + ceil(len(details) * 4 / 3)
 
 
 def _request_info() -> list[PackedAny]:
