@@ -111,7 +111,7 @@ class ExplainRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., metadata: _Optional[_Union[_service_pb2.PermissionCheckRequestMetadata, _Mapping[str, object]]] = ..., entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., permission: _Optional[str] = ..., subject: _Optional[_Union[_base_pb2.Subject, _Mapping[str, object]]] = ..., context: _Optional[_Union[_base_pb2.Context, _Mapping[str, object]]] = ..., arguments: _Optional[_Iterable[_Union[_base_pb2.Argument, _Mapping[str, object]]]] = ..., paths: _Optional[_Union[Paths, str]] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., without: _Optional[_Iterable[_Union[_base_pb2.Tuple, _Mapping[str, object]]]] = ...) -> None: ...
 
 class ExplainResponse(_message.Message):
-    __slots__ = ("can", "sentence", "evidence", "changes", "obstacle", "tree", "schema_version", "snap_token", "at", "cost", "text", "latest_schema_version", "revoked", "events", "until", "until_unknown", "other_paths", "unknown_ids")
+    __slots__ = ("can", "sentence", "evidence", "changes", "obstacle", "tree", "schema_version", "snap_token", "at", "cost", "text", "latest_schema_version", "revoked", "events", "until", "until_unknown", "other_paths", "unknown_ids", "blocking_rules", "request_change")
     CAN_FIELD_NUMBER: _ClassVar[int]
     SENTENCE_FIELD_NUMBER: _ClassVar[int]
     EVIDENCE_FIELD_NUMBER: _ClassVar[int]
@@ -130,6 +130,8 @@ class ExplainResponse(_message.Message):
     UNTIL_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
     OTHER_PATHS_FIELD_NUMBER: _ClassVar[int]
     UNKNOWN_IDS_FIELD_NUMBER: _ClassVar[int]
+    BLOCKING_RULES_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_CHANGE_FIELD_NUMBER: _ClassVar[int]
     can: _base_pb2.CheckResult
     sentence: str
     evidence: _containers.RepeatedCompositeFieldContainer[Evidence]
@@ -148,7 +150,9 @@ class ExplainResponse(_message.Message):
     until_unknown: bool
     other_paths: OtherPaths
     unknown_ids: _containers.RepeatedCompositeFieldContainer[UnknownId]
-    def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., sentence: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Evidence, _Mapping[str, object]]]] = ..., changes: _Optional[_Iterable[_Union[ChangeSet, _Mapping[str, object]]]] = ..., obstacle: _Optional[str] = ..., tree: _Optional[_Union[Step, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., text: _Optional[str] = ..., latest_schema_version: _Optional[str] = ..., revoked: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ..., events: _Optional[_Iterable[_Union[Event, _Mapping[str, object]]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until_unknown: _Optional[bool] = ..., other_paths: _Optional[_Union[OtherPaths, str]] = ..., unknown_ids: _Optional[_Iterable[_Union[UnknownId, _Mapping[str, object]]]] = ...) -> None: ...
+    blocking_rules: _containers.RepeatedCompositeFieldContainer[Step]
+    request_change: RequestChange
+    def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., sentence: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Evidence, _Mapping[str, object]]]] = ..., changes: _Optional[_Iterable[_Union[ChangeSet, _Mapping[str, object]]]] = ..., obstacle: _Optional[str] = ..., tree: _Optional[_Union[Step, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., text: _Optional[str] = ..., latest_schema_version: _Optional[str] = ..., revoked: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ..., events: _Optional[_Iterable[_Union[Event, _Mapping[str, object]]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until_unknown: _Optional[bool] = ..., other_paths: _Optional[_Union[OtherPaths, str]] = ..., unknown_ids: _Optional[_Iterable[_Union[UnknownId, _Mapping[str, object]]]] = ..., blocking_rules: _Optional[_Iterable[_Union[Step, _Mapping[str, object]]]] = ..., request_change: _Optional[_Union[RequestChange, _Mapping[str, object]]] = ...) -> None: ...
 
 class Event(_message.Message):
     __slots__ = ("kind", "tuple", "time", "author", "until")
@@ -173,7 +177,7 @@ class UnknownId(_message.Message):
     def __init__(self, entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., similar_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Evidence(_message.Message):
-    __slots__ = ("tuple", "attribute", "contextual", "since", "since_or_earlier", "author", "until", "rescheduled", "redundant")
+    __slots__ = ("tuple", "attribute", "contextual", "since", "since_or_earlier", "author", "until", "rescheduled", "redundant", "lifts")
     TUPLE_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
     CONTEXTUAL_FIELD_NUMBER: _ClassVar[int]
@@ -183,6 +187,7 @@ class Evidence(_message.Message):
     UNTIL_FIELD_NUMBER: _ClassVar[int]
     RESCHEDULED_FIELD_NUMBER: _ClassVar[int]
     REDUNDANT_FIELD_NUMBER: _ClassVar[int]
+    LIFTS_FIELD_NUMBER: _ClassVar[int]
     tuple: _base_pb2.Tuple
     attribute: _base_pb2.Attribute
     contextual: bool
@@ -192,21 +197,42 @@ class Evidence(_message.Message):
     until: _timestamp_pb2.Timestamp
     rescheduled: HistoryEntry
     redundant: bool
-    def __init__(self, tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., contextual: _Optional[bool] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., since_or_earlier: _Optional[bool] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., rescheduled: _Optional[_Union[HistoryEntry, _Mapping[str, object]]] = ..., redundant: _Optional[bool] = ...) -> None: ...
+    lifts: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., contextual: _Optional[bool] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., since_or_earlier: _Optional[bool] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., rescheduled: _Optional[_Union[HistoryEntry, _Mapping[str, object]]] = ..., redundant: _Optional[bool] = ..., lifts: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ChangeSet(_message.Message):
-    __slots__ = ("changes", "effects", "effects_complete", "broad", "summary")
+    __slots__ = ("changes", "effects", "effects_complete", "broad", "summary", "lifts")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     EFFECTS_FIELD_NUMBER: _ClassVar[int]
     EFFECTS_COMPLETE_FIELD_NUMBER: _ClassVar[int]
     BROAD_FIELD_NUMBER: _ClassVar[int]
     SUMMARY_FIELD_NUMBER: _ClassVar[int]
+    LIFTS_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[Change]
     effects: _containers.RepeatedCompositeFieldContainer[Effect]
     effects_complete: bool
     broad: bool
     summary: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, changes: _Optional[_Iterable[_Union[Change, _Mapping[str, object]]]] = ..., effects: _Optional[_Iterable[_Union[Effect, _Mapping[str, object]]]] = ..., effects_complete: _Optional[bool] = ..., broad: _Optional[bool] = ..., summary: _Optional[_Iterable[str]] = ...) -> None: ...
+    lifts: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, changes: _Optional[_Iterable[_Union[Change, _Mapping[str, object]]]] = ..., effects: _Optional[_Iterable[_Union[Effect, _Mapping[str, object]]]] = ..., effects_complete: _Optional[bool] = ..., broad: _Optional[bool] = ..., summary: _Optional[_Iterable[str]] = ..., lifts: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class RequestChange(_message.Message):
+    __slots__ = ("text", "rules", "stored")
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    RULES_FIELD_NUMBER: _ClassVar[int]
+    STORED_FIELD_NUMBER: _ClassVar[int]
+    text: str
+    rules: _containers.RepeatedCompositeFieldContainer[RuleChange]
+    stored: ChangeSet
+    def __init__(self, text: _Optional[str] = ..., rules: _Optional[_Iterable[_Union[RuleChange, _Mapping[str, object]]]] = ..., stored: _Optional[_Union[ChangeSet, _Mapping[str, object]]] = ...) -> None: ...
+
+class RuleChange(_message.Message):
+    __slots__ = ("call", "holds")
+    CALL_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_FIELD_NUMBER: _ClassVar[int]
+    call: Step
+    holds: bool
+    def __init__(self, call: _Optional[_Union[Step, _Mapping[str, object]]] = ..., holds: _Optional[bool] = ...) -> None: ...
 
 class Effect(_message.Message):
     __slots__ = ("entity", "permission", "granted", "others", "certain")
@@ -223,18 +249,20 @@ class Effect(_message.Message):
     def __init__(self, entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., permission: _Optional[str] = ..., granted: _Optional[bool] = ..., others: _Optional[bool] = ..., certain: _Optional[bool] = ...) -> None: ...
 
 class Change(_message.Message):
-    __slots__ = ("add", "tuple", "attribute", "replaces_start", "ends_at")
+    __slots__ = ("add", "tuple", "attribute", "replaces_start", "ends_at", "missing")
     ADD_FIELD_NUMBER: _ClassVar[int]
     TUPLE_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
     REPLACES_START_FIELD_NUMBER: _ClassVar[int]
     ENDS_AT_FIELD_NUMBER: _ClassVar[int]
+    MISSING_FIELD_NUMBER: _ClassVar[int]
     add: bool
     tuple: _base_pb2.Tuple
     attribute: _base_pb2.Attribute
     replaces_start: _timestamp_pb2.Timestamp
     ends_at: _timestamp_pb2.Timestamp
-    def __init__(self, add: _Optional[bool] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., replaces_start: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., ends_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
+    missing: bool
+    def __init__(self, add: _Optional[bool] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., replaces_start: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., ends_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., missing: _Optional[bool] = ...) -> None: ...
 
 class Step(_message.Message):
     __slots__ = ("entity", "name", "can", "error", "excluded", "definition", "line", "evidence", "values", "steps", "left_out")

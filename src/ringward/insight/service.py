@@ -31,7 +31,7 @@ from ringward.insight.explain.explanation import (
     Proposal,
     Step,
 )
-from ringward.insight.explain.text import effect_lines, text_of
+from ringward.insight.explain.text import effect_lines, request_text, text_of
 from ringward.insight.history import author_to_proto, entry_to_proto, history_page
 from ringward.insight.impact.comparer import SchemaComparer
 from ringward.insight.replay.replayer import MaskedContextNeeded, RecordedCheck, ReplayedCheck, Replayer
@@ -39,7 +39,7 @@ from ringward.model.check import Question, Verdict
 from ringward.model.context_mask import EVERYTHING
 from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, HistoryEntry
-from ringward.model.periods import ALWAYS, Period
+from ringward.model.periods import ALWAYS
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
@@ -170,6 +170,8 @@ def explanation_to_proto(explanation: Explanation) -> pb.ExplainResponse:
         evidence=_evidence_to_proto(explanation.witness),
         changes=[_proposal_to_proto(one, explanation.question.subject) for one in explanation.proposals],
         obstacle=explanation.obstacle,
+        blocking_rules=map(_step_to_proto, explanation.rules),
+        request_change=_request_change_to_proto(explanation.request_change, explanation.question.subject),
         tree=_step_to_proto(explanation.tree),
         schema_version=explanation.schema_version,
         latest_schema_version=explanation.latest_schema_version,
@@ -212,7 +214,10 @@ def _evidence_to_proto(evidence: Iterable[Evidence]) -> list[pb.Evidence]:
     found = []
     for one in evidence:
         message = pb.Evidence(
-            contextual=one.is_contextual, since_or_earlier=one.since_at_latest, redundant=one.is_redundant
+            contextual=one.is_contextual,
+            since_or_earlier=one.since_at_latest,
+            redundant=one.is_redundant,
+            lifts=one.lifts,
         )
         if isinstance(one.fact, RelationTuple):
             message.tuple.CopyFrom(tuple_to_proto(one.fact))
@@ -230,9 +235,19 @@ def _evidence_to_proto(evidence: Iterable[Evidence]) -> list[pb.Evidence]:
     return found
 
 
+def _request_change_to_proto(proposal: Proposal | None, subject: SubjectRef) -> pb.RequestChange | None:
+    if proposal is None:
+        return None
+    return pb.RequestChange(
+        text=request_text(proposal.rules),
+        rules=[pb.RuleChange(call=_step_to_proto(call), holds=holds) for call, holds in proposal.rules],
+        stored=_proposal_to_proto(proposal, subject),
+    )
+
+
 def _proposal_to_proto(proposal: Proposal, subject: SubjectRef) -> pb.ChangeSet:
     return pb.ChangeSet(
-        changes=[_change_to_proto(one, proposal.periods.get(one.fact, ALWAYS)) for one in proposal.changes],
+        changes=[_change_to_proto(one, proposal) for one in proposal.changes],
         effects=[
             pb.Effect(
                 entity=base_pb2.Entity(type=one.entity.type, id=one.entity.id),
@@ -246,14 +261,22 @@ def _proposal_to_proto(proposal: Proposal, subject: SubjectRef) -> pb.ChangeSet:
         effects_complete=proposal.is_complete,
         broad=proposal.is_broad,
         summary=effect_lines(proposal, subject),
+        lifts=proposal.lifts,
     )
 
 
-def _change_to_proto(change: FactChange, period: Period) -> pb.Change:
+def _change_to_proto(change: FactChange, proposal: Proposal) -> pb.Change:
+    is_missing = change.fact in proposal.missing
     if isinstance(change.fact, RelationTuple):
-        starts_at, ends_at = period_to_proto(period)
-        return pb.Change(add=change.adds, tuple=tuple_to_proto(change.fact), replaces_start=starts_at, ends_at=ends_at)
-    return pb.Change(add=change.adds, attribute=attribute_to_proto(change.fact))
+        starts_at, ends_at = period_to_proto(proposal.periods.get(change.fact, ALWAYS))
+        return pb.Change(
+            add=change.adds,
+            tuple=tuple_to_proto(change.fact),
+            replaces_start=starts_at,
+            ends_at=ends_at,
+            missing=is_missing,
+        )
+    return pb.Change(add=change.adds, attribute=attribute_to_proto(change.fact), missing=is_missing)
 
 
 def _step_to_proto(step: Step) -> pb.Step:

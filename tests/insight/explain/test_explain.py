@@ -96,7 +96,9 @@ def test_a_rule_shows_its_inputs_and_a_satisfying_value():
     explanation = explained(
         "user:eva print document:plan", attributes=["document:plan$closes|integer:17"], context=context
     )
-    assert explanation.sentence == "eva is owner of document plan, but is_open(closes) does not hold"
+    assert explanation.sentence == (
+        "eva is owner of document plan, but is_open(closes) does not hold with context.data.hour = 20"
+    )
     (rule,) = [step for step in explanation.tree.walk() if step.name == "is_open(closes)"]
     assert rule.values == [("closes", "17"), ("context.data.hour", "20")]
     assert list(map(str, explanation.proposals[0].changes)) == ["add document:plan$closes|integer:21"]

@@ -83,6 +83,7 @@ def test_unblocking_a_team_is_shown_only_on_request_and_marked():
     assert advice("user:ann view doc:1", data, paths=Paths.ALL) == [
         *narrow,
         "Broader: remove doc:1#blocked@team:x#member",
+        "lifts the restriction blocked for others too",
         "applies to everybody in team:x#member",
         "others may gain view on doc:1",
     ]
@@ -103,21 +104,33 @@ def test_detaching_a_document_is_never_the_advice():
     ]
     lines = advice("user:ann view doc:1", data, attributes=["org:a$frozen|boolean:true"])
     assert lines[0] == "To allow: no change found for user:ann alone"
-    assert lines[lines.index("Broader: remove doc:1#org@org:a") + 1] == "detaches doc:1 from org:a for everybody"
+    assert lines[lines.index("Broader: remove doc:1#org@org:a") + 1 :][:2] == [
+        "lifts the restrictions org.locked, org.suspended for others too",
+        "detaches doc:1 from org:a for everybody",
+    ]
 
 
 def test_lowering_an_age_rating_is_never_the_advice():
     options = {"attributes": ["movie:1$rating|integer:18"], "context": Context(data={"age": 12.0})}
+    other_request = [
+        "To allow: a request whose context.data.age makes old_enough(rating) true for movie:1",
+        "now rating = 18, context.data.age = 12",
+    ]
     assert advice("user:kid preview movie:1", **options) == [
-        "To allow: add movie:1#guest@user:kid",
+        *other_request,
+        "or: add movie:1#guest@user:kid",
         "grants and removes nothing else",
     ]
-    assert advice("user:kid watch movie:1", **options)[:4] == [
-        "To allow: no change found for user:kid alone; the answer depends on context.data.age of the request",
+    assert advice("user:kid watch movie:1", **options)[:6] == [
+        *other_request,
         "Broader: add movie:1$rating|integer:12",
+        "relaxes the restriction old_enough(rating) for others too",
         "changes rating of movie:1 for everybody",
         "user:kid also gains preview on movie:1",
     ]
+    assert explained("user:kid watch movie:1", "", schema=SCHEMA, **options).obstacle == (
+        "no change found for user:kid alone; the answer depends on context.data.age of the request"
+    )
 
 
 @pytest.mark.parametrize(

@@ -34,6 +34,8 @@ _STYLES = (
     ("To allow", "bold"),
     (" Broader", "yellow"),
     (" Unknown", "yellow"),
+    ("          lifts the restriction", "bold yellow"),
+    ("          relaxes the restriction", "bold yellow"),
 )
 
 _EPILOG = """\b

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
-from ringward.engine.decisions import DENIED
+from ringward.engine.decisions import ALLOWED, DENIED, FAILED
+from ringward.insight.explain.explanation import Fact
 from ringward.insight.explain.members import (
     AllOf,
     AnyOf,
@@ -43,6 +46,17 @@ class Causes:
     unread: list[Place] = field(default_factory=list)
 
 
+class OpposingLeaf(NamedTuple):
+    """A fact or a rule call that counts against a denied formula.
+
+    Attributes:
+        way: The members that lead to it.
+    """
+
+    leaf: StoredFact | RuleResult
+    way: tuple[Place, ...]
+
+
 def causes_of(members: Members, formula: Formula, entity: EntityRef) -> Causes:
     """Return why a formula is denied, as far as the members already read show.
 
@@ -76,6 +90,50 @@ def causes_of(members: Members, formula: Formula, entity: EntityRef) -> Causes:
                 seen.add(place)
                 queue += _visit(causes, members, place)
     return causes
+
+
+def opposing_leaves(members: Members, formula: Formula, entity: EntityRef) -> Iterator[OpposingLeaf]:
+    """Yield the leaves that count against a denied formula behind any number of ``not``, nearest first.
+
+    Parts that already have the outcome that the formula needs of them are skipped, with all their leaves.
+    """
+    seen: set[tuple[Place, bool]] = set()
+    queue: deque[tuple[Formula, bool, tuple[Place, ...]]] = deque([(formula, True, ())])
+    while queue:
+        formula, wanted, way = queue.popleft()
+        owner = way[-1][0] if way else entity
+        if members.outcome(formula) == (ALLOWED if wanted else DENIED):
+            continue
+        if wanted and not _can_hold(members, formula, owner.type):
+            continue
+        match formula:
+            case StoredFact() | RuleResult():
+                yield OpposingLeaf(formula, way)
+            case Not(operand):
+                queue.appendleft((operand, not wanted, way))
+            case Leaf(formula=inner):
+                queue.appendleft((inner, wanted, way))
+            case AnyOf(operands) | AllOf(operands):
+                queue.extendleft((one, wanted, way) for one in reversed(operands))
+            case MemberOf(place) if place in members.read and (place, wanted) not in seen:
+                seen.add((place, wanted))
+                queue.append((members.read[place].formula, wanted, (*way, place)))
+
+
+def rules_against(members: Members, formula: Formula, entity: EntityRef) -> Sequence[RuleResult]:
+    """Return the decided rule calls that count against a denied formula, each once, nearest first.
+
+    A rule that is always true is left out: it only serves to write a complement, as in ``always() not allows``.
+    """
+    leaves = (one.leaf for one in opposing_leaves(members, formula, entity))
+    rules = (one for one in leaves if isinstance(one, RuleResult) and one.outcome != FAILED)
+    return list({(one.entity, one.name): one for one in rules if one.call.rule.body != "true"}.values())
+
+
+def missing_facts(members: Members, place: Place) -> set[Fact]:
+    """Return the absent facts that count against a denied place. None of them is in a branch that holds."""
+    leaves = (one.leaf for one in opposing_leaves(members, MemberOf(place), place[0]))
+    return {one.fact for one in leaves if isinstance(one, StoredFact) and not one.holds}
 
 
 def is_in_reach(members: Members, entity_type: str, name: str) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import cast
 
 from ringward.engine.decisions import ALLOWED, DENIED
@@ -92,6 +92,20 @@ def privileged_names_in(changes: Iterable[FactChange]) -> int:
     return sum(one.adds and bool(_PRIVILEGED_NAME.search(one.fact[2])) for one in changes)
 
 
+def privilege_of(changes: Collection[FactChange], evaluation: ExplainEvaluation) -> tuple[int, int]:
+    """Return a sort key: how many permissions of the schema depend on the changes, then their privileged names."""
+    reverse = reverse_schema(evaluation.plan)
+    permissions = {kind for one in changes for kind in reverse.permissions_using(kind_of(place_of(one)))}
+    return len(permissions), privileged_names_in(changes)
+
+
+def sorted_changes(changes: Iterable[object]) -> Changes:
+    """Return changes in the order in which they are shown, removals first."""
+    return tuple(
+        sorted((cast(FactChange, change) for change in changes), key=lambda change: (change.adds, str(change)))
+    )
+
+
 async def candidate_changes(members: Members, place: Place, *, read_all: bool) -> Sequence[Changes]:
     """Read what denies a place, and return unconfirmed sets of changes that may allow it.
 
@@ -102,25 +116,21 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
         read_all: Whether to look for paths beyond the nearest.
     """
     evaluation = members.evaluation
-    reverse = reverse_schema(evaluation.plan)
     leaves = ChangeLeaves(members)
     distances: dict[EntityRef, int] = {}  # each entity's rank in the order of reading; the loop below fills it
 
     def nearest(facts: FactSet) -> tuple[object, ...]:
         changes = cast("frozenset[FactChange]", facts)
         distance = sum(distances.get(place_of(one)[0], 0) for one in changes)
-        return breadth_of(changes, evaluation), len(changes), distance, privilege(changes), sorted(map(str, changes))
+        privilege = privilege_of(changes, evaluation)
+        return breadth_of(changes, evaluation), len(changes), distance, privilege, sorted(map(str, changes))
 
     def least_privileged(facts: FactSet) -> tuple[object, ...]:
         changes = cast("frozenset[FactChange]", facts)
-        return breadth_of(changes, evaluation), privilege(changes), nearest(facts)
-
-    def privilege(changes: frozenset[FactChange]) -> tuple[int, int]:
-        permissions = {kind for one in changes for kind in reverse.permissions_using(kind_of(place_of(one)))}
-        return len(permissions), privileged_names_in(changes)
+        return breadth_of(changes, evaluation), privilege_of(changes, evaluation), nearest(facts)
 
     def best(rank: Callable[[FactSet], tuple[object, ...]]) -> list[Changes]:
-        return [*map(_sorted, Search(members.read, leaves, max_sets=_MAX_ALTERNATIVES, rank=rank).solve(place))]
+        return [*map(sorted_changes, Search(members.read, leaves, max_sets=_MAX_ALTERNATIVES, rank=rank).solve(place))]
 
     seen = {place}
     waiting = [place]  # the members still to be read, of which the first form the frontier
@@ -213,7 +223,7 @@ async def _completed(evaluation: ExplainEvaluation, place: Place, changes: Chang
         further = await candidate_changes(Members(evaluation.changed(changes)), place, read_all=False)
         if not further or set(further[0]) <= set(changes):
             break
-        changes = _sorted({*changes, *further[0]})
+        changes = sorted_changes({*changes, *further[0]})
         if await _allows(evaluation, place, changes):
             return [changes]
     return []
@@ -228,9 +238,3 @@ async def _pruned(evaluation: ExplainEvaluation, place: Place, changes: Changes)
         if await _allows(evaluation, place, fewer):
             return await _pruned(evaluation, place, fewer)
     return changes
-
-
-def _sorted(changes: Iterable[object]) -> Changes:
-    return tuple(
-        sorted((cast(FactChange, change) for change in changes), key=lambda change: (change.adds, str(change)))
-    )

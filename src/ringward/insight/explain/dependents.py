@@ -15,7 +15,7 @@ from ringward.insight.explain.members import Place
 from ringward.insight.explain.witness import negated_leaves
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import EntityRef
-from ringward.schema.compiled import Arrow, RuleCall, SubjectArrow
+from ringward.schema.compiled import Arrow, RewriteLeaf, RuleCall, SubjectArrow
 from ringward.storage.reads import EntitiesHolding, IdRange
 
 MAX_ENTITIES = 25
@@ -52,12 +52,14 @@ class Edge(NamedTuple):
         negates: Whether granting the source can revoke the dependent member.
         via: The relation and subject relation of the tuples that link the two entities; None within one entity.
         is_everywhere: Whether it leads to that member of every entity, as ``@user.name`` does.
+        leaf: The operand by which a dependent permission refers to the source.
     """
 
     kind: MemberKind
     negates: bool = False
     via: tuple[str, str] | None = None
     is_everywhere: bool = False
+    leaf: RewriteLeaf | None = None
 
 
 class _RemoteEdge(NamedTuple):
@@ -115,7 +117,7 @@ class ReverseSchema:
     def _add_permission(self, entity_type: str, permission: str) -> None:
         entity = self._schema.entities[entity_type]
         for leaf, negations in negated_leaves(entity.permissions[permission]):
-            edge = Edge((entity_type, permission), negates=bool(negations % 2))
+            edge = Edge((entity_type, permission), negates=bool(negations % 2), leaf=leaf)
             match leaf:
                 case Arrow(relation, name):
                     self.arrows[entity_type, relation].append(edge)

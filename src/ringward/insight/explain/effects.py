@@ -14,6 +14,7 @@ from ringward.insight.explain.dependents import Influence, ListIds, influences_o
 from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import Effect, Proposal
 from ringward.insight.explain.members import Place
+from ringward.insight.explain.restrictions import lifted_for_others
 from ringward.model.errors import LimitExceeded
 from ringward.model.turns import give_way
 
@@ -78,7 +79,8 @@ async def _proposal(
         *dict.fromkeys(_own_effects(own, before, after)),
         *(Effect(*one.place, one.grants, on_others=True, is_certain=False) for one in influences if one.on_others),
     ]
-    return Proposal(changes, effects, is_complete, is_broad=bool(breadth_of(changes, evaluation)))
+    is_broad = bool(breadth_of(changes, evaluation))
+    return Proposal(changes, effects, is_complete, is_broad, lifts=lifted_for_others(evaluation.plan, changes, found))
 
 
 async def _outcomes(evaluation: ExplainEvaluation, places: Sequence[Place]) -> dict[Place, Outcome]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
@@ -13,18 +13,27 @@ from ringward.engine.check.pruning import Pruner
 from ringward.engine.check.reads import NO_FACTS, FactBatcher, Place, Tally
 from ringward.engine.check.walk import Walk, walk_question
 from ringward.engine.decisions import ALLOWED, DENIED, Outcome
-from ringward.engine.overlay import Overlay, overlay_of
+from ringward.engine.overlay import Overlay, RuleRuns, overlay_of
 from ringward.engine.plan import Plan
 from ringward.engine.records import contextual_records
 from ringward.engine.rewrites import RuleLeaf
 from ringward.engine.wildcards import wildcard_reader
 from ringward.insight.explain.explanation import Fact, FactChange
-from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.attributes import Attribute, EntityAttribute, PlainValue
 from ringward.model.check import CheckAnswer, CheckRequest, Context, Question
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.schema.compiled import RelationTarget
+from ringward.schema.rules.rules import Rule
 from ringward.storage.reads import EntityRead, Facts, GraphReader, IdRange, Listing, Wanted
+
+CallKey = tuple[str, tuple[PlainValue, ...]]
+"""A rule's name and arguments. Within one request, calls with the same key have the same result."""
+
+
+def call_key(rule: Rule, values: Mapping[str, PlainValue]) -> CallKey:
+    """Return the key of a call."""
+    return rule.name, tuple(values.values())
 
 
 class ExplainEvaluation:
@@ -59,6 +68,7 @@ class ExplainEvaluation:
         list_ids = partial(reader.list_ids, request.tenant, snapshot)
         self._pruner = Pruner(list_ids, plan, contextual_records(request.context), self.tally)
         self._decided: dict[Place, Outcome] = {}
+        self._assumed: Mapping[CallKey, bool] = {}
 
     def __repr__(self) -> str:
         return f"<Evaluation for {self.subject}, {self.tally}>"
@@ -165,9 +175,34 @@ class ExplainEvaluation:
         )
         return self._other(new_context, _NothingStored())
 
-    def _other(self, context: Context, reader: GraphReader) -> ExplainEvaluation:
-        request = replace(self.request, context=context)
-        return ExplainEvaluation(reader, self.plan, self._snapshot, request)
+    def assuming(self, results: Mapping[CallKey, bool]) -> ExplainEvaluation:
+        """Return an evaluation of the same question as if these rule calls had these results.
+
+        Only its ``outcomes`` assume them, and those of the evaluations made from it. ``answer_about`` does not.
+        """
+        return self._other(self.request.context, self._reader, results)
+
+    def _other(
+        self, context: Context, reader: GraphReader, assumed: Mapping[CallKey, bool] | None = None
+    ) -> ExplainEvaluation:
+        other = ExplainEvaluation(reader, self.plan, self._snapshot, replace(self.request, context=context))
+        other._assumed = assumed or self._assumed
+        if other._assumed:
+            other.overlay.rules = _AssumedRuleRuns(context.data, other._assumed)
+        return other
+
+
+class _AssumedRuleRuns(RuleRuns):
+    """Gives some rule calls an assumed result, and runs the others."""
+
+    def __init__(self, data: Mapping[str, Any], assumed: Mapping[CallKey, bool]) -> None:
+        super().__init__(data)
+        self._assumed = assumed
+
+    def holds(self, rule: Rule, values: Mapping[str, PlainValue]) -> bool:
+        """As ``RuleRuns.holds``."""
+        assumed = self._assumed.get(call_key(rule, values))
+        return super().holds(rule, values) if assumed is None else assumed
 
 
 _FactKey = RelationTuple | EntityAttribute

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from time import perf_counter
 
-from ringward.engine.decisions import ALLOWED
+from ringward.engine.decisions import ALLOWED, FAILED
 from ringward.engine.plan import Plan
 from ringward.insight.explain.barriers import Barrier, nearest_barrier
-from ringward.insight.explain.causes import causes_of
+from ringward.insight.explain.causes import causes_of, missing_facts, opposing_leaves, rules_against
 from ringward.insight.explain.changes import candidate_changes, confirmed_changes
 from ringward.insight.explain.dependents import MAX_ENTITIES, ListIds
 from ringward.insight.explain.effects import ranked_proposals
@@ -24,6 +24,9 @@ from ringward.insight.explain.explanation import (
     Fact,
     FactChange,
     Paths,
+    Proposal,
+    RuleChange,
+    Step,
 )
 from ringward.insight.explain.members import (
     AllOf,
@@ -38,8 +41,11 @@ from ringward.insight.explain.members import (
     StoredFact,
     members_in,
 )
+from ringward.insight.explain.requests import OtherRequest, other_request
+from ringward.insight.explain.restrictions import carried_by
+from ringward.insight.explain.rule_values import request_values, short_values
 from ringward.insight.explain.search import Search
-from ringward.insight.explain.sentences import Sentences
+from ringward.insight.explain.sentences import Sentences, request_words
 from ringward.insight.explain.steps import Steps
 from ringward.insight.explain.witness import ProofLeaves, known_witness_of, rank_of_proof, read_proofs, witness_of
 from ringward.model.attributes import Attribute, EntityAttribute
@@ -51,6 +57,7 @@ from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import GraphReader
 
 _MAX_REMOVALS = 16  # facts of a witness that are left out in turn; each costs two checks
+_MAX_RULES = 3  # that are named as blocking a denial
 
 
 async def explain(reader: GraphReader, plan: Plan, snapshot: Snapshot, request: ExplainRequest) -> Explanation:
@@ -139,7 +146,7 @@ async def _allowed(evaluation: ExplainEvaluation, place: Place, question: Questi
         question=question,
         verdict=Verdict.ALLOWED,
         sentence=Sentences(members, steps).allowed(place),
-        witness=_evidence(members, facts),
+        witness=[one._replace(lifts=carried_by(evaluation.plan, one.fact)) for one in _evidence(members, facts)],
         tree=steps.of(place),
     )
 
@@ -150,35 +157,85 @@ async def _denied(
     members = Members(evaluation)
     candidates = await candidate_changes(members, place, read_all=shows_all)
     barrier = nearest_barrier(members, place)
-    against = _evidence(members, await _read_what_holds(members, place, barrier))
+    facts = await _read_what_holds(members, place, barrier)
+    request = await other_request(members, place)
+    deciding = [rule for rule, _ in request.rules if rule.outcome != FAILED] if request and request.is_enough else []
+    rules = _blocking_rules(members, place, barrier, deciding)
+    against = _evidence(members, dict.fromkeys((*facts, *(one for rule in rules for one in rule.attributes))))
     proofs = Search(members.read, ProofLeaves(members), max_sets=1, rank=rank_of_proof)
     if ALLOWED in members.outcomes.values():  # otherwise there is nothing to prove
         proofs.solve(place)
-    steps = Steps(members, proofs, shows_all=shows_all, way=barrier.way if barrier else ())
+    way = {*(barrier.way if barrier else ()), *_way_to(members, place, rules)}
+    steps = Steps(members, proofs, shows_all=shows_all, way=way)
     explanation = Explanation(
         question=question,
         verdict=Verdict.DENIED,
-        sentence=Sentences(members, steps).denied(place, barrier),
+        sentence=Sentences(members, steps).denied(place, barrier, deciding[:_MAX_RULES]),
         witness=against,
         tree=steps.of(place),
+        rules=[_short_step(steps, rule) for rule in rules],
     )
     if list_ids is None:
         return explanation
+    missing = missing_facts(members, place)
     confirmed = await confirmed_changes(evaluation, place, candidates)
     proposals = await ranked_proposals(evaluation, confirmed, list_ids, shows_all=shows_all)
-    if not proposals:
-        return replace(explanation, obstacle=_obstacle(members, place, against))
-    return replace(
-        explanation, proposals=proposals, obstacle=_only_broad(members, place) if proposals[0].is_broad else ""
-    )
+    explanation = replace(explanation, proposals=tuple(_with_missing(one, missing) for one in proposals))
+    has_narrow = bool(proposals) and not proposals[0].is_broad
+    if request and (request.is_enough or not has_narrow):
+        proposal = await _request_change(request, steps, list_ids)
+        explanation = replace(explanation, request_change=_with_missing(proposal, missing))
+    if has_narrow:
+        return explanation
+    obstacle = _only_broad(members, request) if proposals else _obstacle(members, place, against, request)
+    return replace(explanation, obstacle=obstacle)
 
 
-def _only_broad(members: Members, place: Place) -> str:
-    """Return the obstacle text for when all proposals are broad, naming the context data that false rules read."""
-    rules = causes_of(members, MemberOf(place), place[0]).rules
-    keys = sorted({f"context.data.{key}" for one in rules for key in one.call.rule.context_keys or ()})
+def _blocking_rules(
+    members: Members, place: Place, barrier: Barrier | None, deciding: Sequence[RuleResult]
+) -> Sequence[RuleResult]:
+    """Return the first rule calls that block a place: those that decide it, then those at its barrier or exclusions.
+
+    A false rule that is merely one of many ways to get access does not count.
+    """
+    if barrier is not None:
+        others = rules_against(members, barrier.intersection, barrier.place[0])
+    else:
+        exclusions = causes_of(members, MemberOf(place), place[0]).exclusions[:_MAX_RULES]
+        others = [rule for entity, operand in exclusions for rule in rules_against(members, Not(operand), entity)]
+    return list({(rule.entity, rule.name): rule for rule in (*deciding, *others)}.values())[:_MAX_RULES]
+
+
+def _way_to(members: Members, place: Place, rules: Sequence[RuleResult]) -> set[Place]:
+    """Return the members that lead from a denied place to these rule calls."""
+    leaves = opposing_leaves(members, MemberOf(place), place[0]) if rules else ()
+    return {member for one in leaves if one.leaf in rules for member in one.way}
+
+
+def _short_step(steps: Steps, rule: RuleResult) -> Step:
+    step = steps.of_rule(rule)
+    return replace(step, values=short_values(step.values))
+
+
+async def _request_change(request: OtherRequest, steps: Steps, list_ids: ListIds) -> Proposal:
+    """Return the proposal of another request, with the changes that grant least if it needs any."""
+    rules = [RuleChange(_short_step(steps, rule), holds) for rule, holds in request.rules]
+    if request.is_enough:
+        return Proposal((), (), is_complete=True, is_broad=False, rules=rules)
+    proposals = await ranked_proposals(request.evaluation, request.changes, list_ids, shows_all=False)
+    return replace(proposals[0], rules=rules)
+
+
+def _with_missing(proposal: Proposal, missing: Collection[Fact]) -> Proposal:
+    return replace(proposal, missing=[one.fact for one in proposal.changes if one.adds and one.fact in missing])
+
+
+def _only_broad(members: Members, request: OtherRequest | None) -> str:
+    """Return the obstacle text for when all proposals are broad, naming the context data that could help."""
+    rules = request.rules if request else ()
+    names = sorted({name for rule, _ in rules for name, _ in request_values(rule, members.evaluation)})
     text = f"no change found for {members.evaluation.subject} alone"
-    return f"{text}; the answer depends on {', '.join(keys)} of the request" if keys else text
+    return f"{text}; the answer depends on {', '.join(names)} of the request" if names else text
 
 
 async def _read_what_holds(members: Members, place: Place, barrier: Barrier | None) -> Sequence[Fact]:
@@ -237,11 +294,12 @@ async def _explained_rule(evaluation: ExplainEvaluation, question: Question, ver
     members = Members(evaluation)
     rule = await members.rule(question.entity, question.permission, tuple(question.arguments))
     steps = Steps(members, Search({}, ProofLeaves(members), max_sets=1, rank=rank_of_proof), shows_all=False)
-    step = steps.of_rule(f"{question.permission}({', '.join(question.arguments)})", rule)
+    step = steps.of_rule(rule)
+    result = "holds" if verdict is Verdict.ALLOWED else "does not hold"
     return Explanation(
         question=question,
         verdict=verdict,
-        sentence=f"{step.name} {'holds' if verdict is Verdict.ALLOWED else 'does not hold'} for {question.entity}",
+        sentence=f"{step.name} {result} for {question.entity} {request_words(rule, evaluation)}".rstrip(),
         witness=step.evidence,
         tree=step,
     )
@@ -260,8 +318,10 @@ def _evidence(members: Members, facts: Iterable[Fact]) -> Sequence[Evidence]:
     ]
 
 
-def _obstacle(members: Members, place: Place, against: Iterable[Evidence]) -> str:
+def _obstacle(members: Members, place: Place, against: Iterable[Evidence], request: OtherRequest | None) -> str:
     """Return what it would take to allow a place for which no change of the stored data was found."""
+    if request is not None:
+        return f"nothing short of other data in the request, for the rule {request.rules[0][0].call.rule.name}"
     overlay = members.evaluation.overlay
     contextual = [str(one.fact) for one in against if one.is_contextual]
     if (value := overlay.attributes.get(EntityAttribute(*place[0], place[1]))) is not None:
@@ -274,18 +334,7 @@ def _obstacle(members: Members, place: Place, against: Iterable[Evidence]) -> st
     if reach and not reach.anyone and RelationTarget(subject.type, subject.relation) not in reach.targets:
         kind = f"{subject.type}#{subject.relation}" if subject.relation else subject.type
         return f"nothing short of another schema, as this one gives {place[1]} on {place[0].type} to no {kind}"
-    for member in members.read.values():
-        for rule in _failing_rules(member.formula):
-            return f"nothing short of other data in the request, for the rule {rule.call.rule.name}"
+    for leaf, _ in opposing_leaves(members, MemberOf(place), place[0]):
+        if isinstance(leaf, RuleResult) and leaf.call.rule.body != "true":
+            return f"nothing short of other values for the rule {leaf.call.rule.name}"
     return "nothing short of relationships to entities that are not related yet, or of another schema"
-
-
-def _failing_rules(formula: Formula) -> Iterator[RuleResult]:
-    match formula:
-        case RuleResult(outcome=outcome) if outcome != ALLOWED:
-            yield formula
-        case AnyOf(operands) | AllOf(operands):
-            for operand in operands:
-                yield from _failing_rules(operand)
-        case Leaf(formula=inner) | Not(inner):
-            yield from _failing_rules(inner)

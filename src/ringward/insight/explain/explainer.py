@@ -15,14 +15,22 @@ from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explain import explain, with_other_paths
-from ringward.insight.explain.explanation import Evidence, ExplainRequest, Explanation, Fact, Step, entities_in
+from ringward.insight.explain.explanation import (
+    Evidence,
+    ExplainRequest,
+    Explanation,
+    Fact,
+    Proposal,
+    Step,
+    entities_in,
+)
 from ringward.insight.explain.forecast import forecast_of
 from ringward.insight.explain.provenance import entry_of_times, event_of, evidence_of, revocations_of
 from ringward.insight.explain.unknown_ids import unknown_ids
 from ringward.insight.moments import Moment, Moments
 from ringward.model.check import Verdict
 from ringward.model.errors import InvalidRequest, NotFound
-from ringward.model.periods import ALWAYS, time_at
+from ringward.model.periods import ALWAYS, Period, time_at
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_tuple
@@ -147,7 +155,9 @@ class Explainer:
         tenant = request.check.tenant
         snapshot = state.snapshot
         forecast, coming = await forecast_of(self._store, state.plan, snapshot, request, explanation.verdict)
-        added = [change.fact for proposal in explanation.proposals for change in proposal.changes if change.adds]
+        request_change = explanation.request_change
+        proposed = [*explanation.proposals, *([request_change] if request_change else ())]
+        added = [change.fact for proposal in proposed for change in proposal.changes if change.adds]
         rows = [*(one.relationship for one in coming), *(fact for fact in added if isinstance(fact, RelationTuple))]
         periods = await self._store.schedule.read_periods(tenant, snapshot, rows)
         events = list(explanation.events)
@@ -155,11 +165,13 @@ class Explainer:
             row = event.relationship
             write = await entry_of_times(self._store.history, tenant, row, periods[row].ends_at, state.past)
             events.append(event._replace(author=write.author if write else None))
-        proposals = []
-        for proposal in explanation.proposals:
-            adds = {change.fact for change in proposal.changes if change.adds}
-            proposals.append(replace(proposal, periods={row: times for row, times in periods.items() if row in adds}))
-        return replace(explanation, forecast=forecast, events=events, proposals=proposals)
+        return replace(
+            explanation,
+            forecast=forecast,
+            events=events,
+            proposals=[_with_periods(one, periods) for one in explanation.proposals],
+            request_change=request_change and _with_periods(request_change, periods),
+        )
 
     async def _dated_facts(
         self, tenant: str, state: _ExplainedState, explanation: Explanation
@@ -187,6 +199,11 @@ class Explainer:
         return dated
 
 
+def _with_periods(proposal: Proposal, periods: Mapping[RelationTuple, Period]) -> Proposal:
+    adds = {change.fact for change in proposal.changes if change.adds}
+    return replace(proposal, periods={row: times for row, times in periods.items() if row in adds})
+
+
 def _evidence_in(explanation: Explanation) -> Iterator[Evidence]:
     yield from explanation.witness
     for step in explanation.tree.walk():
@@ -195,7 +212,7 @@ def _evidence_in(explanation: Explanation) -> Iterator[Evidence]:
 
 def _dated(evidence: Sequence[Evidence], dated: Mapping[Fact, Evidence]) -> Sequence[Evidence]:
     return [
-        one if one.is_contextual else dated.get(one.fact, one)._replace(is_redundant=one.is_redundant)
+        one if one.is_contextual else dated.get(one.fact, one)._replace(is_redundant=one.is_redundant, lifts=one.lifts)
         for one in evidence
     ]
 

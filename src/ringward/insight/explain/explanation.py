@@ -16,6 +16,12 @@ from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple, SubjectRef
 
 Fact = RelationTuple | Attribute
 
+CONTEXT_DATA = "context.data"
+"""How the names of the request's values begin, in ``Step.values``."""
+
+MISSING = "missing"
+"""Stands for a value that the request lacks. A string would be in quotes."""
+
 
 def entities_in(fact: Fact) -> Sequence[EntityRef]:
     """Return the entity of a fact, and for a relationship also that of its subject."""
@@ -81,6 +87,18 @@ class Effect(NamedTuple):
     is_certain: bool = True
 
 
+class RuleChange(NamedTuple):
+    """A rule call that needs another result, from other context data.
+
+    Attributes:
+        call: The call with its present result and values.
+        holds: The result that it needs.
+    """
+
+    call: Step
+    holds: bool
+
+
 @dataclass(frozen=True, slots=True)
 class Proposal:
     """Changes that together allow a denied check.
@@ -90,6 +108,10 @@ class Proposal:
         is_broad: Whether it concerns more than the subject, as a shared attribute or a userset's relationship does.
         periods: The times of the added relationships that are already stored with some. A write without their end would
             make them permanent.
+        lifts: The restrictions that it lifts for other subjects too, as the schema writes them.
+        missing: The added facts whose absence counts against the check now. The others only make up for another
+            change, as a direct grant does for a removed link.
+        rules: What the request has to change besides.
     """
 
     changes: Sequence[FactChange]
@@ -97,6 +119,9 @@ class Proposal:
     is_complete: bool
     is_broad: bool
     periods: Mapping[Fact, Period] = field(default_factory=dict)
+    lifts: Sequence[str] = ()
+    missing: Sequence[Fact] = ()
+    rules: Sequence[RuleChange] = ()
 
 
 class Evidence(NamedTuple):
@@ -110,6 +135,7 @@ class Evidence(NamedTuple):
         until: When it ends, if it does.
         rescheduled: The last later write that changed its times.
         is_redundant: Whether the check is allowed without it too.
+        lifts: For the witness of an allowed check, the restrictions that deleting it can lift for other subjects.
     """
 
     fact: Fact
@@ -120,6 +146,7 @@ class Evidence(NamedTuple):
     until: datetime | None = None
     rescheduled: HistoryEntry | None = None
     is_redundant: bool = False
+    lifts: Sequence[str] = ()
 
 
 class EventKind(Enum):
@@ -228,6 +255,8 @@ class Explanation:
         witness: The facts that decided. For ALLOWED, they allow the check by themselves.
         tree: The members that were examined.
         proposals: Sets of changes that would each turn DENIED into ALLOWED, least privilege first.
+        request_change: A proposal that needs other context data. It comes before the others.
+        rules: The rule calls that block a denied check.
         obstacle: What is needed instead, if there are no proposals or only broad ones.
         latest_schema_version: Set if a past moment selected an older version.
         revoked: Deletions of relationships that together would allow a denied check.
@@ -241,6 +270,8 @@ class Explanation:
     witness: Sequence[Evidence]
     tree: Step
     proposals: Sequence[Proposal] = ()
+    request_change: Proposal | None = None
+    rules: Sequence[Step] = ()
     obstacle: str = ""
     schema_version: str = ""
     latest_schema_version: str = ""

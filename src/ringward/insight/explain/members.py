@@ -14,7 +14,7 @@ from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
 from ringward.engine.rewrites import RuleLeaf
 from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import Fact
-from ringward.model.attributes import Attribute, AttributeKind, AttributeValue, EntityAttribute
+from ringward.model.attributes import Attribute, AttributeKind, AttributeValue, EntityAttribute, PlainValue
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import WILDCARD, EntityRef, EntityRelation, RelationTuple, SubjectRef
 from ringward.schema.compiled import (
@@ -80,6 +80,17 @@ class RuleResult:
     outcome: Outcome
     message: str
     attributes: Sequence[Attribute]
+
+    @property
+    def name(self) -> str:
+        """The call as the schema writes it, such as ``inside(networks)``."""
+        return text_of(RuleCall(self.call.rule.name, self.call.arguments))
+
+    @property
+    def values(self) -> dict[str, PlainValue]:
+        """The value of each parameter, which is the zero of its kind for a missing attribute."""
+        zeros = {name: kind.zero for name, kind in self.call.rule.parameters.items()}
+        return zeros | {one.name: one.value.value for one in self.attributes}
 
 
 @dataclass(frozen=True, slots=True)

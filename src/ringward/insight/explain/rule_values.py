@@ -1,13 +1,17 @@
-"""Finds attribute values that change the result of a rule."""
+"""Finds the request's values that a rule reads, and attribute values that change its result."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, islice, product
 from math import isfinite
 from typing import cast
 
+from ringward.engine.decisions import FAILED
+from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import ExplainEvaluation
+from ringward.insight.explain.explanation import CONTEXT_DATA, MISSING
 from ringward.insight.explain.members import RuleResult
 from ringward.model.attributes import INT32_MAX, INT32_MIN, Attribute, AttributeKind, AttributeValue, PlainValue, Scalar
 from ringward.model.errors import AuthzError
@@ -19,12 +23,61 @@ from ringward.schema.rules.cel_tree import (
     Literal,
     Node,
     Select,
+    context_paths,
     nodes_of,
     tree_of,
 )
 
 _MAX_VALUES = 300  # attempts for one rule; each takes some microseconds
+_MAX_CHARACTERS = 100  # of a value outside the tree of steps
 _CONNECTIVES = frozenset({"_&&_", "_||_", "!_", "_?_:_"})
+
+
+def request_values(result: RuleResult, evaluation: ExplainEvaluation) -> Sequence[tuple[str, str]]:
+    """Return the name and the text of each value of the request that a rule reads, or looks for in vain."""
+    rule = result.call.rule
+    data = evaluation.request.context.data
+    paths = set(evaluation.plan.derived(_paths_of, rule.name))
+    # A rule that takes the data as a whole, as ``'ip' in context.data`` does, is shown with the keys that it mentions.
+    if () in paths:
+        words = set(re.findall(r"\w+", rule.body))
+        paths = (paths - {()}) | {(key,) for key in data if key in words} or {()}
+    values = []
+    for path in sorted(paths):
+        # ``has(context.data.user) && context.data.user.verified`` reads no other field of the user.
+        if any(other != path and other[: len(path)] == path for other in paths):
+            continue
+        text = _text_at(path, data)
+        # A declared parameter may have a stored value instead.
+        if text != MISSING or path[0] not in rule.declared or result.outcome == FAILED:
+            values.append(
+                (CONTEXT_DATA + "".join(f".{key}" if key.isidentifier() else f"[{key!r}]" for key in path), text)
+            )
+    return values
+
+
+def value_text(value: object) -> str:
+    """Format a value as a rule would write it. Control characters in strings are escaped."""
+    match value:
+        case None:
+            return "null"
+        case bool():
+            return str(value).lower()
+        case str():
+            return repr(value)
+        case tuple() | list():
+            return f"[{', '.join(map(value_text, value))}]"
+        case Mapping():
+            return "{" + ", ".join(f"{key!r}: {value_text(value[key])}" for key in sorted(value)) + "}"
+        case float() if value.is_integer():
+            return str(int(value))
+        case _:
+            return str(value)
+
+
+def short_values(values: Sequence[tuple[str, str]]) -> Sequence[tuple[str, str]]:
+    """Return names and texts of values, with long texts cut off."""
+    return [(name, text if len(text) <= _MAX_CHARACTERS else f"{text[:_MAX_CHARACTERS]}…") for name, text in values]
 
 
 def values_for(result: RuleResult, evaluation: ExplainEvaluation, *, wanted: bool) -> Sequence[Attribute]:
@@ -35,8 +88,7 @@ def values_for(result: RuleResult, evaluation: ExplainEvaluation, *, wanted: boo
     """
     overlay = evaluation.overlay
     rule = result.call.rule
-    current: dict[str, PlainValue] = {name: kind.zero for name, kind in rule.parameters.items()}
-    current.update({one.name: one.value.value for one in result.attributes})
+    current = result.values
     conditions = list(_conditions(tree_of(rule.checked_expr)))
     choices: dict[str, list[PlainValue]] = {}
     for name in result.call.arguments:
@@ -63,6 +115,18 @@ def values_for(result: RuleResult, evaluation: ExplainEvaluation, *, wanted: boo
             if value != current[name]
         ]
     return []
+
+
+def _paths_of(plan: Plan, rule: str) -> frozenset[tuple[str, ...]]:
+    return frozenset(context_paths(tree_of(plan.schema.rules[rule].checked_expr)))
+
+
+def _text_at(path: Sequence[str], value: object) -> str:
+    for key in path:
+        if not isinstance(value, Mapping) or key not in value:
+            return MISSING
+        value = value[key]
+    return value_text(value)
 
 
 def _conditions(node: Node) -> Iterator[Node]:

@@ -7,12 +7,11 @@ prove each other, as in the semantics of checks.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import product
 from typing import Protocol
 
-from ringward.insight.explain.explanation import Fact, FactChange
 from ringward.insight.explain.members import (
     AllOf,
     AnyOf,
@@ -26,7 +25,9 @@ from ringward.insight.explain.members import (
     StoredFact,
 )
 
-FactSet = frozenset[Fact | FactChange]
+FactSet = frozenset[Hashable]
+"""What ``Leaves`` puts into a set: facts, changes of facts, or results of rules."""
+
 Sets = Sequence[FactSet]
 """Alternative sets, each of which is enough, the best first; empty if none is."""
 

@@ -11,7 +11,9 @@ from collections.abc import Collection, Iterable, Sequence
 
 from ringward.engine.decisions import ALLOWED
 from ringward.insight.explain.barriers import Barrier
-from ringward.insight.explain.causes import causes_of, is_in_reach
+from ringward.insight.explain.causes import causes_of, is_in_reach, rules_against
+from ringward.insight.explain.evaluation import ExplainEvaluation
+from ringward.insight.explain.explanation import MISSING
 from ringward.insight.explain.members import (
     AllOf,
     AnyOf,
@@ -24,6 +26,7 @@ from ringward.insight.explain.members import (
     RuleResult,
     StoredFact,
 )
+from ringward.insight.explain.rule_values import request_values, short_values
 from ringward.insight.explain.steps import Steps
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
@@ -51,8 +54,18 @@ class Sentences:
         reasons = self._why(MemberOf(place)) or [f"{self._subject} has {name} on {_marked(entity)}"]
         return _unmarked(self._joined(reasons))
 
-    def denied(self, place: Place, barrier: Barrier | None) -> str:
-        """Say why a place is denied: what is missing, or what blocks it."""
+    def denied(self, place: Place, barrier: Barrier | None, deciding: Sequence[RuleResult]) -> str:
+        """Say why a place is denied: what is missing, or what blocks it.
+
+        Args:
+            deciding: Rule calls to name in any case, even if they are on another path than the barrier.
+        """
+        sentence = self._denial(place, barrier)
+        unnamed = (rule for rule in deciding if f" {_result(rule)}" not in f" {sentence}")
+        others = self._joined(self._rule(rule, place[0]) for rule in unnamed)
+        return _unmarked(f"{sentence}; also, {others}") if others else sentence
+
+    def _denial(self, place: Place, barrier: Barrier | None) -> str:
         schema = self._members.evaluation.plan.schema
         entity, name = place
         definition = schema.entities.get(entity.type)
@@ -93,7 +106,7 @@ class Sentences:
         kinds = [
             [self._exclusion(*one) for one in causes.exclusions],
             [self._missing_relations(causes.relations[:_MAX_RELATIONS])] if causes.relations else [],
-            [_false_rule(rule, entity) for rule in causes.rules],
+            [self._rule(rule, entity) for rule in causes.rules],
             [f"{name} is not set for {_marked(owner)}" for owner, name in causes.attributes],
             [f"{_marked(owner)} has no {name}" for owner, name in causes.links if owner not in named],
             [f"{self._subject} lacks {name} on {_marked(owner)}" for owner, name in causes.unread],
@@ -105,7 +118,20 @@ class Sentences:
 
     def _exclusion(self, entity: EntityRef, operand: Formula) -> str:
         by = f" by {operand.name}" if isinstance(operand, Leaf) else ""
-        return self._joined(self._why(operand)) or f"{self._subject} is excluded from {_marked(entity)}{by}"
+        rules = rules_against(self._members, Not(operand), entity)
+        # Rules come first: of the reasons for ``restricted not inside(networks)``, only the rule's is news.
+        clauses = [self._rule(rule, entity) for rule in rules[:_MAX_CAUSES]]
+        clauses += self._why(operand, {(rule.entity, rule.name) for rule in rules})
+        return self._joined(clauses) or f"{self._subject} is excluded from {_marked(entity)}{by}"
+
+    def _rule(self, rule: RuleResult, entity: EntityRef) -> str:
+        """Return a clause such as ``is_open(closes) does not hold with context.data.hour = 20``.
+
+        Args:
+            entity: The entity that goes without saying.
+        """
+        owner = "" if rule.entity == entity else f"for {_marked(rule.entity)}"
+        return " ".join(filter(None, (_result(rule), owner, request_words(rule, self._members.evaluation))))
 
     def _missing_relations(self, places: Iterable[Place]) -> str:
         """Return a clause such as ``ann is not owner or viewer of document plan, nor member of group staff``."""
@@ -121,6 +147,9 @@ class Sentences:
 
         A clause names the fact at the subject's end of the path, then the links back to the formula. There is one
         clause, or one for each operand of an intersection.
+
+        Args:
+            seen: The members on the path so far, and the rule calls that already have a clause.
         """
         way: list[str] = []  # a clause for each link, from the formula towards the subject
         first: Place | None = None
@@ -193,7 +222,7 @@ class Sentences:
                 return [f"every {row.subject_type} is {_role(row.relation)} {_marked(row.entity)}"]
             case StoredFact(fact):
                 return [f"{self._subject} is {_role(fact[2])} {_marked(EntityRef(*fact[:2]))}"]
-            case RuleResult(call, entity):
+            case RuleResult(call, entity) if (entity, formula.name) not in seen:
                 return [f"{call.rule.name} holds for {_marked(entity)}"]
             case AllOf((Leaf(formula=RuleResult(entity=entity)), *_)) if names := _complemented(formula):
                 return [f"{self._subject} lacks {name} on {_marked(entity)}" for name in names]
@@ -237,6 +266,14 @@ class Sentences:
         return definition is not None and place[1] in definition.relations
 
 
+def request_words(rule: RuleResult, evaluation: ExplainEvaluation) -> str:
+    """Word what a rule read of the request: ``with context.data.hour = 20 and without context.data.ip``."""
+    values = short_values(request_values(rule, evaluation))
+    given = " and ".join(f"{name} = {text}" for name, text in values if text != MISSING)
+    missing = " or ".join(name for name, text in values if text == MISSING)
+    return " and ".join(filter(None, (given and f"with {given}", missing and f"without {missing}")))
+
+
 _ENTITY = re.compile("\0(.*?)\0", re.DOTALL)
 
 
@@ -262,9 +299,8 @@ def _complemented(formula: Formula) -> Sequence[str]:
     return ()
 
 
-def _false_rule(rule: RuleResult, entity: EntityRef) -> str:
-    text = f"{rule.call.rule.name}({', '.join(rule.call.arguments)}) does not hold"
-    return text if rule.entity == entity else f"{text} for {_marked(rule.entity)}"
+def _result(rule: RuleResult) -> str:
+    return f"{rule.name} {'holds' if rule.outcome == ALLOWED else 'does not hold'}"
 
 
 def _shortened(way: Sequence[str]) -> Sequence[str]:

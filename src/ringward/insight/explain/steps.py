@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
@@ -20,6 +19,7 @@ from ringward.insight.explain.members import (
     RuleResult,
     StoredFact,
 )
+from ringward.insight.explain.rule_values import request_values, value_text
 from ringward.insight.explain.search import Search
 from ringward.insight.explain.witness import rank_of_proof
 from ringward.model.check import Verdict
@@ -50,7 +50,7 @@ class Steps:
     Args:
         proofs: Provides the shortest proofs of allowed members.
         shows_all: Whether to show every path, and not only the shortest.
-        way: Denied members of other entities to expand even in a short explanation.
+        way: Denied members to expand even in a short explanation.
     """
 
     def __init__(self, members: Members, proofs: Search, *, shows_all: bool, way: Collection[Place] = ()) -> None:
@@ -100,15 +100,15 @@ class Steps:
     def _is_expanded(self, place: Place, *, is_excluded: bool) -> bool:
         """Return whether to expand a place.
 
-        Each is expanded only once. In a short explanation, a denied one is expanded only if it is not excluded, and is
-        on the question's entity, on its subject or on ``way``.
+        Each is expanded only once. In a short explanation, a denied one is expanded only if it is on ``way``, or
+        if it is not excluded and is on the question's entity or subject.
         """
         if place in self._shown:
             return False
         if (self._shows_all and self._count < _MAX_EXPANDED) or self._members.outcomes[place] == ALLOWED:
             return True
         question = self._members.evaluation.request.questions[0]
-        return not is_excluded and (place[0] in (question.entity, question.subject[:2]) or place in self._way)
+        return place in self._way or (not is_excluded and place[0] in (question.entity, question.subject[:2]))
 
     def _operand(self, operand: _ShownOperand, entity: EntityRef, level: int) -> Step:
         """Return the step of an operand in the formula of a member of ``entity``."""
@@ -119,8 +119,8 @@ class Steps:
                 return self.of(place, links=links, is_excluded=is_excluded, level=level)
             case Leaf(name, _, MemberOf(place)):
                 return self.of(place, name=name, is_excluded=is_excluded, level=level)
-            case Leaf(name, _, RuleResult() as rule):
-                return self.of_rule(name, rule, is_excluded=is_excluded)
+            case Leaf(_, _, RuleResult() as rule):
+                return self.of_rule(rule, is_excluded=is_excluded)
             case Leaf(name, _, inner):
                 return self._leaf(name, inner, entity=entity, is_excluded=is_excluded, level=level)
         raise AssertionError(f"{formula} is evidence, not a step")
@@ -146,25 +146,20 @@ class Steps:
             left_out=max(0, len(ends) - self._max_steps),
         )
 
-    def of_rule(self, name: str, rule: RuleResult, *, is_excluded: bool = False) -> Step:
+    def of_rule(self, rule: RuleResult, *, is_excluded: bool = False) -> Step:
         """Return the step of a rule call, with the values that it read."""
-        found = rule.call.rule
-        line = self._lines["", found.name]
-        values = {one: kind.zero for one, kind in found.parameters.items()}
-        values.update({one.name: one.value.value for one in rule.attributes})
-        data = self._members.evaluation.request.context.data
-        words = set(re.findall(r"\w+", found.body))
-        seen = {f"context.data.{one}": value for one, value in data.items() if one in words}
+        line = self._lines["", rule.call.rule.name]
+        arguments = [(name, value_text(value)) for name, value in rule.values.items()]
         contextual = self._members.evaluation.overlay.attributes
         return Step(
             entity=rule.entity,
-            name=name,
+            name=rule.name,
             outcome=rule.message or _verdict(rule.outcome),
             is_excluded=is_excluded,
             definition=line.definition,
             line=line.number,
             evidence=[Evidence(one, one.key in contextual) for one in rule.attributes],
-            values=[(one, _value_text(value)) for one, value in {**values, **seen}.items()],
+            values=[*arguments, *request_values(rule, self._members.evaluation)],
         )
 
     def _relevant(self, formula: Formula, *, is_excluded: bool) -> Iterator[_ShownOperand]:
@@ -206,17 +201,3 @@ def _verdict(outcome: Outcome) -> Verdict | str:
     if outcome == ALLOWED:
         return Verdict.ALLOWED
     return Verdict.DENIED if outcome == DENIED else "could not be decided"
-
-
-def _value_text(value: object) -> str:
-    match value:
-        case bool():
-            return str(value).lower()
-        case str():
-            return repr(value)
-        case tuple() | list():
-            return f"[{', '.join(map(_value_text, value))}]"
-        case float() if value.is_integer():
-            return str(int(value))
-        case _:
-            return str(value)

@@ -8,6 +8,8 @@ from itertools import chain
 from typing import NamedTuple
 
 from ringward.insight.explain.explanation import (
+    CONTEXT_DATA,
+    MISSING,
     Effect,
     Event,
     EventKind,
@@ -16,6 +18,7 @@ from ringward.insight.explain.explanation import (
     Fact,
     FactChange,
     Proposal,
+    RuleChange,
     Step,
     UnknownId,
 )
@@ -26,7 +29,7 @@ from ringward.model.periods import ALWAYS, Period
 from ringward.model.tuples import EntityRef, SubjectRef
 
 _WIDEST_COLUMN = 60
-_MAX_NAMED = 3  # entities in a list of effects
+_MAX_NAMED = 3  # entities in a list of effects, and rules or restrictions of a proposal
 _INDENT = " " * len("To allow: ")
 _RECENT = timedelta(days=2)  # facts older than this at the explained moment get a date without a time
 
@@ -49,21 +52,14 @@ def text_of(explanation: Explanation) -> str:
     rows = [_TreeLine(_definition(tree, "  "), note=f"schema:{tree.line}" if tree.line else "")]
     # A relation or an attribute has no definition to head the tree, so its own outcome and fact do.
     if not tree.definition:
-        rows = [_TreeLine(f"  {_symbol(tree)} {tree.name}", *_evidence(tree.evidence[:1], at))]
-    rows += chain.from_iterable(_rows(tree, "  ", at))
+        rows = [_TreeLine(f"  {_symbol(tree, is_against=False)} {tree.name}", *_evidence(tree.evidence[:1], at))]
+    rows += chain.from_iterable(_rows(tree, "  ", at, is_against=False))
     lines = [f"{explanation.verdict.name}  {explanation.sentence}", *_aligned(rows)]
     lines += map(_unknown_line, explanation.unknown_ids)
     shown = {one.fact for one in explanation.witness}  # the tree already shows when these end
     lines += (_event_line(event) for event in explanation.events if event.relationship not in shown)
     lines += _forecast_lines(explanation)
-    if explanation.obstacle:
-        lines.append(f"To allow: {explanation.obstacle}")
-    for number, proposal in enumerate(explanation.proposals):
-        label = "      or" if number else "To allow"
-        if proposal.is_broad:
-            label = " Broader"
-        lines.append(f"{label}: {', '.join(_change_text(one, proposal) for one in proposal.changes)}")
-        lines += (_INDENT + line for line in effect_lines(proposal, explanation.question.subject))
+    lines += _proposal_lines(explanation)
     if explanation.latest_schema_version:
         lines.append(f"The schema has changed since; checks now use version {explanation.latest_schema_version}")
     if at is not None:
@@ -75,8 +71,12 @@ def text_of(explanation: Explanation) -> str:
 
 
 def effect_lines(proposal: Proposal, subject: SubjectRef) -> list[str]:
-    """Return lines that say what else a proposal grants or removes, and for whom."""
-    lines = [_scope(change) for change in proposal.changes if proposal.is_broad and not change.names(subject)]
+    """Return lines that say what a proposal's rules read now, and what else it grants or removes, and for whom."""
+    values = [_printable(f"now {_values_text(one.call)}") for one in proposal.rules[:_MAX_NAMED]]
+    if not proposal.changes:
+        return values
+    lines = [_lifts_text(proposal)] if proposal.lifts else []
+    lines += (_scope(change) for change in proposal.changes if proposal.is_broad and not change.names(subject))
     groups: dict[str, list[Effect]] = {}
     for effect in proposal.effects:
         who = "others" if effect.on_others else subject
@@ -88,7 +88,46 @@ def effect_lines(proposal: Proposal, subject: SubjectRef) -> list[str]:
     times = (
         _replaced_times(fact, period, is_named=len(proposal.changes) > 1) for fact, period in proposal.periods.items()
     )
-    return [*map(_printable, (*times, *(lines or ["grants and removes nothing else"])))]
+    return [*values, *map(_printable, (*times, *(lines or ["grants and removes nothing else"])))]
+
+
+def request_text(rules: Sequence[RuleChange]) -> str:
+    """Describe the request that gives rules the results they need; empty without rules."""
+    clauses = []
+    for call, holds in rules[:_MAX_NAMED]:
+        names = [name for name, _ in call.values if name.startswith(CONTEXT_DATA)] or [CONTEXT_DATA]
+        verb = "makes" if len(names) == 1 else "make"
+        clauses.append(f"whose {' and '.join(names)} {verb} {call.name} {str(holds).lower()} for {call.entity}")
+    if len(rules) > _MAX_NAMED:
+        clauses.append(f"that changes the results of {len(rules) - _MAX_NAMED} more rule calls")
+    return _printable(f"a request {', and '.join(clauses)}") if clauses else ""
+
+
+def _proposal_lines(explanation: Explanation) -> Iterator[str]:
+    proposals = explanation.proposals
+    if explanation.request_change:  # it says more than the obstacle
+        proposals = [explanation.request_change, *proposals]
+    elif explanation.obstacle:
+        yield f"To allow: {explanation.obstacle}"
+    for number, proposal in enumerate(proposals):
+        label = "      or" if number else "To allow"
+        if proposal.is_broad:
+            label = " Broader"
+        changes = ", ".join(_change_text(one, proposal) for one in proposal.changes)
+        yield f"{label}: {', and '.join(filter(None, (changes, request_text(proposal.rules))))}"
+        yield from (_INDENT + line for line in effect_lines(proposal, explanation.question.subject))
+
+
+def _lifts_text(proposal: Proposal) -> str:
+    # A new value, such as one more network, leaves the restriction in place.
+    verb = "relaxes" if all(one.adds for one in proposal.changes) else "lifts"
+    noun = "restriction" if len(proposal.lifts) == 1 else "restrictions"
+    more = f" and {len(proposal.lifts) - _MAX_NAMED} more" if len(proposal.lifts) > _MAX_NAMED else ""
+    return f"{verb} the {noun} {', '.join(proposal.lifts[:_MAX_NAMED])}{more} for others too"
+
+
+def _values_text(step: Step) -> str:
+    return ", ".join(f"{name} is {MISSING}" if text == MISSING else f"{name} = {text}" for name, text in step.values)
 
 
 def _replaced_times(fact: Fact, period: Period, *, is_named: bool) -> str:
@@ -161,13 +200,18 @@ def _effects_text(effects: Sequence[Effect]) -> str:
     return "; ".join(parts)
 
 
-def _rows(step: Step, indent: str, at: datetime | None) -> Iterator[Sequence[_TreeLine]]:
-    """Yield the lines of the steps below a step, recursively."""
+def _rows(step: Step, indent: str, at: datetime | None, *, is_against: bool) -> Iterator[Sequence[_TreeLine]]:
+    """Yield the lines of the steps below a step, recursively.
+
+    Args:
+        is_against: Whether the step stands behind an odd number of ``not``, counted from the question.
+    """
     for number, below in enumerate(step.steps, 1):
         is_last = number == len(step.steps) and not step.left_out
-        name = f"{indent}{'└─' if is_last else '├─'} {_symbol(below)} {_name(below)}"
+        against = is_against != below.is_excluded
+        name = f"{indent}{'└─' if is_last else '├─'} {_symbol(below, is_against=against)} {_name(below)}"
         inner = f"{indent}{'   ' if is_last else '│  '}"
-        values = ", ".join(f"{name} = {value}" for name, value in below.values)
+        values = _values_text(below)
         first, *others = below.evidence or (None,)
         # The first fact shares the step's line. A rule shows its values instead of facts, since they include its
         # attributes.
@@ -175,7 +219,7 @@ def _rows(step: Step, indent: str, at: datetime | None) -> Iterator[Sequence[_Tr
         yield [_TreeLine(inner, *_evidence([one], at)) for one in others if one and not values]
         if not isinstance(below.outcome, Verdict):
             yield [_TreeLine(f"{inner}{below.outcome}")]
-        yield from _rows(below, inner, at)
+        yield from _rows(below, inner, at, is_against=against)
     if step.left_out:
         yield [_TreeLine(f"{indent}└─ and {step.left_out} more")]
 
@@ -188,11 +232,11 @@ def _name(step: Step) -> str:
     return f"not {step.name}" if step.is_excluded and step.outcome is Verdict.DENIED else step.name
 
 
-def _symbol(step: Step) -> str:
-    """Return the symbol for whether a step supports the permission; an excluded one does if it is denied."""
+def _symbol(step: Step, *, is_against: bool) -> str:
+    """Return the symbol for whether a step supports the permission; one that counts against it does if it is denied."""
     if not isinstance(step.outcome, Verdict):
         return "?"
-    return "✓" if (step.outcome is Verdict.ALLOWED) != step.is_excluded else "✗"
+    return "✓" if (step.outcome is Verdict.ALLOWED) != is_against else "✗"
 
 
 def _evidence(evidence: Sequence[Evidence], at: datetime | None) -> tuple[str, str]:
