@@ -8,6 +8,8 @@ from contextlib import asynccontextmanager, suppress
 from math import inf
 from urllib.parse import urlsplit
 
+from tests.support.loopback import connection, serving
+
 _STARTUP = (3 << 16).to_bytes(4)
 _ALWAYS_ACCEPTED = {b"user", b"database", b"client_encoding", b""}
 
@@ -35,8 +37,6 @@ class DatabaseProxy:
         self.max_sessions = inf
         self._clients: set[asyncio.StreamWriter] = set()
         self._silent_up_to = 0
-        self._tasks: set[asyncio.Task[None]] = set()
-        self._ends: list[asyncio.StreamWriter] = []
 
     def silence(self) -> None:
         """Drop all further traffic of the open sessions, without closing either end."""
@@ -48,28 +48,15 @@ class DatabaseProxy:
             client.write(self.refusal)
             client.close()
 
-    def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._ends.append(writer)
-        self._tasks.add(asyncio.create_task(self._forward(reader, writer)))
-
-    async def close(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
-        for end in self._ends:
-            end.transport.abort()
-
-    async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         first, session = await reader.read(65_536), 0  # 0 for a cancel request
         if first[4:8] == _STARTUP:
             session = self.sessions = self.sessions + 1
             if self.refuses_options and not _ALWAYS_ACCEPTED.issuperset(first[8:].split(b"\0")[::2]):
                 writer.write(fatal_error("0A000", "Feature not supported: start-up options"))
-                writer.close()
                 return
             if len(self._clients) >= self.max_sessions:
                 writer.write(self.refusal)
-                writer.close()
                 return
             self._clients.add(writer)
             await asyncio.sleep(self.connect_delay_s)
@@ -82,17 +69,15 @@ class DatabaseProxy:
         self, first: bytes, session: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         try:
-            server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self.server_port)
+            async with (
+                connection("127.0.0.1", self.server_port) as (server_reader, server_writer),
+                asyncio.TaskGroup() as group,
+            ):
+                server_writer.write(first)
+                group.create_task(self._copy(session, reader, server_writer, is_response=False))
+                group.create_task(self._copy(session, server_reader, writer, is_response=True))
         except OSError:  # no server there
             writer.write(self.refusal)
-            writer.close()
-            return
-        self._ends.append(server_writer)
-        server_writer.write(first)
-        await asyncio.gather(
-            self._copy(session, reader, server_writer, is_response=False),
-            self._copy(session, server_reader, writer, is_response=True),
-        )
 
     async def _copy(
         self, session: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_response: bool
@@ -112,10 +97,6 @@ class DatabaseProxy:
 async def database_proxy(uri: str) -> AsyncIterator[DatabaseProxy]:
     """A proxy for a database on loopback, whose URI has no options."""
     proxy = DatabaseProxy(urlsplit(uri).port or 0)
-    server = await asyncio.start_server(proxy.accept, "127.0.0.1", 0)
-    proxy.uri = uri.replace(f":{proxy.server_port}/", f":{server.sockets[0].getsockname()[1]}/") + "?sslmode=disable"
-    try:
+    async with serving(proxy.forward) as port:
+        proxy.uri = uri.replace(f":{proxy.server_port}/", f":{port}/") + "?sslmode=disable"
         yield proxy
-    finally:
-        server.close()
-        await proxy.close()

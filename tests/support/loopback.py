@@ -16,7 +16,7 @@ Conversation = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[
 
 
 @asynccontextmanager
-async def serving(conversation: Conversation) -> AsyncIterator[int]:
+async def serving(conversation: Conversation, host: str = "127.0.0.1", port: int = 0) -> AsyncIterator[int]:
     """Run a conversation with each client, and yield the port.
 
     A connection is closed when its conversation or the context ends. An OSError only ends its conversation. Any other
@@ -45,7 +45,7 @@ async def serving(conversation: Conversation) -> AsyncIterator[int]:
             errors.append(error)
 
     # No TaskGroup: a fixture enters and leaves this context in different tasks.
-    with socket.create_server(("127.0.0.1", 0)) as listener:
+    with socket.create_server((host, port)) as listener:
         listener.setblocking(False)
         loop.add_reader(listener, accept)
         try:
