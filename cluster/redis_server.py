@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from ringward.cluster.service_url import ServiceUrl
+from ringward.model.client_tls import UNWANTED_FLAGS
 from ringward.model.errors import Unavailable
 
 if TYPE_CHECKING:
@@ -93,7 +94,7 @@ class RedisServer:
 
         from ringward.cluster.redis_slot import SlotClient
 
-        secured = {"ssl": True, "ssl_ca_certs": self.ca or None} if self.is_encrypted else {}
+        tls = {"ssl": True, "ssl_ca_certs": self.ca or None, "ssl_exclude_verify_flags": [UNWANTED_FLAGS]}
         client = SlotClient(
             host=self.host,
             port=self.port,
@@ -104,7 +105,7 @@ class RedisServer:
             socket_connect_timeout=connect_s,
             retry=Retry(NoBackoff(), 1),
             protocol=2,
-            **secured,
+            **(tls if self.is_encrypted else {}),
         )
         try:
             yield client

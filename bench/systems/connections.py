@@ -24,6 +24,7 @@ import grpc.aio
 import httptools
 
 from ringward.bench.operations import NO_SOCKET, BenchConnection, Reply, Request, RequestFailed
+from ringward.model.client_tls import client_context
 from ringward.node_access.connection import NodeAccess, channel_options
 from ringward.transport.calls import StatusError, TransportLimits
 
@@ -104,11 +105,7 @@ def _channel(target: str, access: NodeAccess) -> grpc.aio.Channel:
 
 
 def _tls_context(access: NodeAccess) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    if access.ca:
-        context.load_verify_locations(cadata=access.ca.decode("ascii", "ignore"))
-    else:
-        context.load_default_certs()
+    context = client_context(cadata=access.ca.decode("ascii", "ignore") if access.ca else None)
     if access.certificate and access.key:
         # Python loads a key only from a file. Other users cannot read this one.
         with NamedTemporaryFile() as file:

@@ -15,6 +15,7 @@ from consul import aio, base
 from consul.exceptions import ACLPermissionDenied, ConsulException
 
 from ringward.cluster.service_url import ServiceUrl
+from ringward.model.client_tls import client_context
 from ringward.model.errors import Misconfigured, Unavailable
 from ringward.text.encoding import in_plain_utf8
 
@@ -94,12 +95,10 @@ class ConsulAgent:
 
     def _tls_context(self) -> ssl.SSLContext:
         if not self.ca:
-            return ssl.create_default_context()
+            return client_context()
         try:
             ca = in_plain_utf8(Path(self.ca).read_bytes()).decode("ascii", "ignore")
-            if not ca:  # ssl would use the system's CAs
-                raise ValueError("the file is empty")
-            return ssl.create_default_context(cadata=ca)
+            return client_context(cadata=ca)
         except (OSError, ValueError) as error:
             raise Misconfigured(f"{self.shown}: the CA in {self.ca!r} cannot be read: {error}") from error
 

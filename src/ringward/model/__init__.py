@@ -13,6 +13,7 @@ This package imports no other layer.
     undo.py                                                what an undo does with a row
     turns.py                                               sharing the event loop among tenants
     room.py                                                pacing background work by how long checks wait
+    client_tls.py                                          the TLS context of outgoing connections
     backoff.py, suggestions.py                             retry pauses, and "did you mean"
 
 Start at tuples.py, then read check.py.

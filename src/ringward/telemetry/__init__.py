@@ -11,7 +11,8 @@ counted (ADR 0013).
     settings   settings.py and destinations.py; otel_environment.py and otel_variables.py read ``OTEL_*``
     export     pipelines.py runs one pipeline for each signal; exporters.py wraps OpenTelemetry's exporters,
                replies.py reads the collector's replies, counted_exporter.py counts what is sent and lost;
-               google_cloud.py signs requests; log_records.py and metric_points.py convert to OpenTelemetry's types;
+               https.py verifies certificates, and google_cloud.py signs requests;
+               log_records.py and metric_points.py convert to OpenTelemetry's types;
                export_queue.py queues and retries the records of the decision log
 
 Start at logs.py, metrics.py or spans.py to record something, and at pipelines.py to see how it is sent.

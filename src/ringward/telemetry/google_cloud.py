@@ -14,6 +14,7 @@ from google.auth.transport.requests import Request
 
 from ringward.model.errors import Misconfigured
 from ringward.telemetry.destinations import Destination
+from ringward.telemetry.https import HttpsSession
 
 _SCOPES = ("https://www.googleapis.com/auth/cloud-platform",)
 
@@ -29,7 +30,7 @@ class GoogleCredentials:
         self.project = project
         self._credentials = credentials
         self._url = url
-        self._request = Request()
+        self._request = Request(HttpsSession())
 
     @classmethod
     def load(cls, destination: Destination) -> GoogleCredentials:

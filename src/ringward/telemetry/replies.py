@@ -25,6 +25,7 @@ from urllib3.util import Retry
 
 from ringward.telemetry.destinations import Signal
 from ringward.telemetry.export_queue import ExportFailed, RejectedItems
+from ringward.telemetry.https import HttpsSession
 
 _MAX_BYTES = 64 * 1024  # of a reply over HTTP
 _RETRYABLE_HTTP = frozenset({429, 502, 503, 504})
@@ -65,7 +66,7 @@ class LastReply:
             raise self.failure
 
 
-class CollectorSession(requests.Session):
+class CollectorSession(HttpsSession):
     """An HTTP session that records replies.
 
     It trusts the system's certificates, uses no proxy, and follows no redirect.

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urljoin, urlsplit
 
+from ringward.model.client_tls import client_context
 from ringward.model.errors import InvalidRequest
 from ringward.text.encoding import decode_text
 from ringward.text.limits import MAX_DOCUMENT_BYTES, read_limited
@@ -165,7 +166,7 @@ def _web() -> urllib.request.OpenerDirector:
     for handler in (
         urllib.request.ProxyHandler(),
         urllib.request.HTTPHandler(),
-        urllib.request.HTTPSHandler(),
+        urllib.request.HTTPSHandler(context=client_context()),
         urllib.request.HTTPRedirectHandler(),
         urllib.request.HTTPErrorProcessor(),
         urllib.request.HTTPDefaultErrorHandler(),

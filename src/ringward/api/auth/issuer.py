@@ -25,6 +25,7 @@ from jwt.algorithms import AllowedPublicKeys
 
 from ringward.api.settings import ASYMMETRIC_METHODS, OidcSettings
 from ringward.model.backoff import Backoff
+from ringward.model.client_tls import client_context
 from ringward.model.errors import Misconfigured, Unavailable
 
 log = structlog.get_logger(__name__)
@@ -71,8 +72,12 @@ async def opened_issuer(settings: OidcSettings) -> AsyncIterator[tuple[Issuer, I
 
     Raises Unavailable if the last try fails, and Misconfigured if its discovery document does not match the settings.
     """
-    timeout = aiohttp.ClientTimeout(total=settings.fetch_timeout_s)
-    async with aiohttp.ClientSession(timeout=timeout, trust_env=False, cookie_jar=aiohttp.DummyCookieJar()) as session:
+    async with aiohttp.ClientSession(
+        connector=aiohttp.TCPConnector(ssl=client_context()),
+        timeout=aiohttp.ClientTimeout(total=settings.fetch_timeout_s),
+        trust_env=False,
+        cookie_jar=aiohttp.DummyCookieJar(),
+    ) as session:
         yield await _discover_with_retries(session, settings)
 
 

@@ -21,6 +21,7 @@ from ringward.cli.node_commands.output import format_options
 from ringward.cli.running import nonblocking_output, raise_open_file_limit, run_until_signal
 from ringward.cli.shadow_commands.shadow_process import DIFFERENT
 from ringward.cli.terminal import give_up, require_unix, say_line
+from ringward.model.client_tls import client_context
 from ringward.node_access.connection import NodeAccess, NodeClient
 from ringward.shadow.comparing import ComparisonSettings
 from ringward.shadow.observed import ComparisonQueue
@@ -168,7 +169,7 @@ def _tls_arguments(kind: str, protocol: str, given: dict[str, Any]) -> tuple[Any
         return ()
     listening = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     listening.load_cert_chain(cert, key)
-    calling = ssl.create_default_context(cafile=given["primary_ca"])
+    calling = client_context(cafile=given["primary_ca"])
     for context in (listening, calling):
         context.set_alpn_protocols([protocol])
     return listening, calling, given["primary_name"] or None
