@@ -16,7 +16,7 @@ UNUSED = [
     {"distributed.enabled": True},
     {"authn.enabled": True, "authn.method": "preshared"},
     {"authn.enabled": True, "authn.method": "oidc"},
-    {"server.grpc.tls.enabled": True},
+    {"server.http.tls.enabled": True},
     {"server.http.port": "${PORT}", "distributed.port": "${PORT}"},
     {"tracer.enabled": True},
     {"database.garbage_collection.enabled": True},
@@ -60,6 +60,7 @@ def test_settings_that_a_command_does_not_use_do_not_stop_it(command: str, tmp_p
         ("cluster status", {"distribted": {"cluster_key": "k"}}, "distribted: unknown key"),
         ("migrate status", {"database.connect_timeout": "soon"}, "database.connect_timeout: expected"),
         ("migrate status", {"database": {"url": "postgres://other"}}, "database.url: unknown key"),
+        ("health", {"server.grpc.tls.enabled": True}, "server.grpc.tls.cert: must be given"),
         ("lease show", {"database": "postgres://other"}, "database: expected a section"),
     ],
 )

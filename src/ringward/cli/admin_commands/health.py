@@ -204,6 +204,8 @@ def _own_target(config: Path | None, tls: _TlsOptions) -> _HealthTarget:
     address = f"{'localhost' if host in _EVERYWHERE else host}:{settings['server.grpc.port']}"
     if settings["server.grpc.tls.enabled"] is not True:
         return _HealthTarget(address)
+    if not settings["server.grpc.tls.cert"]:
+        _give_up("server.grpc.tls.cert: must be given, since server.grpc.tls.enabled is true")
     cert = _read(Path(str(settings["server.grpc.tls.cert"])).expanduser())
     return _HealthTarget(address, grpc.ssl_channel_credentials(cert, *tls.client_key_and_cert()), _name_in(cert))
 
