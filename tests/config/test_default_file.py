@@ -95,12 +95,20 @@ def test_a_node_logs_the_file_that_it_found(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", ["config", "health", "cluster status", "migrate status"])
-def test_commands_read_config_yml_and_warn_of_other_files(tmp_path: Path, command: str) -> None:
+@pytest.mark.parametrize(
+    ("command", "key"),
+    [
+        ("config", "server.grpc.port"),
+        ("health", "server.grpc.port"),
+        ("cluster status", "distributed.tls.enabled"),
+        ("migrate status", "database.connect_timeout"),
+    ],
+)
+def test_commands_read_config_yml_and_warn_of_other_files(tmp_path: Path, command: str, key: str) -> None:
     port = free_port()
-    save(tmp_path, {"config.yml": "server.grpc.port: high", "config.toml": ""})
+    save(tmp_path, {"config.yml": f"{key}: high", "config.toml": ""})
     words = [*command.split(), *([f"--address=127.0.0.1:{port}"] if "cluster" in command else [])]
     with started(*words, home=tmp_path) as process:
         output = "".join(process.communicate(timeout=PATIENCE_S))
-    assert "config/config.yml:1: server.grpc.port" in output
+    assert f"config/config.yml:1: {key}" in output
     assert "config/config.toml: ignored" in output

@@ -163,7 +163,7 @@ def test_schema_write_names_rows_that_stop_counting_and_can_refuse(node, run):
 
 def test_schema_write_can_skip_an_unchanged_text(empty, run):
     options = ("--skip-unchanged", "--fail-on-orphans")
-    version = run(empty, "schema write", OLD, *options)
+    version = run(empty, "schema write", OLD, *options).split()[-1]
     assert version in run(empty, "schema write", OLD.replace("\n", "\r\n") + "\n", *options)
     assert len(read_versions(empty)) == 1
     assert version not in run(empty, "schema write", NEW, *options)
