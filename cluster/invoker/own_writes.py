@@ -1,13 +1,21 @@
 """Makes every answer of a node show the writes that this node has acknowledged, even a stale answer.
 
 A write rules out the tenant's earlier heads. If the writer were lost right after it, no head would be left to answer
-at. So where stale answers are given, the write is *read back* into memory before it is acknowledged. In a ring, a
-node that does not hold the tenant has the holders read it back too, since it would need their answers.
+at. So where stale answers are given, the write is *read back* into memory before it is acknowledged.
+
+In a ring, peers read it back too. With an outage bound, all members are asked, or a revocation would be forgotten:
+
+    1. Node a revokes Ann's access, and acknowledges that.
+    2. The writer crashes before node b's next head read.
+    3. Node b allows Ann until the outage or the bound ends.
+
+Only a member itself knows whether it has the tenant in memory, so placement cannot shorten the list. A member that is
+avoided, or does not answer in time, is skipped. Its answers then stay within its bound, as those of a sidecar do.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 
 from ringward.cluster.invoker.index.indexes import Indexes
@@ -19,6 +27,7 @@ from ringward.cluster.invoker.state.state import PeerTerms, State
 from ringward.cluster.invoker.state.tenant_head import TenantHead
 from ringward.cluster.task_group import all_results
 from ringward.engine.schema_catalog import SchemaCatalog
+from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import AuthzError, ErrorCode, OutcomeUnknown
 
 _READ_BACK_S = 2.0  # between tests that the writer is still up, while a write waits for a gap
@@ -28,11 +37,11 @@ class OwnWrites:
     """Wraps the writes of a node.
 
     Args:
-        reads_all_back: Whether the node itself accepts staleness, and not only the calls of some tenants.
+        bound: The node's own settings. Calls may accept more staleness, for their tenants.
     """
 
-    def __init__(self, heads: HeadTracker, catalog: SchemaCatalog, indexes: Indexes, *, reads_all_back: bool) -> None:
-        self._reads_all_back = reads_all_back
+    def __init__(self, heads: HeadTracker, catalog: SchemaCatalog, indexes: Indexes, *, bound: StalenessBound) -> None:
+        self._bound = bound
         self._catalog = catalog
         self._heads = heads
         self._indexes = indexes
@@ -46,11 +55,11 @@ class OwnWrites:
         yield
         committed_at = self._heads.now()
         tenant = self._heads.known(name)
-        if self._reads_all_back or (tenant is not None and tenant.serves_stale):
+        if self._bound != EXACT or (tenant is not None and tenant.serves_stale):
             try:
                 tenant = await self.read_back(name)
-                if router is not None and self._reads_all_back:
-                    await self._read_back_on_holders(tenant, router)
+                if router is not None:
+                    await self._read_back_on_peers(tenant, router)
             except AuthzError as error:
                 message = f"the write was committed, but reading it back failed, so checks may not show it yet: {error}"
                 raise OutcomeUnknown(message, ErrorCode.DATASTORE) from error
@@ -74,12 +83,20 @@ class OwnWrites:
                 await self._catalog.plan(name, tenant.schema_version, tenant.log)
         return tenant
 
-    async def _read_back_on_holders(self, tenant: TenantHead, router: Router) -> None:
+    def _peers_to_ask(self, name: str, router: Router) -> Sequence[str]:
+        """Return the peers that must read a write back."""
+        if self._bound.outage_s:
+            return router.other_members()
+        # The peers may answer up to the usual bound late. But this node's own answers must show the write, and in an
+        # outage it gets those from the holders.
+        return router.other_holders(name) if self._bound.usual_s else ()
+
+    async def _read_back_on_peers(self, tenant: TenantHead, router: Router) -> None:
         state = State(tenant.database, tenant.reading.head.snapshot, tenant.schema_version)
         offer = Offer(PeerTerms(tenant.database, state.snapshot, state.schema_version), state)
         peers = router.peers
-        holders = [each for each in router.other_holders(tenant.name) if not peers.is_avoided(each)]
-        answers = await all_results(peer_answer(peers.read_back(each, tenant.name, offer)) for each in holders)
+        asked = [each for each in self._peers_to_ask(tenant.name, router) if not peers.is_avoided(each)]
+        answers = await all_results(peer_answer(peers.read_back(each, tenant.name, offer)) for each in asked)
         if not all(answers):
             # A fault of a peer must not fail the write. But if the cause is the writer, this read fails too.
             await self._heads.read([])

@@ -127,7 +127,7 @@ class PeerChecks(Protocol):
         """
 
     def read_back(self, address: str, tenant: str, offer: Offer) -> PeerCall[State]:
-        """Create a call that makes a node read a tenant's latest changes into memory, if it holds the tenant."""
+        """Create a call that makes a node read a tenant's latest changes into memory, if it tracks the tenant."""
 
     def is_avoided(self, address: str) -> bool:
         """Return whether a node is too slow to be asked."""

@@ -49,6 +49,9 @@ _OUTAGE_PATIENCE_S = 0.25
 The call may have waited a second for a silent writer already, and the owner may be about to do the same.
 """
 
+READ_BACK_S = 0.5
+"""How long a write waits for a peer to read it back."""
+
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 _LookupOrExpansion = FilterRequest | ExpandRequest | EntitiesRequest | SubjectsRequest
@@ -152,9 +155,10 @@ class _OutgoingCall(Ask, Generic[T]):
         self.questions = len(request.questions) if isinstance(request, CheckRequest) else 0
 
     def send(self, on_end: Callable[[], object], left_s: float | None, message: bytes | None) -> None:
-        is_patient = not self.questions and self._method != pb.METHOD_READ_BACK
+        is_read_back = self._method == pb.METHOD_READ_BACK
+        is_patient = not (self.questions or is_read_back)
         is_optional = self._offer is not None and self._offer.has_fallback
-        timeout_s = _patience_s(self._offer)
+        timeout_s = READ_BACK_S if is_read_back else _patience_s(self._offer)
         if left_s is not None:
             timeout_s = min(timeout_s, left_s / 2)
         Ask.__init__(self, b"", on_end, timeout_s=timeout_s, is_patient=is_patient, is_optional=is_optional)

@@ -85,7 +85,6 @@ class TwoStacks:
             self.peer.invoker(),
             me=PEER,
             count_received=lambda _: None,
-            holds=self.peer.indexes.holds,
             tracer=self.traces.tracer,
         )
         self.asked, self.sent = [], []

@@ -96,10 +96,13 @@ class Placement:
         self.count_unrouted(tenant)
         return holder
 
+    def members(self) -> Sequence[str]:
+        """Return the addresses of all members of the ring."""
+        return [member.address for member in self._rings.ring.members]
+
     def usual_holders(self, tenant: str) -> Sequence[str]:
         """Return the up to three nodes on which a tenant is placed however few requests it has."""
-        ring = self._rings.ring
-        return [*dict.fromkeys(self._owners(ring, tenant, 1))] or [member.address for member in ring.members]
+        return [*dict.fromkeys(self._owners(self._rings.ring, tenant, 1))] or self.members()
 
     def count_unrouted(self, tenant: str) -> None:
         """Count a request that has no owner, such as a lookup, towards its tenant's share."""

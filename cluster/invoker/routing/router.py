@@ -178,6 +178,10 @@ class Router:
             else:
                 self.counts.near += 1
 
+    def other_members(self) -> Sequence[str]:
+        """Return all peers in the ring."""
+        return [each for each in self.placement.members() if each != self._me]
+
     def other_holders(self, tenant: str) -> Sequence[str]:
         """Return the peers on which this node depends for a tenant in an outage; none if it holds all of it."""
         if self._indexes.holds_all_of(tenant):

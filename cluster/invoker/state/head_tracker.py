@@ -124,6 +124,7 @@ class HeadTracker:
         self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
         self._tenants: dict[str, TenantHead] = {}
         self._suspended: dict[str, TenantHead] = {}
+        self._being_read: Collection[str] = ()  # the tenants of the statement in progress
         self._log_budget = LogBudget()
         self._setbacks = 0  # how often a timeline may have lost commits without ending
         self._written_at = -inf  # the last write to any tenant that is not tracked
@@ -155,6 +156,10 @@ class HeadTracker:
     def known(self, name: str) -> TenantHead | None:
         """Return a tenant however old its head is; None if it is suspended or not tracked."""
         return self._tenants.get(name)
+
+    def tracks(self, name: str) -> bool:
+        """Return whether this node has a head of a tenant, or is reading its first one."""
+        return self._tracked(name) is not None or name in self._being_read
 
     def is_behind(self, name: str) -> bool:
         """Return whether a tenant is tracked, but behind or suspended."""
@@ -281,7 +286,11 @@ class HeadTracker:
         due = {name: tenants[name].due_at for name in names if name in tenants and tenants[name].has_times}
         # Take the time before the statement: only writes acknowledged before then are certain to be in the head.
         began_at = self.now()
-        update = await self.store.read_head(previous, since, due)
+        self._being_read = since
+        try:
+            update = await self.store.read_head(previous, since, due)
+        finally:
+            self._being_read = ()
         ended_at = self.now()
         is_continued = previous is not None and _continues(update.head, previous)
         self.lease.record_read(update.head.lease, began_at=began_at, ended_at=ended_at, is_same_timeline=is_continued)

@@ -96,9 +96,8 @@ class CheckStack:
         )
         cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
         evaluator = Evaluator(TracedReads(storage) if is_traced else storage, indexes, cache, room)
-        accepts_staleness = settings.staleness != EXACT
-        writes = OwnWrites(heads, catalog, indexes, reads_all_back=accepts_staleness)
-        follower = Follower(heads, catalog, indexes, follows_tenants=accepts_staleness)
+        writes = OwnWrites(heads, catalog, indexes, bound=settings.staleness)
+        follower = Follower(heads, catalog, indexes, follows_tenants=settings.staleness != EXACT)
         commit_wait = CommitWait(heads, is_needed=storage.lease is not None)
         preloader = Preloader(
             heads,

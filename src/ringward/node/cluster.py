@@ -157,7 +157,6 @@ class Cluster:
             me=me.address,
             count_received=view.placement.count_received,
             is_loading=self._indexes.is_loading,
-            holds=self._indexes.holds,
             tracer=tracer,
         )
         self.admin = NodeClusterAdmin(

@@ -29,6 +29,7 @@ from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import REQUEST_ERRORS, CheckResults
 from ringward.cluster.invoker.state.state import ClockUncertain, State, has_reached
+from ringward.cluster.peers.forwarding import READ_BACK_S
 from ringward.cluster.peers.request_handler import Reply
 from ringward.cluster.peers.wire import decode_terms
 from ringward.model.current_call import (
@@ -56,7 +57,8 @@ MAX_BACKLOG_S = 0.25
 Otherwise the called node would stop waiting and evaluate them itself, and each would be evaluated twice.
 """
 
-_READ_BACK_S = 0.5
+# Shorter than the called node's timeout, or a large change would count against this node's breaker.
+_READ_BACK_S = 0.8 * READ_BACK_S
 
 
 class PeerCalls:
@@ -67,7 +69,6 @@ class PeerCalls:
         me: This node's address.
         count_received: See ``Placement``.
         is_loading: See ``Indexes``.
-        holds: See ``Indexes``.
         tracer: Continues the traces of peers.
     """
 
@@ -78,7 +79,6 @@ class PeerCalls:
         me: str,
         count_received: Callable[[str], None],
         is_loading: Callable[[str], bool] = lambda _: False,
-        holds: Callable[[str], bool] = lambda _: False,
         tracer: Tracer | None = None,
     ) -> None:
         permission = PermissionService(invoker)
@@ -94,10 +94,9 @@ class PeerCalls:
             pb.METHOD_SUBJECTS: (public.PermissionLookupSubjectRequest, lookup.subjects),
             pb.METHOD_FILTER: (lookup_pb2.FilterRequest, lookup.filter),
         }
-        self.known = invoker.resolver.heads.known
+        self.heads = invoker.resolver.heads
         self.count_received = count_received
         self.is_loading = is_loading
-        self.holds = holds
         self.room = invoker.room
         self.read_back = invoker.read_back
         self.new_call = partial(_IncomingCall, self)
@@ -183,7 +182,7 @@ class _IncomingCall(BatchedCall):
             return
         # Skip the batch if this node already knows the tenant at the wanted state, and no backlog would be overtaken.
         if not (must_wait or backlog_s):
-            known = calls.known(tenant)
+            known = calls.heads.known(tenant)
             if known and has_reached(known, terms, request.snap_token):
                 calls.room.note_wait(0.0)
                 self._submit(None)
@@ -209,15 +208,20 @@ class _IncomingCall(BatchedCall):
             self._task = None
 
     async def _read_back(self, raw: bytes) -> None:
+        heads = self._calls.heads
         try:
             tenant = pb.ReadBackRequest.FromString(raw).tenant
-            if self._calls.holds(tenant):
-                # End before the called node's timeout, or a large change would count against this node's breaker.
+            # Not only a tenant in the index: in an outage, an old head would also keep cached answers alive.
+            if heads.tracks(tenant):
                 async with asyncio.timeout(_READ_BACK_S):
                     await self._calls.read_back(tenant)
             self._end(b"", None)
         except (AuthzError, DecodeError, TimeoutError):
-            self._end(b"", pb.AnswerDetails(refusal="it could not read the write back"))
+            details = pb.AnswerDetails(refusal="it could not read the write back")
+            # Make the called node avoid this one, or each write would wait for it for as long as it is cut off.
+            if heads.outage.is_lost:
+                details.cause = details.CAUSE_OVERLOAD
+            self._end(b"", details)
         finally:
             self._task = None
 
