@@ -3,6 +3,9 @@
 The table of tuples has only the relationships that hold. The schedule has a row for each one whose start or end is
 still to be applied. Its rows are versioned like tuples. A start or an end, a *transition*, is a transaction that writes
 the relationship again with the times it has.
+
+A snap token is outdated by the newest transaction that has expired a row of the schedule. A write with a start or an
+end that has come already is a transition too, but needs no row. So each store records such a *timed write* separately.
 """
 
 from __future__ import annotations
@@ -129,6 +132,11 @@ def periods_after(changesets: Sequence[Changeset]) -> Mapping[RelationTuple, Per
         periods.update((row, changes.periods.get(row, ALWAYS)) for row in changes.tuples_written)
         periods.update(dict.fromkeys(changes.tuples_deleted, ALWAYS))
     return periods
+
+
+def has_begun_or_ended(periods: Iterable[Period], time: float) -> bool:
+    """Return whether any of the periods has a start or an end that has come by a time."""
+    return any(bound is not None and bound <= time for period in periods for bound in period)
 
 
 def schedule_change(

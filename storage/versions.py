@@ -255,8 +255,8 @@ class TenantUpdate(NamedTuple):
             if no snapshot was given; if it has expired, is not covered by the head or misses ``deleted_by``; if the
             head does not continue the previous one; or if there are too many.
         due_at: The Unix time of the earliest start or end that the head does not show.
-        timed_by: The newest transaction that applied, replaced or deleted times; 0 if there is none or it has been
-            collected.
+        timed_by: The newest transaction that applied, replaced or deleted times, or wrote a start or an end that had
+            come already; 0 if there is none or it has been collected.
         has_gap: Whether ``changes`` is None only because there are too many, so that ``read_changes`` has them.
         schedule: As ``changes``, for the schedule, with a limit of its own. May be None unless the tenant is in the
             argument ``due`` of ``read_head``.

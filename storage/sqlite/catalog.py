@@ -204,6 +204,7 @@ class SqliteTenants:
                 removed += connection.execute(f"DELETE FROM {table} WHERE tenant = ?", (tenant_id,)).rowcount  # noqa: S608 - names are constants
             if not removed:
                 raise NotFound(f"there is no tenant {tenant_id!r}", ErrorCode.NOT_FOUND)
+            connection.execute("DELETE FROM timed_writes WHERE tenant = ?", (tenant_id,))
             connection.execute(f"DELETE FROM history WHERE tenant = ? AND {IS_MARK}", (tenant_id,))  # noqa: S608 - a constant
             connection.execute("INSERT INTO deletions_of_tenants VALUES (?, ?)", (number, tenant_id))
 

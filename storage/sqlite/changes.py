@@ -255,6 +255,7 @@ def remove_expired(connection: sqlite3.Connection, *, horizon: int, limit: int) 
     only the horizon rejects the snapshots from before those.
     """
     connection.execute("DELETE FROM deletions_of_tenants WHERE number <= ?", (horizon,))
+    connection.execute("DELETE FROM timed_writes WHERE number <= ?", (horizon,))
     connection.execute(_KEEP_HOURS, (horizon, limit))
     return RemovedRows(
         tuples=_remove_rows(connection, "tuples", horizon, limit),

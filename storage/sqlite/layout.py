@@ -130,6 +130,9 @@ _LATER_ADDITIONS = (
     "CREATE INDEX IF NOT EXISTS schedule_by_tenant_time ON schedule (tenant, due_at) WHERE due_at IS NOT NULL",
     f"CREATE INDEX IF NOT EXISTS schedule_by_expiry ON schedule (expired) WHERE expired < {LIVE}",
     f"CREATE INDEX IF NOT EXISTS schedule_by_tenant_expiry ON schedule (tenant, expired) WHERE expired < {LIVE}",
+    # the last commit of each tenant that wrote a start or an end which had come already
+    "CREATE TABLE IF NOT EXISTS timed_writes (tenant TEXT PRIMARY KEY, number INTEGER NOT NULL) WITHOUT ROWID",
+    "CREATE INDEX IF NOT EXISTS timed_writes_by_number ON timed_writes (number)",
     "DELETE FROM epochs WHERE newest < (SELECT number FROM horizon)",
     # the commits of an earlier release get an epoch now
     """INSERT INTO epochs SELECT abs(random() % (1 << 61)), newest

@@ -21,6 +21,7 @@ from ringward.storage.schedule import (
     VERSION_COLUMNS,
     ScheduleRow,
     encode_period,
+    has_begun_or_ended,
     periods_after,
     relationship_of,
     schedule_change,
@@ -36,6 +37,7 @@ NEXT_DUE = "SELECT min(due_at) FROM schedule INDEXED BY schedule_by_tenant_time 
 TIMED_BY = f"""
 SELECT max(expired) FROM schedule INDEXED BY schedule_by_tenant_expiry WHERE tenant = ? AND expired < {LIVE}
 """  # noqa: S608 - a number
+LAST_TIMED_WRITE = "SELECT max(number) FROM timed_writes WHERE tenant = ?"
 
 _KEY = ", ".join(TUPLES.columns)
 _SELECT = f"SELECT {', '.join(SCHEDULE.columns)} FROM schedule"  # noqa: S608 - names are constants
@@ -50,6 +52,7 @@ _EXPIRE = f"""
 UPDATE schedule INDEXED BY schedule_by_entity SET expired = ?, due_at = NULL
 WHERE tenant = ? AND {" AND ".join(f"{name} = ?" for name in TUPLES.columns)} AND expired = {LIVE}
 """  # noqa: S608 - names are constants
+_ANY_ROW = "SELECT 1 FROM schedule WHERE tenant = ?1 UNION ALL SELECT 1 FROM timed_writes WHERE tenant = ?1 LIMIT 1"
 _DUE_TENANTS = f"""
 SELECT DISTINCT tenant FROM (
     SELECT tenant FROM schedule INDEXED BY schedule_by_time WHERE due_at <= ?
@@ -128,6 +131,8 @@ def update_schedule(
     connection.executemany(_EXPIRE, [(number, tenant, *row.relationship) for row in removed])
     ids = count(number * ROWS_PER_COMMIT)
     connection.executemany(_INSERT, [(next(ids), tenant, *row.values) for row in added])
+    if has_begun_or_ended(periods.values(), time):
+        connection.execute("REPLACE INTO timed_writes VALUES (?, ?)", (tenant, number))
     # Earlier releases would ignore the times, so the first ones raise the layout version, which shuts those out.
     if added and connection.execute("PRAGMA user_version").fetchall() != [(TIMED_LAYOUT_VERSION,)]:
         connection.execute(f"PRAGMA user_version = {TIMED_LAYOUT_VERSION}")
@@ -197,7 +202,7 @@ class SqliteSchedule:
 
     async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:  # noqa: ARG002 - any snapshot
         """See VersionReader."""
-        return bool(self._reader.rows("SELECT 1 FROM schedule WHERE tenant = ? LIMIT 1", (tenant,)))
+        return bool(self._reader.rows(_ANY_ROW, (tenant,)))
 
     async def scan(self, tenant: str, snapshot: Snapshot, seconds: range) -> AsyncGenerator[Sequence[ScheduleVersion]]:
         """See ``VersionReader.scan_schedule``."""

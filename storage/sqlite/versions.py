@@ -19,7 +19,7 @@ from ringward.model.turns import give_way
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, run_in_turns
-from ringward.storage.sqlite.schedule import NEXT_DUE, TIMED_BY, schedule_changes
+from ringward.storage.sqlite.schedule import LAST_TIMED_WRITE, NEXT_DUE, TIMED_BY, schedule_changes
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 from ringward.storage.versions import (
     ALL_TYPES,
@@ -230,15 +230,15 @@ class SqliteVersionReader:
                         schedule = schedule_changes(self._reader, tenant, first=since.xmax - 1, last=number)
             ((due_at,),) = self._reader.rows(NEXT_DUE, (tenant,))
             # Read second, so that a transition that is committed between the two reads shows up here.
-            ((timed_by,),) = self._reader.rows(TIMED_BY, (tenant,))
+            ((last_transition,),) = self._reader.rows(TIMED_BY, (tenant,))
+            ((last_timed_write,),) = self._reader.rows(LAST_TIMED_WRITE, (tenant,))
+            timed_by = max(last_transition or 0, last_timed_write or 0)
             deleted_by = self._feed.deletion_after(tenant, horizon)
             # The schedule and the deletions are read as they are now, which may be after the head.
-            if max(deleted_by, timed_by or 0) > number:
+            if max(deleted_by, timed_by) > number:
                 return None
             version = versions[0][0] if versions else ""
-            updates[tenant] = TenantUpdate(
-                version, deleted_by, changes, due_at or inf, timed_by or 0, has_gap, schedule
-            )
+            updates[tenant] = TenantUpdate(version, deleted_by, changes, due_at or inf, timed_by, has_gap, schedule)
         # If the horizon has moved meanwhile, the record of a deletion may have been collected before it was read.
         return StoreUpdate(head, changed, updates, self._clock()) if horizon == self._commit_range.horizon else None
 

@@ -34,7 +34,7 @@ from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost, set_writer_lost
-from ringward.model.errors import AuthzError, Unavailable
+from ringward.model.errors import AuthzError, SnapshotExpired, Unavailable
 from ringward.model.snapshot import decode_snap_token
 from ringward.storage.base import Head
 
@@ -292,7 +292,7 @@ class SnapshotResolver:
                 case Missing.TIMES:
                     # No state is chosen yet, so tell the store here whether this read may wait for the writer.
                     set_writer_lost(skips_writer(wanted, known))
-                    outcomes["has_times"] = await heads.store.has_times(name, decode_snap_token(wanted.snap_token))
+                    outcomes["has_times"] = await self._may_have_times(wanted)
                 case Missing.ALL_TRANSITIONS if tenant:
                     tenant = await heads.without_due(tenant)
                 case missing:
@@ -309,6 +309,14 @@ class SnapshotResolver:
                     # Without a new head, look the tenant up again: another read may have replaced or dropped it.
                     tenant = read[0] if read else heads.known(name)
                     is_fresh = bool(read)
+
+    async def _may_have_times(self, wanted: StateRequest) -> bool:
+        """Return False only if the store shows that the tenant had no timed relationships at the request's token."""
+        try:
+            return await self.heads.store.has_times(wanted.tenant, decode_snap_token(wanted.snap_token))
+        except SnapshotExpired:
+            # The token's rows are gone. The request then needs a head, which decides whether to replace the token.
+            return True
 
     def _is_leased(self, tenant: TenantHead, arrived: float | None) -> bool:
         now = self.heads.now()

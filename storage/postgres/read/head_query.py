@@ -79,6 +79,19 @@ With ``tenant =`` the order would be that of ``schedule_by_time`` too, and the p
 NEXT_DUE = f"(SELECT due_at FROM ringward.schedule WHERE {IN_ORDER_OF_TIME.format('{0}', '>= {1}')} LIMIT 1)"  # noqa: S608
 """SQL, to be formatted with a tenant and a time: its first start or end from then on; null if there is none."""
 
+TIMED_WRITES_OF = "('(timed) ' || {})"
+"""SQL, to be formatted with a tenant: the placeholder tenant under which the schedule records its timed writes.
+
+No tenant's id has parentheses. See ``write/schedule.py``.
+"""
+
+_LAST_EXPIRY = f"""(
+    SELECT expired FROM ringward.schedule WHERE tenant = {{}} AND expired < '{LIVE}' ORDER BY expired DESC LIMIT 1
+)"""  # noqa: S608 - a constant
+_TIMED_BY = f"""greatest(
+    {_LAST_EXPIRY.format("asked.tenant")}, {_LAST_EXPIRY.format(TIMED_WRITES_OF.format("asked.tenant"))}
+)"""
+
 # The limit for the changed rows of all tenants. Beyond it, each further tenant with new transactions has a gap.
 _MAX_ROWS_TOGETHER = 3 * MAX_CHANGED_ROWS
 _MORE_ROWS_PER_TENANT = 5
@@ -115,10 +128,7 @@ _TENANT_ROWS = f"""
 SELECT (SELECT version FROM ringward.schemas WHERE tenant = asked.tenant ORDER BY sequence DESC LIMIT 1),
     {{transactions}}::text, {{next_due}}::text, {{schedule}}, NULL, NULL,
     (SELECT id FROM ringward.deletions_of_tenants WHERE tenant = asked.tenant ORDER BY id DESC LIMIT 1),
-    (
-        SELECT expired FROM ringward.schedule WHERE tenant = asked.tenant AND expired < '{LIVE}'
-        ORDER BY expired DESC LIMIT 1
-    ), {_TENANT}, place
+    {_TIMED_BY}, {_TENANT}, place
 FROM {{asked}}
 """  # noqa: S608 - names are constants
 

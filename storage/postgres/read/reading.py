@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Sequence
 import asyncpg
 
 from ringward.model.current_call import is_writer_lost
-from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
+from ringward.model.errors import ErrorCode, InvalidRequest, TokenFault, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.horizon import TIMELINE
 from ringward.storage.postgres.pool.pools import Pools
@@ -103,14 +103,14 @@ class SnapshotReads:
             raise _writer_lost()
         try:
             ensure_readable(query.snapshot, view=result.view, horizon=result.horizon, is_lost=is_lost)
-        except SnapshotExpired:
-            # It is an InvalidRequest too, but needs none of the checks below.
-            raise
         except InvalidRequest as error:
-            # Without the writer, the snapshot is a head that this node read earlier, and not the caller's mistake.
+            if error.token_fault is not TokenFault.LOST:
+                raise
+            # Only the writer can prove a loss. A read-only server may be the former primary, and the snapshot of the
+            # new one.
             if is_writer_lost():
                 raise _writer_lost() from error
-            # If the server counts from a lower id than its data, this raises that error instead.
+            # If the server is read-only, or counts from a lower id than its data, this raises that error instead.
             await self._heads.read("")
             raise
         return result

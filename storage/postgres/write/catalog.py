@@ -24,6 +24,7 @@ from ringward.storage.postgres.read.heads import HeadReader
 from ringward.storage.postgres.sequences import sequence_behind
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.postgres.write.locks import locks_on_schemas, locks_on_tenant
+from ringward.storage.postgres.write.schedule import FORGET_TIMED_WRITES
 from ringward.storage.postgres.write.writer import PostgresWriter
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tokens import bad_token, lower_bound_of, page_of
@@ -230,6 +231,7 @@ class PostgresTenants(_CatalogPart):
                 statuses.add(await connection.execute(f"DELETE FROM ringward.{table} WHERE tenant = $1", tenant_id))  # noqa: S608 - names are constants
             if statuses == {"DELETE 0"}:
                 raise NotFound(f"there is no tenant {tenant_id!r}", ErrorCode.NOT_FOUND)
+            await connection.execute(FORGET_TIMED_WRITES, tenant_id)
             await connection.execute(f"DELETE FROM ringward.history WHERE tenant = $1 AND {IS_MARK}", tenant_id)  # noqa: S608 - a constant
             # The rows are gone at once, so this record makes every read reject the tenant's earlier snapshots.
             await connection.execute("INSERT INTO ringward.deletions_of_tenants (tenant) VALUES ($1)", tenant_id)

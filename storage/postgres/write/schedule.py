@@ -12,7 +12,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Deletion
 from ringward.storage.base import Changeset, DueTenants
 from ringward.storage.postgres.pool.pools import Pool
-from ringward.storage.postgres.read.head_query import CLOCK, IN_ORDER_OF_TIME, NEXT_DUE
+from ringward.storage.postgres.read.head_query import CLOCK, IN_ORDER_OF_TIME, NEXT_DUE, TIMED_WRITES_OF
 from ringward.storage.postgres.read.heads import HeadReader
 from ringward.storage.postgres.read.pages import PostgresSelection, read_page
 from ringward.storage.postgres.read.reading import SnapshotReads
@@ -28,6 +28,7 @@ from ringward.storage.schedule import (
     VERSION_COLUMNS,
     ScheduleRow,
     TransitionsDue,
+    has_begun_or_ended,
     periods_after,
     relationship_of,
     schedule_change,
@@ -67,6 +68,14 @@ INSERT INTO ringward.schedule (tenant, {_COLUMNS}, due_at)
 SELECT $1, * FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[],
     $8::bigint[], $9::bigint[], $10::text[], $11::bigint[])
 """  # noqa: S608 - names are constants
+# A timed write leaves a row that is expired from the start. Watch and the history would report that row if it were the
+# tenant's own, also in earlier releases. A new table would make ``pg_restore --clean`` of an earlier dump fail, and
+# earlier releases would neither collect it nor lower its ids.
+_RECORD_TIMED_WRITE = f"""
+INSERT INTO ringward.schedule (tenant, {_KEY}, state, expired)
+VALUES ({TIMED_WRITES_OF.format("$1")}, '', '', '', '', '', '', '', pg_current_xact_id())
+"""  # noqa: S608 - names are constants
+FORGET_TIMED_WRITES = f"DELETE FROM ringward.schedule WHERE tenant = {TIMED_WRITES_OF.format('$1')}"  # noqa: S608
 _IS_DUE = f"<= (SELECT floor({CLOCK})::bigint)"
 _DUE_ROWS = f"""
 SELECT {_COLUMNS} FROM ringward.schedule WHERE {IN_ORDER_OF_TIME.format("$1", _IS_DUE)}
@@ -93,7 +102,10 @@ SELECT {VERSION_COLUMNS}, created, 0 AS expired, id FROM (
 ) AS versions ORDER BY due, id LIMIT {_ROWS_PER_STATEMENT}
 """  # noqa: S608 - names are constants
 _HAS_DUE = f"SELECT {NEXT_DUE.format('$1', 0)} <= {CLOCK}"
-_ANY_ROW = "SELECT id FROM ringward.schedule WHERE tenant = $2 AND {at} IS NOT NULL ORDER BY id DESC LIMIT 1"
+_ANY_ROW = " UNION ALL ".join(
+    f"(SELECT id FROM ringward.schedule WHERE tenant = {tenant} AND {{at}} IS NOT NULL ORDER BY id DESC LIMIT 1)"  # noqa: S608
+    for tenant in ("$2", TIMED_WRITES_OF.format("$2"))
+)
 
 
 async def ensure_none_due(connection: asyncpg.Connection, tenant: str) -> None:
@@ -146,6 +158,9 @@ async def update_schedule(
         await connection.execute(_EXPIRE, LIVE, tenant, *keys)
     for values in _by_column([row.values for row in added]):
         await connection.execute(_INSERT, tenant, *values)
+    # A row that has just expired outdates the earlier tokens anyway.
+    if not removed and has_begun_or_ended(periods.values(), time):
+        await connection.execute(_RECORD_TIMED_WRITE, tenant)
     # A pending relationship has no tuple, so its deletion has not been counted yet.
     return cancelled + sum(row.state == PENDING and row.relationship in deleted for row in removed)
 

@@ -53,10 +53,10 @@ class SteadyChecks:
 
 
 @asynccontextmanager
-async def serving(settings: PostgresSettings) -> AsyncIterator[Client]:
+async def serving(settings: PostgresSettings, **more: Any) -> AsyncIterator[Client]:
     """A client of a new node, with a schema, on the tables that are there or new ones."""
     database = DatabaseSettings(engine=DatabaseEngine.POSTGRES, postgres=settings)
-    settings_of_node = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=1.0, database=database)
+    settings_of_node = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=1.0, database=database, **more)
     async with open_node(settings_of_node) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
         client = Client(channel)
         await client.write_schema(SCHEMA)

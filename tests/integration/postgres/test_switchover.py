@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import asyncio
 
+import grpc
+import pytest
+
+from ringward.model.current_call import StalenessBound
+from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.integration.postgres.serving import SteadyChecks, revoke, serving, until_not_serving, until_serving
+from tests.support.client import check_request
 from tests.support.postgres import postgres_server, replica_of, switch_over
 from tests.support.server_name import ServerName
 
@@ -35,3 +41,26 @@ async def test_revoked_access_is_never_allowed_after_a_switchover() -> None:
             assert await checks.next_outcomes() == {"DENIED"}
             for caller in callers:
                 caller.cancel()
+
+
+@pytest.mark.slow
+async def test_a_read_only_server_calls_no_token_lost() -> None:
+    """It may be the former primary, and the token of the new one."""
+    with postgres_server(synchronous_commit="on") as primary, replica_of(primary) as standby:
+        async with serving(PostgresSettings(primary.uri()), staleness=StalenessBound(0, 600)) as client:
+            await client.write("doc:1#viewer@user:ann")
+            version = (await client.call("Schema.List", pb.SchemaListRequest(tenant_id="t1", page_size=1))).head
+            await asyncio.to_thread(switch_over, primary, standby)
+            async with serving(PostgresSettings(standby.uri())) as other:
+                token = await other.write("doc:1#viewer@user:ben")
+            assert await client.can("doc:1#view@user:ann")
+
+            check = check_request("doc:1#view@user:ben", snap_token=token)
+            pinned = check_request("doc:1#view@user:ben", snap_token=token, schema_version=version)
+            read = pb.RelationshipReadRequest(tenant_id="t1", metadata={"snap_token": token}, filter={})
+            calls = [("Permission.Check", check), ("Permission.Check", pinned), ("Data.ReadRelationships", read)]
+            for method, request in calls:
+                for max_staleness in (None, "0"):
+                    with pytest.raises(grpc.aio.AioRpcError) as failure:
+                        await client.answer(method, request, max_staleness=max_staleness)
+                    assert failure.value.code() is grpc.StatusCode.UNAVAILABLE, (method, max_staleness)

@@ -93,6 +93,41 @@ async def test_a_token_keeps_no_grant_alive_that_was_deleted_before_its_end(stor
     assert await node.can("ann", snap_token=token) == [False]
 
 
+@pytest.mark.parametrize("is_loaded", [False, True])
+@pytest.mark.parametrize(
+    ("row", "times"),
+    [(ANN, {"end": 5}), (ANN, {"start": 1, "end": 3}), (BAN, {"start": 5}), (BAN, {"start": 1, "end": 900})],
+    ids=["ends now", "ended earlier", "starts now", "started earlier"],
+)
+async def test_a_write_whose_start_or_end_has_come_outdates_tokens(store, clock, node, version, row, times, is_loaded):
+    token = await grant(store, ANN)
+    if is_loaded:
+        await node.load()
+    assert await node.can("ann", snap_token=token) == [True]
+    clock.set(5)
+    own_token = await grant(store, row, **times)
+    assert await node.can("ann", snap_token=token) == [False]
+    assert await Pipeline(store).can("ann", snap_token=token, schema_version=version) == [False]
+    assert await rows_snapshot(node.invoker, token, use=TokenUse.CURRENT_ROWS) == (await store.head("t1")).snapshot
+    assert (await node.resolve("t1", token)).snapshot == decode_snap_token(token)  # as Explain does
+    await grant(store, BEN)
+    assert await node.can("ben", snap_token=own_token) == [False]
+    cut_off = Pipeline(store)
+    lose_writer(cut_off)
+    with pytest.raises(Unavailable):
+        await cut_off.can("ann", snap_token=token, schema_version=version)
+
+
+@pytest.mark.parametrize("times", [{}, {"end": 900}, {"start": 900}], ids=["no times", "ends later", "starts later"])
+async def test_other_writes_outdate_no_token(store, clock, node, times):
+    token = await grant(store, ANN)
+    clock.set(5)
+    await grant(store, BAN, **times)
+    await grant(store, BEN)
+    await grant(store, ANN, end=5, tenant="other")
+    assert await node.can("ann", "ben", snap_token=token) == [True, False]
+
+
 async def test_tokens_of_other_tenants_keep_their_meaning(store, clock, node):
     token = await grant(store, ANN)
     await delete_from(store, "t1", TupleFilter("doc"))
@@ -132,6 +167,16 @@ async def test_an_outage_past_an_end_is_unavailable(store, node):
         node.skipped_s = 1000
         with pytest.raises(Unavailable):
             await node.can("ann")
+
+
+async def test_without_the_writer_a_token_whose_rows_are_gone_is_unavailable(store, clock, node, version):
+    token = await grant(store, ANN)
+    await grant(store, BEN)
+    clock.set(10)
+    await store.collect_garbage(0)
+    lose_writer(node)
+    with pytest.raises(Unavailable):
+        await node.can("ann", snap_token=token, schema_version=version)
 
 
 async def test_token_and_version_need_the_writer_once_there_are_times(store, node, version):

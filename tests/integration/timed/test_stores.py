@@ -145,6 +145,29 @@ async def test_many_ends_take_several_transactions_and_are_collected(store, cloc
     assert not await store.has_times("t1", await head_of(store))
 
 
+async def test_a_timed_write_shows_only_in_the_head_and_goes_with_the_garbage(store, clock):
+    before = decode_snap_token(await grant(store, ANN))
+    clock.set(5)
+    ended = decode_snap_token(await grant(store, ANN, end=5))
+    assert (await store.read_head(None, {"t1": None})).tenants["t1"].timed_by == ended.xmax - 1
+    (commit,) = await store.feed.commits_since("t1", before, 10)
+    assert ([(one.operation, str(one.item)) for one in commit.changes], commit.with_times) == (
+        [(ChangeKind.DELETE, ANN)],
+        None,
+    )
+    assert [(one.is_deletion, str(one.item)) for one in await entries(store, "t1")] == [(True, ANN), (False, ANN)]
+    assert await store.has_times("t1", ended)
+    clock.set(20)
+    await store.collect_garbage(0)
+    assert not await store.has_times("t1", await head_of(store))
+
+
+async def test_a_timed_write_goes_with_its_tenant(store):
+    await grant(store, ANN, start=-5)
+    await store.tenants.delete("t1")
+    assert not await store.has_times("t1", await head_of(store))
+
+
 def added(text, start=None, end=None):
     (row,) = tuples(text)
     return Changeset([row], additions=[Relationship(row, period(start, end))])
