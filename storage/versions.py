@@ -216,6 +216,8 @@ class StoreHead(NamedTuple):
             rows.
         losses: How many crashes that may have lost commits this node's head reads have noticed on this timeline.
         cursor: An opaque value, from which the store finds the tenants that change after this head.
+        last_write_time: The latest Unix time with which any timeline had dated its last write, when this node began to
+            read the present one; 0 if there was no write. A clock that shows an earlier time has gone back.
     """
 
     timeline: str
@@ -227,6 +229,7 @@ class StoreHead(NamedTuple):
     losses: int = 0
     cursor: tuple[str, ...] = ()
     lease: ReadLease = NO_LEASE
+    last_write_time: float = 0.0
 
     def continues(self, previous: StoreHead) -> bool:
         """Return whether transaction ids mean the same as at the previous head."""

@@ -364,6 +364,14 @@ _DATABASE = PanelRow(
             ),
             Unit.PER_SECOND,
         ),
+        Panel(
+            "How far its clock is off",
+            "Close to 0.",
+            "Temporary access starts and ends at wrong times. If only one node shows it, that node's clock is wrong.",
+            (PanelQuery("abs(ringward_clock_skew_seconds{<nodes>})", "{{instance}}"),),
+            Unit.SECONDS,
+            alarms_at=5,
+        ),
     ),
 )
 

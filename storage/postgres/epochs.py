@@ -54,7 +54,7 @@ WITH RECURSIVE search (epoch, low, high) AS (
 )
 SELECT {TIMELINE} AS timeline, hashtextextended({TIMELINE}, 0) & {2**61 - 1} AS current, id_offset, ends.*
 FROM {HORIZON} LEFT JOIN (
-    SELECT low, ARRAY({CONCURRENT}) AS concurrent, {ORIGIN} AS origin
+    SELECT low, ARRAY({CONCURRENT}) AS concurrent, {ORIGIN} AS origin, recorded.created_at
     FROM search, {_ROW.format("low")} WHERE high = low + 1 AND low > 0
 ) AS ends ON true ORDER BY low
 """
@@ -64,9 +64,13 @@ class EpochReader:
     """Caches the epochs of the writer's timeline.
 
     Methods raise as ``fetch``, and Unavailable if the timeline ends.
+
+    Attributes:
+        last_write_time: See ``StoreHead``.
     """
 
     def __init__(self) -> None:
+        self.last_write_time = 0.0
         self._timeline = ""
         self._epochs = Epochs()
         self._head: Snapshot | None = None  # for which they were read
@@ -99,13 +103,15 @@ class EpochReader:
         if rows[0]["timeline"] != timeline:
             raise Unavailable("the database was replaced between two statements", ErrorCode.EXECUTION)
         # If no transaction is on record, the only row has a null ``low``.
-        for row in (each for each in rows if each["low"]):
+        ends = [each for each in rows if each["low"]]
+        for row in ends:
             epoch, *committed = map(int, row["origin"].split(","))
             missing = frozenset(row["concurrent"]).difference(committed)
             xmax = row["low"] + 1
             if epoch != row["current"]:
                 survivors[epoch] = raised(Snapshot(min(missing, default=xmax), xmax, missing), row["id_offset"])
         self._epochs = Epochs(rows[0]["current"], survivors)
+        self.last_write_time = max((row["created_at"].timestamp() for row in ends), default=0.0)
         self._timeline = timeline
         self._head = None
 

@@ -44,6 +44,7 @@ _ROWS_PER_COUNT = 2000
 
 _TENANTS_OF_COMMITS = "SELECT tenant FROM commits WHERE number > ? AND number <= ?"
 _TENANTS_OF_SCHEMAS = "SELECT tenant FROM schemas WHERE sequence > ? AND sequence <= ?"
+_LAST_WRITE_TIME = "SELECT coalesce((SELECT created_at_us FROM commits ORDER BY number DESC LIMIT 1), 0)"
 _SCHEMA_VERSION = "SELECT version FROM schemas WHERE tenant = ? AND sequence <= ? ORDER BY sequence DESC LIMIT 1"
 
 
@@ -97,6 +98,8 @@ class SqliteVersionReader:
         self._commit_range = commit_range
         self._feed = feed
         self._timeline = f"{commit_range.epochs.current:x}"
+        ((last_write_us,),) = reader.rows(_LAST_WRITE_TIME, ())
+        self._last_write_time = last_write_us / 1_000_000
 
     async def read_head(
         self,
@@ -211,6 +214,7 @@ class SqliteVersionReader:
             snapshot = self._commit_range.snapshot_at(number)
             epochs = self._commit_range.epochs
             head = StoreHead(self._timeline, snapshot, Snapshot.at_commit(horizon), position, epochs)
+            head = head._replace(last_write_time=self._last_write_time)
             changed = await self._changed_tenants(previous, number, schema) if previous else None
         updates = {}
         for tenant, since in tenants.items():

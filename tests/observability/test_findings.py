@@ -33,6 +33,7 @@ FINDINGS_OF = {
     "RingwardTelemetryLost": {"telemetry_lost", "decisions_lost"},
     "RingwardStoreUnreachable": {"store_failing"},
     "RingwardNotReadyForOutage": {"not_ready_for_outage"},
+    "RingwardClockSkew": {"clock_skew"},
     "RingwardReplicaLag": {"replica_lagging"},
     "RingwardReplicaUnused": {"replica_unused"},
     "RingwardWatchTailLag": {"watch_lagging"},

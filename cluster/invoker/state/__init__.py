@@ -10,6 +10,7 @@ database, and the *writer* is the database server that takes writes, unlike a re
     head_tracker.py       reads the head, once for all waiting calls, and follows each tenant's changes
     tenant_head.py        what the tracker knows about one tenant
     schedule_window.py    its next starts and ends, which requests see as applied
+    database_clock.py     keeps time from going back in a failover, and measures how wrong the database's clock is
     events.py             what it publishes to the index and other listeners
     lease.py              how long a head stays exact under the read lease
     resumption.py         decides which tenants have survived a failover

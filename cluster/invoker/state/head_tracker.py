@@ -28,6 +28,7 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from ringward.cluster.invoker.state.database_clock import lead_of, skew_of
 from ringward.cluster.invoker.state.events import (
     AllBehind,
     DatabaseChanged,
@@ -64,7 +65,6 @@ Beyond it, those without a schema are dropped first, and then the least recently
 """
 
 _MAX_PAST_READINGS = 10_000  # for a replica that lags
-_MAX_LEAD_S = 600.0  # a new primary that is further behind has probably corrected a wrong clock
 
 # This clock counts suspended time, so that a machine that wakes up does not take its old heads for new.
 _clock = partial(time.clock_gettime, time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic
@@ -138,6 +138,11 @@ class HeadTracker:
     def read_at(self) -> float:
         """When the last successful read began."""
         return self._reading.read_at if self._reading else -inf
+
+    @property
+    def clock_skew_s(self) -> float | None:
+        """The result of ``skew_of`` for the last read; None before the first."""
+        return skew_of(self._reading, now=self.now(), wall_time=time.time()) if self._reading else None
 
     @property
     def tenants(self) -> Sequence[TenantHead]:
@@ -294,7 +299,7 @@ class HeadTracker:
         ended_at = self.now()
         is_continued = previous is not None and _continues(update.head, previous)
         self.lease.record_read(update.head.lease, began_at=began_at, ended_at=ended_at, is_same_timeline=is_continued)
-        lead_s = self._lead_s(update.time, ended_at, is_continued=is_continued)
+        lead_s = lead_of(update, self._reading, ended_at, is_continued=is_continued)
         reading = self._advance(update, began_at) if is_continued else self._begin_timeline(update, began_at)
         reading.time = update.time + lead_s
         reading.lead_s = lead_s
@@ -311,20 +316,6 @@ class HeadTracker:
                 if not (is_first and self._last_reading(name)):
                     self._update(name, of_tenant, reading, None)
         self.outage.record_read(ended_at - began_at)
-
-    def _lead_s(self, time: float, now: float, *, is_continued: bool) -> float:
-        """Return how far the database's clock is behind that of a former primary.
-
-        Otherwise a grant that has ended in memory could return after a failover. The former clock counts at its slowest
-        rate, so the new one catches up.
-        """
-        last = self._reading
-        if last is None or (is_continued and not last.lead_s):
-            return 0.0
-        lead_s = max(0.0, last.earliest_time(now) - time)
-        if lead_s > 1 and not is_continued:
-            log.warning("the clock of the database is behind that of the former primary", behind_s=round(lead_s))
-        return lead_s if lead_s <= _MAX_LEAD_S else 0.0
 
     def _begin_timeline(self, update: StoreUpdate, began_at: float) -> HeadReading:
         """Suspend all tenants: after a restart, failover or restore, transaction ids may mean other writes."""

@@ -321,7 +321,7 @@ groups:
               kind!~"node_not_serving|node_unreachable|node_refused|node_warning|owner_silent|membership_backend_lost",
               kind!~"certificate_expired|certificate_expiring|key_file_invalid|rate_limit_not_shared",
               kind!~"store_failing|lease_unsupported|not_ready_for_outage|replica_lagging|watch_lagging|garbage_collection_failing",
-              kind!~"decisions_lost|telemetry_lost|log_lines_lost"
+              kind!~"clock_skew|decisions_lost|telemetry_lost|log_lines_lost"
             } == 1
             or ringward_finding{kind="node_unreachable", severity="failing"} == 1,
             "severity", "degraded", "kind", "callers_locked_out|node_unreachable"
@@ -652,6 +652,16 @@ groups:
           summary: A Ringward node could not answer for all its tenants in a database outage
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} is behind on some tenants, or lacks their schemas."
           runbook_url: docs/reference/alerts.md#ringwardnotreadyforoutage
+
+      - alert: RingwardClockSkew
+        expr: abs(ringward_clock_skew_seconds) > 5
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The clock of Ringward's database is wrong, so temporary access starts and ends at wrong times
+          description: "It is off by {{ $value | humanizeDuration }}, measured by {{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }}."
+          runbook_url: docs/reference/alerts.md#ringwardclockskew
 
       - alert: RingwardStoreSlow
         expr: |

@@ -276,7 +276,7 @@ class HeadReader:
         if head is previous:
             return update
         epochs = await self.epochs.at_head(self._writer.fetch, head.timeline, head.snapshot)
-        return update._replace(head=head._replace(epochs=epochs))
+        return update._replace(head=head._replace(epochs=epochs, last_write_time=self.epochs.last_write_time))
 
     def _warn_of_missing_triggers(self, rows: HeadRows) -> None:
         if self._has_schema_trigger and not rows.schema_trigger:

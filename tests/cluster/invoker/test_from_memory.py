@@ -146,6 +146,19 @@ async def test_an_ended_grant_does_not_return_on_a_primary_whose_clock_is_behind
 
 
 @story
+async def test_a_node_that_starts_after_a_failover_goes_on_from_the_time_of_the_last_write(database):
+    await database.grant(ANN, times=period(end=10))
+    await until(12)
+    await database.grant("doc:2#viewer@user:ann")
+    database.replicate()
+    database.behind_s = 100
+    await database.promote()
+    await database.grant("doc:3#viewer@user:ann")
+    async with FollowingNode(database).running() as node:
+        assert not await node.can(1, "ann", bound=EXACT)
+
+
+@story
 async def test_the_window_opens_in_time_and_frees_its_memory(database):
     await database.grant(ANN, times=period(end=120))
     async with FollowingNode(database).running() as node:

@@ -1,25 +1,32 @@
-"""Clock jumps on the server or on nodes do not change answers."""
+"""Clock jumps on the server or on nodes do not change answers, and a wrong clock is reported."""
 
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import grpc
 import pytest
 
+from ringward.bench.node_metrics import read_metric
+from ringward.node.settings import DatabaseEngine, DatabaseSettings
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.integration.postgres.load import ensure_kept, load_on, some_done
-from tests.integration.postgres.serving import SCHEMA, is_serving, revoke, serving
+from tests.integration.postgres.serving import SCHEMA, is_serving, revoke, serving, until_serving
+from tests.node.faults.findings import shows
+from tests.node.reporting import opened
 from tests.support.client import TENANT, Client
 from tests.support.faketime import SetClock, set_clock
 from tests.support.patience import PATIENCE_S
-from tests.support.postgres import PostgresServer, postgres_server
+from tests.support.postgres import PostgresServer, postgres_server, replica_of, switch_over
 from tests.support.running_node import running_node
+from tests.support.server_name import ServerName
 
 DEADLINE_EXCEEDED = grpc.StatusCode.DEADLINE_EXCEEDED
 _HOUR_S = 3600
@@ -89,6 +96,60 @@ async def collecting(server: PostgresServer) -> AsyncIterator[Callable[[], Await
         yield lambda: store.collect_garbage(_WINDOW_S)
     finally:
         await store.close()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("behind_s", [120, _HOUR_S, -120])
+async def test_a_new_primary_with_a_wrong_clock_is_reported_by_running_and_starting_nodes(
+    clock: SetClock, behind_s: int
+) -> None:
+    def on(uri: str) -> DatabaseSettings:
+        return DatabaseSettings(engine=DatabaseEngine.POSTGRES, postgres=PostgresSettings(uri))
+
+    with postgres_server(synchronous_commit="on") as primary, replica_of(primary) as standby:
+        standby.stop()
+        replace(standby, environment=tuple(f"{name}={value}" for name, value in clock.environment.items())).start()
+        name = ServerName(primary.port)
+        async with name.listening(), AsyncExitStack() as stack:
+            uri = f"postgresql://postgres@127.0.0.1:{name.port}/postgres"
+            nodes = [await opened(stack, metrics=True, database=on(uri))]
+            _, client = nodes[0]
+            await client.write_schema(SCHEMA)
+            await client.write("doc:1#viewer@user:ann")
+            await shows(*nodes[0], "clock_skew", None)
+
+            await asyncio.to_thread(switch_over, primary, standby)
+            clock.set(-behind_s)
+            name.server_port = standby.port
+            await until_serving(client)  # which writes, so the newest transaction has the wrong time too
+            nodes.append(await opened(stack, metrics=True, database=on(uri)))
+            for node, client in nodes:
+                await shows(node, client, "clock_skew", "degraded")
+                address = node.operations_url.removeprefix("http://")
+                assert round(await read_metric(address, "ringward_clock_skew_seconds") / behind_s) == -1
+
+            clock.set(0)
+            for node, client in nodes:
+                await shows(node, client, "clock_skew", None)
+
+
+@pytest.mark.extended
+async def test_a_head_has_the_time_of_the_former_primarys_last_write(server: PostgresServer, clock: SetClock) -> None:
+    """That shows a wrong clock even if the node's own is just as wrong."""
+    async with serving(PostgresSettings(server.uri())) as client:
+        before = time.time()
+        await client.write("doc:1#viewer@user:ann")
+    server.stop()
+    clock.set(-_HOUR_S)
+    server.start()
+    async with serving(PostgresSettings(server.uri())) as client:
+        await client.write("doc:1#viewer@user:ben")
+    store = await PostgresStorage.open(PostgresSettings(server.uri()))
+    try:
+        update = await store.read_head(None, {})
+    finally:
+        await store.close()
+    assert update.time < before <= update.head.last_write_time
 
 
 # --- of a node ---

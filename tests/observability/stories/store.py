@@ -125,6 +125,14 @@ STORE = (
         ('pool="writer"',),
     ),
     Story("RingwardPoolExhausted", "all get one", {'ringward_pool_refusals_total{<a>, pool="writer"}': "3x20"}, "10m"),
+    *(
+        Story("RingwardClockSkew", title, nodes("ringward_clock_skew_seconds", values), "5m", firing)
+        for title, values, firing in (
+            ("it is two minutes behind", "-120x10", ('instance="a:9464"',)),
+            ("it is two minutes ahead", "120x10", ('instance="a:9464"',)),
+            ("it is a second behind", "-1x10", ()),
+        )
+    ),
     Story(
         "RingwardReplicaLag",
         "it is half a minute behind",

@@ -18,6 +18,7 @@ from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding
 from ringward.telemetry.log_writer import stderr_lines_lost
 
 MAX_LAG_S = 10.0
+MAX_CLOCK_SKEW_S = 5.0
 
 _LOG_LINES = "log lines"
 
@@ -59,6 +60,7 @@ class FaultMonitor:
         findings = [
             *key_findings(parts.admission.authenticator),
             *database_findings(parts.storage, self._database),
+            *self._of_clocks(),
             *self._of_housekeeping(),
             *self._of_losses(),
         ]
@@ -114,6 +116,19 @@ class FaultMonitor:
                 text="some tenants are not current in memory, so their checks would fail in an outage of the database",
                 advice="Look at the node's load, and at the size of its schema cache.",
             )
+
+    def _of_clocks(self) -> Iterator[ClusterFinding]:
+        skew_s = self._parts.check_stack.heads.clock_skew_s or 0.0
+        if abs(skew_s) <= MAX_CLOCK_SKEW_S:
+            return
+        if skew_s < 0:
+            text = "the database's clock is behind, so temporary relationships end late, and ended ones can return"
+            cause = f"it is {-skew_s:.0f} s behind the clock of this node, or of the former primary"
+        else:
+            text = "the database's clock is ahead, so temporary relationships start and end early"
+            cause = f"it is {skew_s:.0f} s ahead of the clock of this node"
+        advice = "Synchronize the clocks of the database's servers and of the nodes."
+        yield ClusterFinding(severity="degraded", kind="clock_skew", text=text, cause=cause, advice=advice)
 
     def _of_housekeeping(self) -> Iterator[ClusterFinding]:
         collections = self._parts.collections

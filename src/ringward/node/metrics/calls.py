@@ -115,6 +115,11 @@ def declare_checks(metrics: Metrics, check_stack: CheckStack) -> None:
     _declare_cache(metrics, check_stack)
     _declare_sharing(metrics, check_stack)
     _declare_follower(metrics, check_stack)
+    metrics.gauge(
+        "ringward_clock_skew_seconds",
+        "How far the database's clock is ahead of the node's; negative if it is behind that, or the former primary's.",
+        lambda: check_stack.heads.clock_skew_s,
+    )
 
 
 def _declare_evaluations(metrics: Metrics, check_stack: CheckStack) -> None:

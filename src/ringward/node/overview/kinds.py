@@ -69,6 +69,7 @@ FINDING_KINDS: Mapping[str, tuple[str, ...]] = {
     "lease_unfinished": _DEGRADED,
     "lease_suspended": _DEGRADED,
     "database_login_failing": _DEGRADED,
+    "clock_skew": _DEGRADED,
     "replica_unused": _DEGRADED,
     "node_warning": _DEGRADED,
     "replica_lagging": _DEGRADED,
