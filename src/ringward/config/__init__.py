@@ -5,6 +5,7 @@ problems instead of stopping at the first. A *problem* keeps a node from startin
 
 Defining:  settings_table.py lists every setting, and setting.py is the type of one.
 Loading:   default_file.py finds the file, sources.py reads the texts, and loading.py builds ``NodeSettings``.
+           otel_variables.py translates the ``OTEL_*`` variables into settings.
 Deriving:  memory_budget.py fits the default budgets into the memory, and postgres_uri.py parses database addresses.
 Checking:  checks.py, security_checks.py, postgres_warnings.py and unused_settings.py; scopes.py says which of the
            settings each command uses.

@@ -32,6 +32,7 @@ from ringward.cluster.redis_server import RedisServer
 from ringward.config.checks import decision_rule, destination_of, profiler_port, sqlite_path
 from ringward.config.default_file import choose_file
 from ringward.config.memory_budget import derived_budgets, overcommit_warning
+from ringward.config.otel_variables import otel_settings
 from ringward.config.postgres_uri import PostgresUri, is_postgres_address
 from ringward.config.scopes import NODE, SettingScope
 from ringward.config.setting import Secrecy, Setting, Value
@@ -49,7 +50,6 @@ from ringward.node.settings import (
     NodeSettings,
 )
 from ringward.storage.postgres.settings import PostgresSettings
-from ringward.telemetry.otel_variables import otel_settings
 from ringward.telemetry.sampling import Sampler
 from ringward.telemetry.settings import LogSettings, MeterSettings, TelemetrySettings, TraceSettings
 from ringward.text.value_forms import usable_memory_bytes

@@ -4,7 +4,7 @@ Only an erasure and an undo change a tenant's data. The rest reads it, and the d
 
     service.py       the Insight service, which converts messages and calls the next five
     explain/         why a check is allowed or denied, and what would change that
-    decision_log/    records answered checks, and searches the records
+    decision_log/    records answered checks, and searches the records; context_mask.py hides fields of them
     replay/          evaluates recorded checks again under another schema
     impact/          compares two schemas over all stored data
     history.py       pages through the history of writes

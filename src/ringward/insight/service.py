@@ -19,6 +19,7 @@ from ringward.convert import (
     tuple_from_proto,
     tuple_to_proto,
 )
+from ringward.insight.context_mask import EVERYTHING
 from ringward.insight.decision_log.streams import DecisionStreams
 from ringward.insight.explain.explainer import Explainer
 from ringward.insight.explain.explanation import (
@@ -36,7 +37,6 @@ from ringward.insight.history import author_to_proto, entry_to_proto, history_pa
 from ringward.insight.impact.comparer import SchemaComparer
 from ringward.insight.replay.replayer import MaskedContextNeeded, RecordedCheck, ReplayedCheck, Replayer
 from ringward.model.check import Question, Verdict
-from ringward.model.context_mask import EVERYTHING
 from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, HistoryEntry
 from ringward.model.periods import ALWAYS

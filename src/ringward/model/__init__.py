@@ -9,8 +9,7 @@ This package imports no other layer.
     errors.py                                              the tree of errors
     caller.py, current_call.py                             the caller and the state of the current call
     history.py, decision_log.py                            entries and queries of the two audit trails
-    context_mask.py, erasure.py                            masking context data, and erasing a subject
-    undo.py                                                what an undo does with a row
+    erasure.py, undo.py                                    erasing a subject, and what an undo does with a row
     turns.py                                               sharing the event loop among tenants
     room.py                                                pacing background work by how long checks wait
     client_tls.py                                          the TLS context of outgoing connections

@@ -8,7 +8,7 @@ counted (ADR 0013).
     metrics    metrics.py is the registry; histogram.py and call_metrics.py count;
                call_outcomes.py decides whose fault an error is, and tenant_tally.py counts by tenant
     traces     spans.py is the interface, and tracing.py implements it; sampling.py has the sampler's types
-    settings   settings.py and destinations.py; otel_environment.py and otel_variables.py read ``OTEL_*``
+    settings   settings.py and destinations.py; otel_environment.py reads ``OTEL_*``
     export     pipelines.py runs one pipeline for each signal; exporters.py wraps OpenTelemetry's exporters,
                replies.py reads the collector's replies, counted_exporter.py counts what is sent and lost;
                https.py verifies certificates, and google_cloud.py signs requests;

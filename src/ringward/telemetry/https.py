@@ -21,7 +21,7 @@ class HttpsSession(requests.Session):
 
 class _HttpsAdapter(HTTPAdapter):
     def cert_verify(self, conn: Any, url: str, verify: Any, cert: Any) -> None:
-        super().cert_verify(conn, url, verify, cert)  # type: ignore[no-untyped-call]
+        super().cert_verify(conn, url, verify, cert)
         # ``conn`` is a pool. That of a SOCKS proxy has to keep its own class.
         if conn.ConnectionCls is HTTPSConnection:
             conn.ConnectionCls = _HttpsConnection

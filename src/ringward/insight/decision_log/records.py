@@ -22,9 +22,9 @@ from ringward.api.errors import code_of, explanation_of, shorten
 from ringward.cluster.invoker.results import CheckResults
 from ringward.convert import context_to_proto
 from ringward.engine.decisions import Reason
+from ringward.insight.context_mask import apply_masks
 from ringward.insight.decision_log.search import RESULT_NAMES
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Verdict
-from ringward.model.context_mask import apply_masks
 from ringward.model.decision_log import id_prefix
 from ringward.model.errors import AuthzError, RuleFailed
 from ringward.model.snapshot import Snapshot, encode_snap_token

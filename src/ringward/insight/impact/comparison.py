@@ -12,6 +12,7 @@ from itertools import islice
 
 from ringward.engine.lookup.equations import STRANGER
 from ringward.engine.plan import Plan
+from ringward.insight.context_mask import EVERYTHING
 from ringward.insight.explain.dependents import MemberKind
 from ringward.insight.impact.affected import AffectedMembers
 from ringward.insight.impact.bitsets import BitExtent
@@ -19,7 +20,6 @@ from ringward.insight.impact.data import TenantSnapshot
 from ringward.insight.impact.lookup import BatchLookup
 from ringward.insight.impact.summary import summary_of
 from ringward.insight.replay.masked_rules import masked_plan
-from ringward.model.context_mask import EVERYTHING
 from ringward.model.errors import LimitExceeded
 from ringward.model.tuples import WILDCARD
 from ringward.model.turns import give_way

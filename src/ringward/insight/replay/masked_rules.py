@@ -11,8 +11,8 @@ from dataclasses import fields, replace
 from typing import Any
 
 from ringward.engine.plan import Plan
+from ringward.insight.context_mask import mask_affects
 from ringward.model.attributes import PlainValue
-from ringward.model.context_mask import mask_affects
 from ringward.model.errors import RuleFailed
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.rules.cel_tree import context_paths, tree_of

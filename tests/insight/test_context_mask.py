@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.model.context_mask import apply_masks, mask_affects
+from ringward.insight.context_mask import apply_masks, mask_affects
 
 PATHS = st.lists(st.sampled_from(["a", "b", "0", "*"]), min_size=1, max_size=3).map(".".join)
 VALUES = st.recursive(st.just(1), lambda inner: st.lists(inner) | st.dictionaries(PATHS, inner), max_leaves=6)
