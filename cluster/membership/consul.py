@@ -16,6 +16,7 @@ from typing import Any
 
 import structlog
 from consul.aio import Consul
+from consul.callback import CB
 from consul.check import Check
 
 from ringward.cluster.member import Member, member_from_texts, member_to_texts
@@ -133,16 +134,20 @@ class ConsulMembership:
         if self._check is HealthCheck.TTL:
             passing = consul.agent.check.ttl_pass(f"service:{self._id_of(me)}")
             return bool(await self._agent.request(passing, within_s=_ANSWER_S))
-        # The agent runs a gRPC check itself. Query only our own instance, since the token may not allow more.
-        services = consul.agent.services(f'ID == "{self._id_of(me)}"')
-        return bool(await self._agent.request(services, within_s=_ANSWER_S))
+        # The agent runs a gRPC check itself. Ask for our instance alone: since Consul 1.20, even a filtered list counts
+        # as partial if the token hides any service of the agent. py-consul's method for this call sends no token.
+        instance = consul.http.get(CB.json(), f"/v1/agent/service/{self._id_of(me)}", headers=consul.prepare_headers())
+        return bool(await self._agent.request(instance, within_s=_ANSWER_S))
 
     async def _list(self, consul: Consul, index: int) -> tuple[frozenset[Member], int]:
         """Return the healthy members, and the index for the next query.
 
         This is a blocking query: it waits until Consul's index is above the given one, or for ``_WAIT_S``.
         """
-        query = consul.health.service(self._service, passing=True, index=index or None, wait=f"{_WAIT_S}s")
+        # ``near`` turns off Consul's streaming backend, which does not tell when the token hides a member.
+        query = consul.health.service(
+            self._service, passing=True, near="_agent", index=index or None, wait=f"{_WAIT_S}s"
+        )
         within_s = _WAIT_S + _LATE_S if index else _ANSWER_S
         new_index, entries = await self._agent.request(query, within_s=within_s)
         members: set[Member] = set()

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, contextmanager
+from typing import Any
 from uuid import uuid4
 
 import grpc
@@ -25,6 +26,7 @@ from ringward.model.errors import Misconfigured, Unavailable
 from tests.support.consul import OwnConsul, consul_server
 from tests.support.eventually import wait_until
 from tests.support.membership import announced, following, wait_for_members
+from tests.support.patience import PATIENCE_S
 
 ANN = Member("10.0.0.1:5000", zone="a", weight=3, release="0.1.0")
 BEN = Member("[fd00::1]:5000")
@@ -116,6 +118,29 @@ async def test_a_lost_registration_is_restored(consul: OwnConsul) -> None:
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize("address", ["127.0.0.1:1", "[::1]:1"])
+async def test_with_a_grpc_check_only_a_lost_registration_is_repeated(
+    consul: OwnConsul, monkeypatch: pytest.MonkeyPatch, address: str
+) -> None:
+    one = ConsulMembership(
+        ConsulAgent.of(ServiceUrl.parse(consul.url())), "ringward", check=HealthCheck.GRPC, check_s=0.3
+    )
+    renewals: list[bool] = []
+    renewed = one._renewed
+
+    async def recorded(*arguments: Any) -> bool:
+        renewals.append(await renewed(*arguments))
+        return renewals[-1]
+
+    monkeypatch.setattr(one, "_renewed", recorded)
+    async with announced(one, Member(address)):
+        await wait_until(lambda: renewals)
+        await asyncio.to_thread(consul.ask, "PUT", f"agent/service/deregister/ringward-{address}")
+        await wait_until(lambda: False in renewals and renewals[-1])
+    assert renewals.count(False) == 1
+
+
+@pytest.mark.extended
 async def test_an_unresponsive_consul_is_unavailable(consul: OwnConsul) -> None:
     one = node_of(consul)
     with consul.frozen():
@@ -195,6 +220,18 @@ async def test_a_token_with_partial_visibility_raises_unavailable(guarded: OwnCo
         await wait_for_members(node_of(guarded, f"token={ROOT}"), ANN)
         with pytest.raises(Unavailable, match="the token may not see all members"):
             await anext(node_of(guarded, f"token={half_blind}").views())
+
+
+@pytest.mark.extended
+async def test_a_member_that_joins_out_of_sight_makes_the_list_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ringward.cluster.membership.consul._WAIT_S", 1)
+    with consul_server(root_token=ROOT) as consul:
+        token = await asyncio.to_thread(token_that_may, consul, 'service "ringward" { policy = "read" }')
+        async with aclosing(node_of(consul, f"token={token}").views()) as views:
+            assert await anext(views) == frozenset()
+            async with announced(node_of(consul, f"token={ROOT}"), ANN):
+                with pytest.raises(Unavailable, match="the token may not see all members"):
+                    await asyncio.wait_for(anext(views), PATIENCE_S)
 
 
 # --- health asked by Consul ---
