@@ -21,7 +21,7 @@ static_resources:
                       retry_policy:
                         retry_on: connect-failure,refused-stream
                         num_retries: 2
-                        host_selection_retry_max_attempts: 10
+                        host_selection_retry_max_attempts: 200 # failed nodes look idle, so most draws pick one of them
                         retry_host_predicate:
                           - name: another-node
                             typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}
@@ -34,7 +34,9 @@ static_resources:
   clusters:
     - name: grpc
       circuit_breakers: &limits # by default, 1 024 open Watch streams would block all checks
-        thresholds: [{max_connections: 30000, max_pending_requests: 30000, max_requests: 30000, max_retries: 1000}]
+        thresholds: [{max_connections: 30000, max_pending_requests: 30000, max_requests: 30000, max_retries: 30000}]
+      common_lb_config: &only_healthy # by default, Envoy calls all nodes once fewer than half of them are healthy
+        healthy_panic_threshold: {value: 0}
       type: STRICT_DNS
       lb_policy: LEAST_REQUEST
       connect_timeout: 2s
@@ -61,6 +63,7 @@ static_resources:
 
     - name: rest
       circuit_breakers: *limits
+      common_lb_config: *only_healthy
       type: STRICT_DNS
       lb_policy: LEAST_REQUEST
       connect_timeout: 2s

@@ -12,6 +12,9 @@ from dataclasses import dataclass
 from ringward.demo.layout import HOST, ClusterLayout
 from ringward.demo.programs import Programs
 
+_MAX_STREAMS = 1_024  # of a connection, as on a node. Each Watch takes one, and checks wait while there is none
+_TRAEFIK_ATTEMPTS = 50  # it takes the nodes in turn for all calls together, so a retry can get the same node again
+
 
 @dataclass(frozen=True, slots=True)
 class DemoBalancer:
@@ -41,10 +44,11 @@ def configure_balancer(programs: Programs, layout: ClusterLayout) -> DemoBalance
 def _traefik(layout: ClusterLayout, routes_file: str) -> dict[str, object]:
     # By default an open Watch would end after a minute, and would delay the stop by ten seconds.
     transport = {"respondingTimeouts": {"readTimeout": "0s"}, "lifeCycle": {"graceTimeOut": "1s"}}
+    options = {"transport": transport, "http2": {"maxConcurrentStreams": _MAX_STREAMS}}
     ports = {"grpc": layout.grpc, "rest": layout.rest, "traefik": layout.page}
     return {
         "global": {"checkNewVersion": False, "sendAnonymousUsage": False},
-        "entryPoints": {name: {"address": f"{HOST}:{port}", "transport": transport} for name, port in ports.items()},
+        "entryPoints": {name: {"address": f"{HOST}:{port}", **options} for name, port in ports.items()},
         "api": {"insecure": True},  # serves the page, without a login, at the entry point named traefik
         "providers": {"file": {"filename": routes_file, "watch": False}},
     }
@@ -64,7 +68,8 @@ def _traefik_routes(layout: ClusterLayout) -> dict[str, object]:
         name: {"entryPoints": [name], "rule": "PathPrefix(`/`)", "middlewares": ["retry"], "service": name}
         for name in services
     }
-    return {"http": {"routers": routers, "middlewares": {"retry": {"retry": {"attempts": 3}}}, "services": services}}
+    middlewares = {"retry": {"retry": {"attempts": _TRAEFIK_ATTEMPTS}}}
+    return {"http": {"routers": routers, "middlewares": middlewares, "services": services}}
 
 
 def _haproxy(layout: ClusterLayout) -> str:
@@ -77,16 +82,20 @@ def _haproxy(layout: ClusterLayout) -> str:
     return f"""\
 global
   maxconn 1000
+  tune.h2.max-concurrent-streams {_MAX_STREAMS}
+  tune.bufsize 65536 # for long tokens
 
 defaults
   mode http
   timeout connect 2s
   timeout client 1h
   timeout server 1h
+  timeout check 2s
   option httpchk GET /healthz
   option redispatch 1
   retries 2
   balance roundrobin
+  default-server observe layer4 error-limit 1 on-error mark-down # so that a retry gets another node
 
 frontend grpc
   bind {HOST}:{layout.grpc} proto h2
