@@ -99,6 +99,61 @@ def test_system_cas_require_hostname_verification(tmp_path: Path, monkeypatch: p
         PostgresUri.parse("postgres://h/d?sslmode=require&sslrootcert=system")
 
 
+@pytest.fixture
+def verified(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+    """The options with which the driver verifies a server by the system's CAs."""
+    monkeypatch.setenv("HOME", str(tmp_path))
+    for variable in ("PGSSLMODE", "PGSSLROOTCERT", "PGSERVICEFILE"):
+        monkeypatch.delenv(variable, raising=False)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "public.pem"))
+    (tmp_path / "public.pem").touch()
+    return f"sslmode=verify-full&sslrootcert={tmp_path}/public.pem"
+
+
+def test_system_cas_may_be_named_by_the_variable(verified, monkeypatch):
+    monkeypatch.setenv("PGSSLROOTCERT", "system")
+    for text in ("postgres://h/d", "postgres://h/d?sslmode=verify-full", "host=h dbname=d"):
+        assert PostgresUri.parse(text).uri == f"postgres://h/d?{verified}"
+    own = "postgres://h/d?sslmode=verify-ca&sslrootcert=/etc/ca.pem"
+    assert PostgresUri.parse(own).uri == own
+
+
+def test_the_service_file_counts_before_the_variables(verified, tmp_path, monkeypatch):
+    (tmp_path / ".pg_service.conf").write_text("[public]\nsslrootcert=system\n[own]\nsslrootcert=/etc/ca.pem\n")
+    own = "postgres://h/d?service=own&sslmode=verify-full"
+    assert PostgresUri.parse("postgres://h/d?service=public").uri == f"postgres://h/d?service=public&{verified}"
+    assert PostgresUri.parse(own).uri == own
+    monkeypatch.setenv("PGSSLROOTCERT", "system")
+    assert PostgresUri.parse(own).uri == own
+
+
+def test_the_mode_may_come_from_its_variable(verified, monkeypatch):
+    monkeypatch.setenv("PGSSLMODE", "verify-full")
+    assert PostgresUri.parse("postgres://h/d").uri == f"postgres://h/d?{verified}"
+    monkeypatch.setenv("PGSSLMODE", "require")
+    assert PostgresUri.parse("postgres://h/d?sslrootcert=system").uri == f"postgres://h/d?{verified}"
+
+
+@pytest.mark.usefixtures("verified")
+@pytest.mark.parametrize("mode", ["require", "verify-ca"])
+def test_system_cas_of_the_variable_need_the_name_verified(mode, monkeypatch):
+    monkeypatch.setenv("PGSSLROOTCERT", "system")
+    with pytest.raises(ValueError, match="expected sslmode to be verify-full, since PGSSLROOTCERT is system"):
+        PostgresUri.parse(f"postgres://h/d?sslmode={mode}")
+    monkeypatch.setenv("PGSSLMODE", mode)
+    with pytest.raises(ValueError, match="expected sslmode to be verify-full"):
+        PostgresUri.parse("postgres://h/d")
+
+
+@pytest.mark.usefixtures("verified")
+@pytest.mark.parametrize("mode", ["disable", "allow", "prefer"])
+def test_a_mode_that_verifies_nothing_reports_the_system_cas_of_the_variable_as_ignored(mode, monkeypatch):
+    monkeypatch.setenv("PGSSLROOTCERT", "system")
+    found = PostgresUri.parse(f"postgres://h/d?sslmode={mode}")
+    assert found.uri == f"postgres://h/d?sslmode={mode}"
+    assert found.ignored == (f"PGSSLROOTCERT (sslmode={mode} verifies no certificate)",)
+
+
 def test_system_cas_do_not_replace_a_root_certificate_that_cannot_be_read(tmp_path, monkeypatch):
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.delenv("PGSSLROOTCERT", raising=False)

@@ -6,7 +6,6 @@ refused, so that no part of a password is taken for a host. The ``host=… user=
 
 from __future__ import annotations
 
-import os
 import re
 import ssl
 from collections.abc import Mapping, Sequence
@@ -14,6 +13,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, Self
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
+
+from ringward.model.errors import Misconfigured
+from ringward.storage.postgres.pool.uri_options import LayeredOptions
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +45,7 @@ class PostgresUri:
             ValueError: The address is invalid. The message says what is accepted, and quotes no value.
         """
         parts = _parts_of_keywords(text) if _KEYWORDS.match(text) else _parts_of_url(text)
-        options = _read_options(parts.options)
+        options = _with_public_authorities(_read_options(parts.options))
         uri = f"{parts.scheme}://{f'{parts.user}@' if parts.user else ''}{parts.hosts}{parts.path}"
         if options.for_driver:
             uri += f"?{urlencode(options.for_driver, quote_via=quote, safe='/,')}"
@@ -205,6 +207,7 @@ def _hosts_of_keywords(options: dict[str, str]) -> str:
 
 _STATEMENT_MODES = ("cache_statement", "cache_describe", "describe_exec", "mode_exec", "simple_protocol")
 _PLAN_MODES = ("auto", "force_custom_plan", "disable")
+_UNVERIFIED_MODES = ("disable", "allow", "prefer")
 
 _AUTHORITY_FILES = (
     "/etc/ssl/certs/ca-certificates.crt",  # Debian, Alpine
@@ -339,7 +342,7 @@ def _read_options(options: Sequence[tuple[str, str]]) -> _UriOptions:
                 ignored.append(name)
             case _:
                 for_driver.append((name, value))
-    return _UriOptions(_with_public_authorities(for_driver), keeps_statements, settings, tuple(ignored))
+    return _UriOptions(for_driver, keeps_statements, settings, tuple(ignored))
 
 
 def _ensure_supported(name: str, value: str) -> None:
@@ -362,28 +365,37 @@ def _seconds(name: str, value: str) -> Mapping[str, str]:
     return {_SECONDS[name]: f"{value}s"} if int(value) > 0 else {}
 
 
-def _with_public_authorities(options: Sequence[tuple[str, str]]) -> Sequence[tuple[str, str]]:
+def _with_public_authorities(options: _UriOptions) -> _UriOptions:
     """Replace sslrootcert=system, which the driver does not know, by the file of the system's certificate authorities.
 
     As in pgx, sslmode=verify-full trusts these authorities too if no other is configured. As in libpq, trusting them
     requires verify-full, which checks the host's name: anybody can get a certificate from them.
     """
-    given = dict(options)
-    mode = given.get("sslmode")
-    roots = given.get("sslrootcert")
-    if roots == "system" and mode not in (None, "verify-full"):
-        raise ValueError("expected sslmode to be verify-full, since sslrootcert is system")
-    uses_public = roots == "system" or (mode == "verify-full" and not roots and not _has_own_authorities())
-    if not uses_public:
+    given = dict(options.for_driver)
+    try:
+        layers = LayeredOptions.of(f"postgres://?{urlencode(given)}")
+    except Misconfigured:  # the service file is malformed, which the first connection reports
         return options
-    kept = [option for option in options if option[0] not in ("sslmode", "sslrootcert")]
-    return [*kept, ("sslmode", "verify-full"), ("sslrootcert", _public_authorities())]
+    mode = layers.first("sslmode")
+    roots = layers.first("sslrootcert")
+    if roots == "system":
+        source = "sslrootcert of the service" if layers.in_service.get("sslrootcert") else "PGSSLROOTCERT"
+        if given.get("sslrootcert"):
+            source = "sslrootcert"
+            mode = given.get("sslmode", "")
+        elif mode in _UNVERIFIED_MODES:
+            # libpq refuses this too. But the variable may be meant for another server, and earlier releases connected.
+            return options._replace(ignored=(*options.ignored, f"{source} (sslmode={mode} verifies no certificate)"))
+        if mode not in ("", "verify-full"):
+            raise ValueError(f"expected sslmode to be verify-full, since {source} is system")
+    elif roots or mode != "verify-full" or _has_own_authorities():
+        return options
+    kept = [option for option in options.for_driver if option[0] not in ("sslmode", "sslrootcert")]
+    return options._replace(for_driver=[*kept, ("sslmode", "verify-full"), ("sslrootcert", _public_authorities())])
 
 
 def _has_own_authorities() -> bool:
-    """Return whether the driver will find certificate authorities where libpq looks for them."""
-    if os.environ.get("PGSSLROOTCERT"):
-        return True
+    """Return whether the driver will find certificate authorities where libpq looks for them by default."""
     try:
         Path("~/.postgresql/root.crt").expanduser().stat()  # exists() hides all errors since Python 3.14
     except OSError as error:  # public authorities must not stand in for a file that is only unreadable

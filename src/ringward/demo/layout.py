@@ -102,6 +102,8 @@ class ClusterLayout:
 
     def _node(self, node: NodeLayout, serf: str, key: str) -> dict[str, object]:
         ports = node.ports
+        # Name the mode, or the nodes would take the TLS variables that are meant for the user's own database.
+        database_uri = f"postgres://postgres@{HOST}:{self.postgres}/postgres?sslmode=disable"
         return {
             "server": {
                 "host": HOST,
@@ -111,7 +113,7 @@ class ClusterLayout:
                 "grpc": {"port": ports.grpc},
                 "http": {"enabled": True, "port": ports.rest, "console": True},
             },
-            "database": {"engine": "postgres", "uri": f"postgres://postgres@{HOST}:{self.postgres}/postgres"},
+            "database": {"engine": "postgres", "uri": database_uri},
             "service": {"watch": {"enabled": True}},
             "distributed": {
                 "enabled": True,

@@ -63,7 +63,7 @@ def test_make_cluster_shows_a_check_and_the_ring_and_leaves_nothing_behind(place
     result = subprocess.run(
         ["make", "-s", "cluster", "RUN_ONCE=1"],
         cwd=ROOT,
-        env={**os.environ, "TMPDIR": str(place)},
+        env={**os.environ, "TMPDIR": str(place), "PGSSLROOTCERT": "system", "PGSSLMODE": "verify-full"},
         capture_output=True,
         text=True,
         check=False,

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import trustme
 
+from ringward.config.postgres_uri import PostgresUri
 from ringward.model.errors import StorageFailed
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
@@ -61,6 +62,22 @@ async def test_each_address_of_a_name_needs_the_certificate_of_that_name(server,
     await store.close()
     with pytest.raises(StorageFailed, match="certificate"):
         await PostgresStorage.open(PostgresSettings(uri.replace("127.0.0.1", "other.test")))
+
+
+async def test_the_variable_for_the_system_cas_verifies_chain_and_name(server, authority, tmp_path, monkeypatch):
+    def settings(host: str) -> PostgresSettings:
+        return PostgresSettings(PostgresUri.parse(server.uri().replace("127.0.0.1", host)).uri)
+
+    monkeypatch.setenv("PGSSLROOTCERT", "system")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.pem"))
+    resolve_name(monkeypatch, "other.test", ["127.0.0.1"])
+    authority.cert_pem.write_to_path(str(tmp_path / "system.pem"))
+    await (await PostgresStorage.open(settings("127.0.0.1"))).close()
+    with pytest.raises(StorageFailed, match="mismatch"):
+        await PostgresStorage.open(settings("other.test"))
+    trustme.CA().cert_pem.write_to_path(str(tmp_path / "system.pem"))
+    with pytest.raises(StorageFailed, match="unable to get local issuer"):
+        await PostgresStorage.open(settings("127.0.0.1"))
 
 
 async def test_an_untrusted_certificate_raises_storage_failed(server: PostgresServer, tmp_path: Path) -> None:
