@@ -77,6 +77,8 @@ export interface Evidence extends Fact {
   author: Author | null;
   rescheduled: HistoryEntry | null;
   redundant: boolean;
+  /** Absent from nodes of 0.8.0 and earlier. */
+  lifts?: string[];
 }
 
 export interface Event {
@@ -91,6 +93,16 @@ export interface Change extends Fact {
   add: boolean;
   replaces_start: string | null;
   ends_at: string | null;
+  /** Absent from nodes of 0.8.0 and earlier. */
+  missing?: boolean;
+}
+
+export interface ChangeSet {
+  changes: Change[];
+  broad: boolean;
+  summary: string[];
+  /** Absent from nodes of 0.8.0 and earlier. */
+  lifts?: string[];
 }
 
 export interface UnknownId {
@@ -103,6 +115,9 @@ export interface Forecast {
   until: string | null;
   until_unknown: boolean;
 }
+
+/** The text of a value that a rule looked for in vain. */
+export const MISSING_VALUE = "missing";
 
 export interface Step {
   entity: Ref;
@@ -121,7 +136,10 @@ export interface Explanation extends Forecast {
   can: string;
   sentence: string;
   evidence: Evidence[];
-  changes: { changes: Change[]; broad: boolean; summary: string[] }[];
+  changes: ChangeSet[];
+  /** This and the next are absent from nodes of 0.8.0 and earlier. */
+  blocking_rules?: Step[];
+  request_change?: { text: string; stored: ChangeSet } | null;
   obstacle: string;
   tree: Step;
   schema_version: string;

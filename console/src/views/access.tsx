@@ -217,15 +217,21 @@ function Grants({ query, page, watch }: { query: AccessQuery; page: AccessPage; 
   );
 }
 
-/** One line, which opens to every fact with its author and times. */
-function Path({ grant: { facts, events, other_paths: otherPaths }, allPaths }: { grant: Grant; allPaths: string }) {
+/** One line for each condition. They open to every fact with its author and times. */
+function Path({ grant, allPaths }: { grant: Grant; allPaths: string }) {
+  const { facts, conditions, events, other_paths: otherPaths } = grant;
   if (!facts.length) return <Muted>no stored fact</Muted>;
   const hasOthers = otherPaths === SOME_PATHS;
   return (
     <details>
       <summary>
-        <span class="one-line">
-          <PathLine facts={facts} />
+        <span class="conditions">
+          {conditions.map((path, index) => (
+            <span key={path.map(factText).join()} class="one-line">
+              {index > 0 && <b> and </b>}
+              <PathLine facts={path} />
+            </span>
+          ))}
         </span>
         {hasOthers && <span class="badge">+ other paths</span>}
       </summary>

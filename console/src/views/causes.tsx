@@ -1,4 +1,4 @@
-// The causes of a verdict: unknown ids, removals, exclusions, and the starts and ends that will change it.
+// The causes of a verdict: unknown ids, rules, removals, exclusions, and the starts and ends that will change it.
 import { useContext } from "preact/hooks";
 import { entityText, factText, refText } from "../format";
 import {
@@ -7,13 +7,15 @@ import {
   type Explanation,
   type Fact,
   type Forecast,
+  MISSING_VALUE,
   SOME_PATHS,
+  type Step,
   type UnknownId,
 } from "../messages";
 import { Muted, Time } from "../parts/layout";
 import { href, type Params } from "../route";
 import { ByInline, FactWords, Name, Named, Subject } from "./facts";
-import { blockingFacts } from "./path";
+import { blockingFacts, requestValues, resultText, valueText } from "./path";
 
 /** Without a tenant, as in the playground, there are no links to other questions. */
 interface CausesProps {
@@ -25,6 +27,7 @@ interface CausesProps {
 /** What stands above the sentence of a verdict. */
 export function Causes({ tenant, params, explanation }: CausesProps) {
   const { can, events, unknown_ids: unknownIds, until, until_unknown: isUnknown } = explanation;
+  const rules = explanation.blocking_rules ?? [];
   const blocking = blockingFacts(explanation);
   const others = can === ALLOWED ? [] : eventsBesides(events, blocking);
   const isComing = ({ kind }: Event) => kind === "EVENT_KIND_STARTS" || kind === "EVENT_KIND_ENDS";
@@ -35,9 +38,14 @@ export function Causes({ tenant, params, explanation }: CausesProps) {
           <Unknown {...{ tenant, params, unknown }} />
         </li>
       ))}
+      {rules.map((rule, index) => (
+        <li key={`${entityText(rule.entity)} ${rule.name}`}>
+          {index ? "and" : <strong>Blocked:</strong>} <RuleWords rule={rule} />
+        </li>
+      ))}
       {blocking.map((fact, index) => (
         <li key={factText(fact)}>
-          {index ? "and" : <strong>Blocked:</strong>} <FactWords fact={fact} />
+          {index || rules.length ? "and" : <strong>Blocked:</strong>} <FactWords fact={fact} />
           {fact.until && [" until ", <Time time={fact.until} />]}
           <ByInline author={fact.author} lead=", as written " />
         </li>
@@ -52,6 +60,23 @@ export function Causes({ tenant, params, explanation }: CausesProps) {
       )}
       <Events events={others.filter(isComing)} />
     </ul>
+  );
+}
+
+/** As "inside(networks) does not hold for organization:acme with context.data.ip = '203.0.113.7'", then its arguments. */
+function RuleWords({ rule }: { rule: Step }) {
+  const request = requestValues(rule);
+  const stored = rule.values.filter((each) => !request.includes(each));
+  return (
+    <>
+      <b>{rule.name}</b> {resultText(rule)} for <Name text={entityText(rule.entity)} />
+      {request.map((each, index) => [
+        index > 0 && " and",
+        each.value === MISSING_VALUE ? " without " : " with ",
+        <code class="strong">{each.value === MISSING_VALUE ? each.name : valueText(each)}</code>,
+      ])}
+      {stored.length > 0 && [", where ", <code>{stored.map(valueText).join(", ")}</code>]}
+    </>
   );
 }
 

@@ -6,6 +6,7 @@ import {
   type Event,
   type Evidence,
   type Explanation,
+  type Fact,
   type Forecast,
   type Moment,
   type Paged,
@@ -14,7 +15,7 @@ import {
 import type { CsvFile, Progress } from "../parts/download";
 import { ask, type Scope } from "../past";
 import type { Pair } from "./facts";
-import { creditedFacts, orderedEvidence } from "./path";
+import { conditionsOf, creditedFacts, orderedEvidence } from "./path";
 
 /** Either the entity or the subject is given; `type` is that of the other. data: context data as JSON. */
 export interface AccessQuery extends Scope {
@@ -40,6 +41,8 @@ export interface AccessPage {
 /** The shortest path of a row, and when its answer ends over all paths. problem: why these are unknown. */
 export interface Grant extends Forecast {
   facts: Evidence[];
+  /** The same facts, as paths that hold together. */
+  conditions: Fact[][];
   /** Those of the facts whose authors have granted the access. */
   credited: Evidence[];
   events: Event[];
@@ -48,7 +51,15 @@ export interface Grant extends Forecast {
 }
 
 const EXPLAINED_AT_ONCE = 3;
-const UNEXPLAINED: Grant = { facts: [], credited: [], events: [], until: null, until_unknown: true, other_paths: "" };
+const UNEXPLAINED: Grant = {
+  facts: [],
+  conditions: [],
+  credited: [],
+  events: [],
+  until: null,
+  until_unknown: true,
+  other_paths: "",
+};
 const OTHER_PATHS: Record<string, string> = { [SOME_PATHS]: "yes", OTHER_PATHS_NONE: "no" };
 const PATH_COLUMNS = ["through", "granted_by", "reason", "until", "problem", "other_paths", "times_changed_by"];
 const PAST_COLUMNS = ["as_of", "schema_version"];
@@ -120,7 +131,8 @@ async function explainRow(query: AccessQuery, row: AccessRow, signal: AbortSigna
       return { ...UNEXPLAINED, problem: "The answer has changed since the list was read." };
     const { events, until, until_unknown, other_paths } = explanation;
     const credited = creditedFacts(explanation, body.subject);
-    return { facts: orderedEvidence(explanation), credited, events, until, until_unknown, other_paths };
+    const conditions = conditionsOf(explanation);
+    return { facts: orderedEvidence(explanation), conditions, credited, events, until, until_unknown, other_paths };
   } catch (error) {
     if (!hasStatus(error, Status.exhausted) && !hasStatus(error, Status.invalid)) throw error;
     // A past that has gone since the list was read has the same status as a row that cannot be explained. Then the list fails too.

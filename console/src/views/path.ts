@@ -1,6 +1,6 @@
 // Turns an explanation into a graph that leads from the subject to the entity.
 import { entityText, factText, parseRef } from "../format";
-import { ALLOWED, type Evidence, type Explanation, type Fact, type Ref, type Step } from "../messages";
+import { ALLOWED, type Evidence, type Explanation, type Fact, MISSING_VALUE, type Ref, type Step } from "../messages";
 import type { GraphEdge, GraphNode } from "../parts/graph";
 
 const MAX_EDGES = 60;
@@ -28,6 +28,44 @@ export function orderedEvidence({ tree, evidence }: Explanation): Evidence[] {
 }
 
 /**
+ * The evidence as conditions that hold together, such as the two sides of `a and b`. Each is a path from the subject or
+ * from an attribute to the entity. It needs an explanation of the shortest path, whose tree has no alternatives.
+ */
+export function conditionsOf(explanation: Explanation): Fact[][] {
+  const evidence = orderedEvidence(explanation);
+  const deciding = new Set(evidence.map(factText));
+  // The tree expands a member only once. Where it comes again, the first path below it completes the condition.
+  const expanded = new Map<string, Fact[]>();
+  const pathsOf = (step: Step): Fact[][] => {
+    const member = `${entityText(step.entity)}#${step.name.split(".").at(-1)}`;
+    const facts = step.evidence.filter((fact) => deciding.has(factText(fact)));
+    const links = facts.filter(({ tuple }) => tuple && `${entityText(tuple.entity)}#${tuple.relation}` !== member);
+    const own = facts.filter((fact) => !links.includes(fact)).map((fact): Fact[] => [fact]);
+    const [first = expanded.get(member) ?? [], ...others] = [...own, ...step.steps.flatMap(pathsOf)];
+    expanded.set(member, first);
+    return [first, ...others].map((path) => [...path, ...links]).filter((path) => path.length);
+  };
+  const found = pathsOf(explanation.tree);
+  const texts = found.map((path) => path.map((fact) => `\n${factText(fact)}`).join(""));
+  // A link also leads to exclusions that do not apply. That end of another path is no condition of its own.
+  const paths = found.filter((_, index) => {
+    const text = texts[index] ?? "";
+    return texts.indexOf(text) === index && !texts.some((other) => other !== text && other.endsWith(text));
+  });
+  // The tree is bounded, so it may lack some of the evidence.
+  const shown = new Set(paths.flat().map(factText));
+  return [...paths, ...evidence.filter((fact) => !shown.has(factText(fact))).map((fact) => [fact])];
+}
+
+/** The values that a rule read from the request, or looked for there. */
+export const requestValues = (rule: Step) => rule.values.filter(({ name }) => name.startsWith("context.data"));
+
+export const valueText = ({ name, value }: Step["values"][number]) =>
+  value === MISSING_VALUE ? `${name} is missing` : `${name} = ${value}`;
+
+export const resultText = (rule: Step) => (rule.can === ALLOWED ? "holds" : "does not hold");
+
+/**
  * The relationships that lead from the subject to its grant, or for a denial to its ban, from the subject on. Conditions
  * beside them are left out. If there are none, as for a public document, it is all evidence.
  */
@@ -53,18 +91,20 @@ export function creditedFacts(explanation: Explanation, subject: Ref): Evidence[
   return credited.length ? credited : evidence;
 }
 
-/** The first facts that exclude the subject of a denial. */
+/** The first facts that exclude the subject of a denial, besides the attributes of its blocking rules. */
 export function blockingFacts(explanation: Explanation): Evidence[] {
   if (explanation.can === ALLOWED) return [];
   const steps = [...stepsOf(explanation.tree)].filter(([step, isAgainst]) => isAgainst && step.can === ALLOWED);
   const against = new Set(steps.flatMap(([step]) => step.evidence.map(factText)));
+  for (const rule of explanation.blocking_rules ?? []) for (const fact of rule.evidence) against.delete(factText(fact));
   return orderedEvidence(explanation)
     .filter((fact) => against.has(factText(fact)))
     .slice(0, MAX_BLOCKING);
 }
 
 /** restored: the facts of the path that a denial had before its removals, or will have after its starts. */
-export function pathOf({ can, tree, evidence, changes, events }: Explanation, subjectText: string, restored: Fact[]) {
+export function pathOf(explanation: Explanation, subjectText: string, restored: Fact[]) {
+  const { can, tree, evidence, changes, events, blocking_rules: rules = [], request_change: request } = explanation;
   const nodes = new Map<string, GraphNode>();
   const edges = new Map<string, GraphEdge>();
   let isCut = false;
@@ -101,7 +141,14 @@ export function pathOf({ can, tree, evidence, changes, events }: Explanation, su
   const absent = can === ALLOWED ? [] : events.filter(({ kind }) => ABSENCES[kind]);
   for (const event of absent.toReversed()) add(event, "missing", ABSENCES[event.kind]);
   for (const fact of restored) add(fact, "plain");
-  if (!absent.length) for (const change of changes[0]?.changes ?? []) if (change.add) add(change, "missing");
+  const remedy = absent.length ? undefined : (request?.stored ?? changes[0]);
+  for (const change of remedy?.changes ?? []) if (change.missing) add(change, "missing");
+  for (const rule of rules) {
+    const id = `${rule.name} for ${entityText(rule.entity)}`;
+    const lines = requestValues(rule).map((each) => valueText(each).replace("context.data.", ""));
+    nodes.set(id, { id, caption: "rule", title: rule.name, lines });
+    edges.set(id, { from: id, to: node(rule.entity), label: resultText(rule), kind: "bad" });
+  }
   const everyone = `${subject.type}:*`;
   if (nodes.has(everyone) && subject.id !== "*") {
     edges.set(everyone, { from: node(subject), to: everyone, label: "is one of", kind: "plain" });

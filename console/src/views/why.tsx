@@ -3,7 +3,15 @@ import { useEffect, useMemo } from "preact/hooks";
 import { ApiError, collect, DEPTH, Status, tenantPath } from "../api";
 import { entityText, factText, parseRef, typeOf } from "../format";
 import { useLoad } from "../loading";
-import { ALLOWED, type Change, type Decision, type Explanation, type Fact, type Step } from "../messages";
+import {
+  ALLOWED,
+  type Change,
+  type ChangeSet,
+  type Decision,
+  type Explanation,
+  type Fact,
+  type Step,
+} from "../messages";
 import { type Binding, Choice, Field, Form } from "../parts/fields";
 import { Graph } from "../parts/graph";
 import { Card, Copy, Muted, Table, Time, Verdict } from "../parts/layout";
@@ -210,7 +218,7 @@ function Answer({ tenant, params, explanation, record, restored }: AnswerProps) 
 }
 
 export function Changes({ explanation, isPast }: { explanation: Explanation; isPast?: boolean }) {
-  const { can, changes, obstacle, evidence } = explanation;
+  const { can, changes, obstacle, evidence, request_change: request } = explanation;
   if (can === ALLOWED) {
     const stored = evidence.filter((each) => !each.contextual);
     return stored.length ? (
@@ -219,6 +227,12 @@ export function Changes({ explanation, isPast }: { explanation: Explanation; isP
           <li key={factText(each)}>
             <ChangeLine change={{ ...each, add: false, replaces_start: null, ends_at: null }} isPast={isPast} />
             {each.redundant && <div class="muted">This alone would not end the access.</div>}
+            {each.lifts?.length ? (
+              <p class="banner warn">
+                This lifts the {each.lifts.length > 1 ? "restrictions" : "restriction"} {each.lifts.join(", ")} for
+                others, who may gain access.
+              </p>
+            ) : null}
           </li>
         ))}
       </ul>
@@ -228,24 +242,45 @@ export function Changes({ explanation, isPast }: { explanation: Explanation; isP
   }
   return (
     <ul class="list">
+      {request ? (
+        <li>
+          <div>
+            <span class="badge">Send</span> <Prose text={request.text} />
+          </div>
+          <ChangeSetLines set={request.stored} isPast={isPast} />
+        </li>
+      ) : (
+        obstacle && (
+          <li>
+            <Prose text={obstacle} />
+          </li>
+        )
+      )}
       {changes.map((set) => (
         <li key={set.changes.map(factText).join()}>
-          {set.changes.map((change) => (
-            <ChangeLine key={factText(change)} change={change} isPast={isPast} />
-          ))}
-          {[...(set.broad ? ["This affects others too."] : []), ...set.summary].map((line) => (
-            <div key={line} class="muted">
-              <Prose text={line} />
-            </div>
-          ))}
+          <ChangeSetLines set={set} isPast={isPast} />
         </li>
       ))}
-      {obstacle && (
-        <li>
-          <Prose text={obstacle} />
-        </li>
-      )}
     </ul>
+  );
+}
+
+/** If a set lifts restrictions, its summary is a warning. */
+function ChangeSetLines({ set, isPast }: { set: ChangeSet; isPast?: boolean }) {
+  const lifts = Boolean(set.lifts?.length);
+  return (
+    <>
+      {set.changes.map((change) => (
+        <ChangeLine key={factText(change)} change={change} isPast={isPast} />
+      ))}
+      <div class={lifts ? "banner warn" : "muted"}>
+        {[...(set.broad && !lifts ? ["This affects others too."] : []), ...set.summary].map((line) => (
+          <div key={line}>
+            <Prose text={line} />
+          </div>
+        ))}
+      </div>
+    </>
   );
 }
 
@@ -288,9 +323,11 @@ function SchemaLines({ tenant, explanation }: { tenant: string; explanation: Exp
   );
 }
 
-export function StepItem({ step }: { step: Step }) {
+/** isInExclusion: whether the step above it speaks against the permission if it holds. */
+export function StepItem({ step, isInExclusion = false }: { step: Step; isInExclusion?: boolean }) {
   const holds = step.can === ALLOWED;
-  const tone = step.error ? "warn" : holds ? (step.excluded ? "bad" : "good") : "";
+  const isAgainst = isInExclusion !== step.excluded;
+  const tone = step.error ? "warn" : holds ? (isAgainst ? "bad" : "good") : "";
   return (
     <li>
       <span class={`badge ${tone}`}>{step.error ? "undecided" : holds ? "yes" : "no"}</span>{" "}
@@ -304,7 +341,7 @@ export function StepItem({ step }: { step: Step }) {
       {step.steps.length > 0 && (
         <ul>
           {step.steps.map((below) => (
-            <StepItem key={`${entityText(below.entity)} ${below.name}`} step={below} />
+            <StepItem key={`${entityText(below.entity)} ${below.name}`} step={below} isInExclusion={isAgainst} />
           ))}
           {step.left_out > 0 && <li class="muted">and {step.left_out} more</li>}
         </ul>

@@ -1,6 +1,7 @@
 """Explanations are correct over random schemas, data, context and questions."""
 
 import asyncio
+from dataclasses import dataclass, replace
 from functools import lru_cache
 
 import pytest
@@ -21,10 +22,18 @@ from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.errors import AuthzError
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.schema.compiled import (
+    Arrow,
+    ComputedAttribute,
+    ComputedUserset,
+    RewriteOperator,
+    SetOperation,
+    SubjectArrow,
+)
 from ringward.schema.compiler import compile_schema
 from tests.support.cases import cases
 from tests.support.memory_reader import MemoryReader
-from tests.support.naive import NaiveEvaluator
+from tests.support.naive import NaiveEvaluator, Path
 from tests.support.width import is_wide
 
 __all__ = ("is_wide",)
@@ -136,6 +145,98 @@ def test_other_paths_are_those_that_survive_a_removal(runner, case):
             without = _naive(case, question, *_changed(case, [FactChange(adds=False, fact=one.fact)]))
             assert one.is_redundant == (without == ALLOWED and not one.is_contextual)
         assert found.has_other_paths in (None, any(one.is_redundant for one in found.witness))
+
+
+@settings(max_examples=100, deadline=None)
+@given(case=cases())
+def test_another_request_is_proposed_if_one_helps_and_its_results_allow(runner, case):
+    for question in _denied(case):
+        request = ExplainRequest(CheckRequest("t1", (question,), DEEP, context=case.context))
+        explanation = runner.run(_explained(case, request))
+        proposal = explanation.request_change
+        others = [replace(case, context=replace(case.context, data={"limit": limit})) for limit in (0.0, 1.5, 9.0)]
+        if any(_naive(other, question, case.tuples, case.attributes) == ALLOWED for other in others):
+            assert proposal is not None
+            assert not proposal.changes
+            assert not explanation.rules or "context.data.limit" in explanation.sentence
+        if proposal is not None:
+            assert not proposal.is_broad
+            results = {(*call.entity, call.name.partition("(")[0]): holds for call, holds in proposal.rules}
+            stored = _changed(case, proposal.changes)
+            assert (
+                _Assuming(_compiled(case.schema), *stored, case.context, results=results).outcome(question) == ALLOWED
+            )
+
+
+@settings(max_examples=100, deadline=None)
+@given(case=cases(), paths=st.sampled_from(Paths))
+def test_no_fact_is_missing_under_a_node_that_holds(runner, case, paths):
+    for question in _denied(case):
+        request = ExplainRequest(CheckRequest("t1", (question,), DEEP, context=case.context), paths)
+        explanation = runner.run(_explained(case, request))
+        naive = NaiveEvaluator(_compiled(case.schema), case.tuples, case.attributes, case.context)
+        unmet = _unmet_members(naive, question)
+        for proposal in filter(None, (explanation.request_change, *explanation.proposals)):
+            assert {(fact[:3], ALLOWED) for fact in proposal.missing} <= unmet
+
+
+@settings(max_examples=60, deadline=None)
+@given(case=cases())
+def test_a_deletion_that_lets_others_in_says_what_it_lifts(runner, case):
+    for question in _denied(case)[:2]:
+        request = ExplainRequest(CheckRequest("t1", (question,), DEEP, context=case.context), Paths.ALL)
+        for proposal in runner.run(_explained(case, request)).proposals:
+            deletions = replace(proposal, changes=[one for one in proposal.changes if not one.adds])
+            if deletions.changes and proposal.is_complete and not question.subject.relation:
+                others = {one.subject for one in case.questions} - {question.subject}
+                assert proposal.lifts or not any(
+                    grants for one in others for *_, grants in _flips(case, deletions, one)
+                )
+
+
+@dataclass(frozen=True)
+class _Assuming(NaiveEvaluator):
+    """Gives some rule calls a fixed result."""
+
+    results: dict | None = None
+
+    def _rule(self, place, arguments, path):
+        if place in self.results:
+            return ALLOWED if self.results[place] else DENIED
+        return super()._rule(place, arguments, path)
+
+
+def _unmet_members(naive, question):
+    """Each (member, wanted outcome) that is reached from the question only over nodes without their wanted outcome."""
+    unmet = set()
+    stack = [((*question.entity, question.permission), ALLOWED)]
+    while stack:
+        place, wanted = stack.pop()
+        if (place, wanted) in unmet or naive._member(place, question.subject, Path()) == wanted:
+            continue
+        unmet.add((place, wanted))
+        definition = naive.schema.entities.get(place[0])
+        if definition and place[2] in definition.permissions:
+            stack += _operands(naive, definition.permissions[place[2]], place, question.subject, wanted)
+        elif definition and place[2] in definition.relations:
+            stack += [(tuple(one), wanted) for one in naive._subjects(place) if one.relation]
+    return unmet
+
+
+def _operands(naive, rewrite, place, subject, wanted):
+    if naive._rewrite(rewrite, place, subject, Path()) == wanted:
+        return
+    match rewrite:
+        case SetOperation(operator, operands):
+            for number, operand in enumerate(operands):
+                is_excluded = number > 0 and operator is RewriteOperator.EXCLUSION
+                yield from _operands(naive, operand, place, subject, ALLOWED - wanted if is_excluded else wanted)
+        case Arrow(relation, name):
+            yield from (((end.type, end.id, name), wanted) for end in naive._subjects((*place[:2], relation)))
+        case SubjectArrow(_, name):
+            yield (*subject[:2], name), wanted
+        case ComputedUserset(name) | ComputedAttribute(name):
+            yield (*place[:2], name), wanted
 
 
 def _denied(case):

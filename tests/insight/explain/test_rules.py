@@ -31,7 +31,7 @@ entity document {
   relation organization @organization
   relation project @project
   relation viewer @user
-  relation owner @user
+  relation owner @user @organization#admin
   relation blocked @user
   permission download = DOWNLOAD
 }
@@ -107,6 +107,13 @@ def test_a_rule_is_found_wherever_it_stands(download):
     assert advice(explanation)[0] == f"To allow: {COME_INSIDE}"
     assert [rule.name for rule in explanation.rules] == ["inside(networks)"]
     assert "inside(networks)" in [step.name for step in explanation.tree.walk()]
+
+
+def test_a_rule_is_found_beside_many_other_paths():
+    rows = " ".join(f"document:plan#owner@organization:{number}#admin" for number in range(120))
+    explanation = denial("ben", "owner or (viewer not project.foreign)", rows=rows)
+    assert NOT_INSIDE in explanation.sentence
+    assert advice(explanation)[0] == f"To allow: {COME_INSIDE}"
 
 
 def test_a_rule_that_excludes_must_become_false():

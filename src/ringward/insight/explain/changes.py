@@ -7,7 +7,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import cast
 
 from ringward.engine.decisions import ALLOWED, DENIED
-from ringward.insight.explain.dependents import kind_of, place_of, reverse_schema
+from ringward.engine.plan import Plan
+from ringward.insight.explain.dependents import MemberKind, kind_of, place_of, reachable, reverse_schema
 from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import FactChange
 from ringward.insight.explain.members import (
@@ -28,6 +29,7 @@ from ringward.insight.explain.witness import MAX_AT_ONCE, MAX_MEMBERS, exclusion
 from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
 from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.schema.compiled import RuleCall, leaves_of
 
 Changes = tuple[FactChange, ...]
 
@@ -153,6 +155,20 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
             return found if len(found) < _MAX_ALTERNATIVES else [*dict.fromkeys(found + best(least_privileged))]
 
 
+async def read_rules(members: Members, place: Place) -> None:
+    """Read further members between a denied place and the rules that count against it, within a limit.
+
+    The search for changes ends at its first simple change if there are many members, which may be before any rule.
+    """
+    over_rules = members.evaluation.plan.derived(_members_over_rules)
+    seen = {place}
+    frontier = [place] if kind_of(place) in over_rules else []
+    left = _ENOUGH_MEMBERS
+    while frontier := [one for one in _unread_to_flip(members, frontier, seen) if kind_of(one) in over_rules][:left]:
+        await members.explore(frontier)
+        left -= len(frontier)
+
+
 async def confirmed_changes(
     evaluation: ExplainEvaluation, place: Place, candidates: Sequence[Changes]
 ) -> Sequence[Changes]:
@@ -166,6 +182,17 @@ async def confirmed_changes(
         elif changes == candidates[0]:
             enough += await _completed(evaluation, place, changes)
     return [*dict.fromkeys([await _pruned(evaluation, place, changes) for changes in enough])]
+
+
+def _members_over_rules(plan: Plan) -> frozenset[MemberKind]:
+    """Return the relations and permissions that can depend on a rule."""
+    calling = [
+        (entity.name, name)
+        for entity in plan.schema.entities.values()
+        for name, rewrite in entity.permissions.items()
+        if any(isinstance(leaf, RuleCall) for leaf in leaves_of(rewrite))
+    ]
+    return frozenset(reachable(calling, reverse_schema(plan).edges.__getitem__))
 
 
 def _unread_to_flip(members: Members, places: Iterable[Place], seen: set[Place]) -> list[Place]:

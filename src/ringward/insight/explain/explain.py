@@ -12,7 +12,7 @@ from ringward.engine.decisions import ALLOWED, FAILED
 from ringward.engine.plan import Plan
 from ringward.insight.explain.barriers import Barrier, nearest_barrier
 from ringward.insight.explain.causes import causes_of, missing_facts, opposing_leaves, rules_against
-from ringward.insight.explain.changes import candidate_changes, confirmed_changes
+from ringward.insight.explain.changes import candidate_changes, confirmed_changes, read_rules
 from ringward.insight.explain.dependents import MAX_ENTITIES, ListIds
 from ringward.insight.explain.effects import ranked_proposals
 from ringward.insight.explain.evaluation import ExplainEvaluation
@@ -156,6 +156,7 @@ async def _denied(
 ) -> Explanation:
     members = Members(evaluation)
     candidates = await candidate_changes(members, place, read_all=shows_all)
+    await read_rules(members, place)
     barrier = nearest_barrier(members, place)
     facts = await _read_what_holds(members, place, barrier)
     request = await other_request(members, place)
