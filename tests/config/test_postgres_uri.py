@@ -112,14 +112,16 @@ def verified(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
 
 def test_system_cas_may_be_named_by_the_variable(verified, monkeypatch):
     monkeypatch.setenv("PGSSLROOTCERT", "system")
-    for text in ("postgres://h/d", "postgres://h/d?sslmode=verify-full", "host=h dbname=d"):
+    for text in ("postgres://h/d?sslmode=verify-full", "host=h dbname=d sslmode=verify-full"):
         assert PostgresUri.parse(text).uri == f"postgres://h/d?{verified}"
     own = "postgres://h/d?sslmode=verify-ca&sslrootcert=/etc/ca.pem"
     assert PostgresUri.parse(own).uri == own
 
 
 def test_the_service_file_counts_before_the_variables(verified, tmp_path, monkeypatch):
-    (tmp_path / ".pg_service.conf").write_text("[public]\nsslrootcert=system\n[own]\nsslrootcert=/etc/ca.pem\n")
+    (tmp_path / ".pg_service.conf").write_text(
+        "[public]\nsslrootcert=system\nsslmode=verify-full\n[own]\nsslrootcert=/etc/ca.pem\n"
+    )
     own = "postgres://h/d?service=own&sslmode=verify-full"
     assert PostgresUri.parse("postgres://h/d?service=public").uri == f"postgres://h/d?service=public&{verified}"
     assert PostgresUri.parse(own).uri == own
@@ -146,12 +148,12 @@ def test_system_cas_of_the_variable_need_the_name_verified(mode, monkeypatch):
 
 
 @pytest.mark.usefixtures("verified")
-@pytest.mark.parametrize("mode", ["disable", "allow", "prefer"])
-def test_a_mode_that_verifies_nothing_reports_the_system_cas_of_the_variable_as_ignored(mode, monkeypatch):
+@pytest.mark.parametrize("query", ["", "?sslmode=disable", "?sslmode=allow", "?sslmode=prefer"])
+def test_a_mode_that_verifies_nothing_reports_the_system_cas_of_the_variable_as_ignored(query, monkeypatch):
     monkeypatch.setenv("PGSSLROOTCERT", "system")
-    found = PostgresUri.parse(f"postgres://h/d?sslmode={mode}")
-    assert found.uri == f"postgres://h/d?sslmode={mode}"
-    assert found.ignored == (f"PGSSLROOTCERT (sslmode={mode} verifies no certificate)",)
+    found = PostgresUri.parse(f"postgres://h/d{query}")
+    assert found.uri == f"postgres://h/d{query}"
+    assert found.ignored == ("PGSSLROOTCERT (no certificate is verified without sslmode=verify-full)",)
 
 
 def test_system_cas_do_not_replace_a_root_certificate_that_cannot_be_read(tmp_path, monkeypatch):

@@ -207,7 +207,7 @@ def _hosts_of_keywords(options: dict[str, str]) -> str:
 
 _STATEMENT_MODES = ("cache_statement", "cache_describe", "describe_exec", "mode_exec", "simple_protocol")
 _PLAN_MODES = ("auto", "force_custom_plan", "disable")
-_UNVERIFIED_MODES = ("disable", "allow", "prefer")
+_UNVERIFIED_MODES = ("", "disable", "allow", "prefer")
 
 _AUTHORITY_FILES = (
     "/etc/ssl/certs/ca-certificates.crt",  # Debian, Alpine
@@ -384,8 +384,9 @@ def _with_public_authorities(options: _UriOptions) -> _UriOptions:
             source = "sslrootcert"
             mode = given.get("sslmode", "")
         elif mode in _UNVERIFIED_MODES:
-            # libpq refuses this too. But the variable may be meant for another server, and earlier releases connected.
-            return options._replace(ignored=(*options.ignored, f"{source} (sslmode={mode} verifies no certificate)"))
+            # libpq would refuse the mode, or default to verify-full. But earlier releases connected, also without TLS.
+            ignored = f"{source} (no certificate is verified without sslmode=verify-full)"
+            return options._replace(ignored=(*options.ignored, ignored))
         if mode not in ("", "verify-full"):
             raise ValueError(f"expected sslmode to be verify-full, since {source} is system")
     elif roots or mode != "verify-full" or _has_own_authorities():

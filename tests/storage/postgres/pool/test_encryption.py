@@ -69,6 +69,7 @@ async def test_the_variable_for_the_system_cas_verifies_chain_and_name(server, a
         return PostgresSettings(PostgresUri.parse(server.uri().replace("127.0.0.1", host)).uri)
 
     monkeypatch.setenv("PGSSLROOTCERT", "system")
+    monkeypatch.setenv("PGSSLMODE", "verify-full")
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.pem"))
     resolve_name(monkeypatch, "other.test", ["127.0.0.1"])
     authority.cert_pem.write_to_path(str(tmp_path / "system.pem"))
