@@ -22,11 +22,9 @@ from ringward.model.check import NO_CONTEXT, CheckRequest, Context
 from ringward.model.current_call import wants_reasons
 from ringward.model.errors import AuthzError
 from ringward.model.room import Room
-from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
 from ringward.model.turns import give_way
 from ringward.schema.warnings import context_warnings
-from ringward.storage.reads import EntityRead, Facts
 from ringward.storage.versions import IndexedStore
 from ringward.telemetry.histogram import Histogram
 
@@ -123,17 +121,14 @@ class RequestMemory(IndexReader):
 
     __slots__ = ("_cache", "_scope")
 
+    _at: ResolvedRequest
+
     def __init__(
         self, store: IndexedStore, indexes: Indexes, at: ResolvedRequest, cache: AnswerCache, scope: str
     ) -> None:
         IndexReader.__init__(self, store, indexes, at)
         self._cache = cache
         self._scope = scope
-
-    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
-        """See ``GraphReader``."""
-        self._at.has_read = True
-        return await super().read(tenant, snapshot, reads)
 
     def find(self, subject: SubjectRef, entity: EntityKey, name: str) -> Decision | None:
         """See ``CheckMemory``."""

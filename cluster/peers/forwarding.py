@@ -17,7 +17,8 @@ from google.protobuf.message import DecodeError, Message
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall, ReadResult
 from ringward.cluster.invoker.state import outage
 from ringward.cluster.invoker.state.offers import Offer, state_of_answer
-from ringward.cluster.invoker.state.state import ClockUncertain, State
+from ringward.cluster.invoker.state.state import State
+from ringward.cluster.invoker.state.view import ClockUncertain
 from ringward.cluster.peers.peer import Peer
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.stream import Ask

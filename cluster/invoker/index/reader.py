@@ -22,8 +22,7 @@ from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.tenant_index import IndexedListing, NewerKeys, Smallest, TenantIndex
 from ringward.cluster.invoker.state.schedule_window import DueChanges
-from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
-from ringward.cluster.invoker.state.state import clock_wait_s
+from ringward.cluster.invoker.state.view import TenantView, clock_wait_s
 from ringward.engine.decisions import holders_key
 from ringward.engine.records import EntityKey, Peek, PeekHolders, Record, facts_from_record
 from ringward.model.current_call import time_left_s
@@ -44,11 +43,11 @@ _Index = TenantIndex | PackedIndex
 
 
 class IndexReader:
-    """Implements ``GraphReader`` for the tenant and snapshot of a resolved request."""
+    """Implements ``GraphReader`` for the tenant and snapshot of a view."""
 
     __slots__ = ("_at", "_indexes", "_store", "_work")
 
-    def __init__(self, store: IndexedStore, indexes: Indexes, at: ResolvedRequest) -> None:
+    def __init__(self, store: IndexedStore, indexes: Indexes, at: TenantView) -> None:
         self._store = store
         self._indexes = indexes
         self._at = at
@@ -68,7 +67,8 @@ class IndexReader:
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
         """See ``GraphReader``."""
         self._at.owns_keys = True
-        if self._at.state.uncertainty is not None:
+        self._at.has_read = True
+        if self._at.uncertainty is not None:
             due = self._at.due
             await self._wait_until(max(map(due.last_uncertain, reads), default=0) if due else snapshot.time)
         found: dict[int, Facts] = {}
@@ -98,7 +98,7 @@ class IndexReader:
         self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
     ) -> Sequence[IdRange]:
         """See ``GraphReader``."""
-        if self._at.state.uncertainty is not None:
+        if self._at.uncertainty is not None:
             await self._wait_until(max(map(self._last_uncertain, listings), default=0))
         found = [await self._list(one, beyond, about) if isinstance(one, IndexedListing) else None for one in listings]
         missing = [listing for listing, ids in zip(listings, found, strict=True) if ids is None]
@@ -123,7 +123,7 @@ class IndexReader:
     async def _wait_until(self, second: int) -> None:
         """Wait until the database's clock has certainly reached a second; raises as ``clock_wait_s``."""
         tenant = self._at.tenant
-        uncertainty = self._at.state.uncertainty
+        uncertainty = self._at.uncertainty
         while tenant and uncertainty:
             now = self._indexes.now()
             wait_s = clock_wait_s(uncertainty, tenant.reading, second=second, now=now, left_s=time_left_s())

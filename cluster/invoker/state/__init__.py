@@ -9,6 +9,7 @@ database, and the *writer* is the database server that takes writes, unlike a re
     snapshot_resolver.py  does the reads that the rules ask for, and retries work at another state
     head_tracker.py       reads the head, once for all waiting calls, and follows each tenant's changes
     tenant_head.py        what the tracker knows about one tenant
+    view.py               a tenant at the snapshot of one request
     schedule_window.py    its next starts and ends, which requests see as applied
     database_clock.py     keeps time from going back in a failover, and measures how wrong the database's clock is
     events.py             what it publishes to the index and other listeners

@@ -12,7 +12,6 @@ from typing import Any, TypeVar
 
 from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.offers import Offer, offer_for
-from ringward.cluster.invoker.state.schedule_window import DueChanges
 from ringward.cluster.invoker.state.state import (
     ROW_USES,
     BatchHead,
@@ -30,6 +29,7 @@ from ringward.cluster.invoker.state.state import (
     skips_writer,
 )
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
+from ringward.cluster.invoker.state.view import TenantView
 from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.check import CheckRequest
@@ -41,39 +41,22 @@ from ringward.storage.base import Head
 T = TypeVar("T")
 
 
-class ResolvedRequest:
-    """The state of a request, with what this node has in memory for it.
+class ResolvedRequest(TenantView):
+    """The state of a request, with its plan and its view of the tenant.
 
     Attributes:
-        tenant: None if no head confirms the snapshot, so that only the store can answer.
-        step: The step of the tenant's invalidation log whose data the snapshot shows. None if the snapshot shows older
-            data than the head, or has a time that only the store can show.
-        due: The starts and ends to apply to the stored rows. None if the snapshot has no time, or memory lacks them.
         scope: The prefix of its cache keys; empty until it is computed.
-        owns_keys: Whether its decisions may hold entity keys that no index shares. Those count as memory of the cache.
         max_steps: See ``CheckRun.start``.
-        has_read: Whether its evaluation has waited for facts, which makes its decisions costly.
     """
 
-    __slots__ = ("due", "has_read", "max_steps", "owns_keys", "plan", "scope", "snapshot", "state", "step", "tenant")
+    __slots__ = ("max_steps", "plan", "scope", "state")
 
     def __init__(self, state: State, plan: Plan, tenant: TenantHead | None = None) -> None:
+        # A state without a database may be of another timeline, so neither the index nor the cache applies to it.
+        TenantView.__init__(self, tenant if state.database else None, state.snapshot, state.uncertainty)
         self.state = state
         self.plan = plan
         self.scope = ""
-        self.owns_keys = False
-        self.has_read = False
-        self.snapshot = snapshot = state.snapshot
-        # A state without a database may be of another timeline, so neither the index nor the cache applies to it.
-        self.tenant = tenant = tenant if state.database else None
-        self.step = tenant.log.step if tenant and snapshot.covers(tenant.changed_at) else None
-        self.due: DueChanges | None = None
-        if snapshot.time:
-            if tenant and tenant.schedule:
-                certain_through = state.uncertainty.certain_through if state.uncertainty else snapshot.time
-                self.due = tenant.schedule.due_at(snapshot, certain_through)
-            if self.due is None:
-                self.step = None
         self.max_steps: int | None = None
 
 

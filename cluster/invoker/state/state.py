@@ -14,6 +14,7 @@ from math import inf
 from typing import NamedTuple
 
 from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
+from ringward.cluster.invoker.state.view import ClockUncertain, Uncertainty
 from ringward.model.check import value_class
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import (
@@ -26,7 +27,6 @@ from ringward.model.errors import (
     Unavailable,
 )
 from ringward.model.snapshot import LOST, DatabaseId, Snapshot, is_of_permify, is_of_store, parse_snap_token
-from ringward.storage.lease import CLOCK_MARGIN
 
 _MAX_TIMED_AGE_S = 1.0  # with an older head, a new read is quicker than waiting out the uncertainty of the time
 _MAX_OWNER_WAIT_S = 0.2  # after a longer wait, the called node may take its owner for stalled
@@ -129,22 +129,6 @@ class Known:
     is_leased: bool = False
     head_error: Unavailable | None = None
     has_times: bool | None = None
-
-
-class Uncertainty(NamedTuple):
-    """Says that the time of a snapshot may not have come yet (``schedule_window.py``).
-
-    Attributes:
-        certain_through: The last second that has certainly come.
-        max_wait_s: How long the call may wait for a later one, if its deadline allows that.
-    """
-
-    certain_through: int
-    max_wait_s: float
-
-
-class ClockUncertain(Unavailable):
-    """An answer depends on a start or an end that may not be due yet, and the call cannot wait for it."""
 
 
 @value_class
@@ -270,26 +254,6 @@ def request_to_retry(
     if (is_gone or needs_writer) and not wanted.is_retry:
         return replace(wanted, bound=EXACT, is_retry=True)
     return None
-
-
-def clock_wait_s(
-    uncertainty: Uncertainty, reading: HeadReading, *, second: int, now: float, left_s: float | None
-) -> float:
-    """Return how long a call must wait before it may read a start or an end of some second.
-
-    Raises ClockUncertain if that takes too long.
-
-    Args:
-        left_s: The time until the call's deadline, if it has one.
-    """
-    wait_s = max(0.0, second - reading.earliest_time(now)) * CLOCK_MARGIN
-    if wait_s > min(uncertainty.max_wait_s, inf if left_s is None else left_s):
-        raise ClockUncertain(
-            "the answer depends on a relationship that starts or ends about now, and the time of the database is"
-            f" uncertain; try again in {wait_s:.1f} s",
-            ErrorCode.EXECUTION,
-        )
-    return wait_s
 
 
 def is_overtaken_by_outage(wanted: StateRequest, state: State, *, is_writer_lost: bool) -> bool:

@@ -28,7 +28,8 @@ from ringward.api.rpc.reads import ReadHandler
 from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import REQUEST_ERRORS, CheckResults
-from ringward.cluster.invoker.state.state import ClockUncertain, State, has_reached
+from ringward.cluster.invoker.state.state import State, has_reached
+from ringward.cluster.invoker.state.view import ClockUncertain
 from ringward.cluster.peers.forwarding import READ_BACK_S
 from ringward.cluster.peers.request_handler import Reply
 from ringward.cluster.peers.wire import decode_terms
