@@ -2,9 +2,10 @@
 
 The *called node* is the one that received a call from the client. If the owner fails, the called node answers. Nodes
 send each other no invalidations: each one reads the database to learn whether its memory is current. Start at
-invoker/invoker.py. A single node needs only invoker/ and watch/.
+invoker/invoker.py. A single node needs only invoker/, tenants/ and watch/.
 
-    invoker/     answers requests: state, routing, cache, and the tenants in memory
+    invoker/     answers requests: resolves their state, routes them, caches and evaluates
+    tenants/     holds the tenants in memory, and follows the database
     hashring/    finds the owner of a key
     membership/  finds the other nodes; member.py describes one
     peers/       calls the other nodes, and answers their calls

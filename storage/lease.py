@@ -10,7 +10,7 @@ that were granted before a change have run out:
     finish_change      50       50    once those have run out
 
 A higher value needs only the first step. Nodes hold it back until all writers know of it
-(``cluster/invoker/state/lease.py``).
+(``cluster/tenants/heads/lease.py``).
 """
 
 from __future__ import annotations

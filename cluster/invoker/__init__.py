@@ -3,16 +3,12 @@
 All parts of an answer come from one snapshot. A cached answer is used only if the data behind it is unchanged at that
 snapshot, and errors are never cached. Start at invoker.py, which has the steps of a check in order.
 
-    state/                       chooses the database, snapshot and schema version, and tracks the head
+    state/                       chooses the database, snapshot and schema version
     routing/                     finds the node that owns a check
     cache.py                     caches answers and sub-checks
     single_flight.py             lets equal requests share one evaluation
     evaluator.py                 runs the engine for what the cache lacks
-    index/                       holds the data of tenants in memory
     results.py                   the results of checks, and the port to other nodes
     lookups.py, lookup_cache.py  lookups, list filters and Expand
-    follower.py                  keeps tenants current without calls, for outages of the writer, and renews leased heads
-    commit_wait.py               delays acknowledgements until the read lease has run out
     own_writes.py                makes stale answers show the writes of this node
-    preload.py                   loads tenants before their first call
 """

@@ -1,9 +1,9 @@
 """Caches the decisions of checks and sub-checks.
 
-An entry holds for an interval of steps of its tenant's invalidation log (``state/invalidation_log.py``). The interval
-is extended lazily, when a request is at a later step and the log shows no relevant change in between. So a write costs
-nothing here, however many entries it invalidates (docs/adr/0010-the-exact-cache.md). Steps show only the starts and
-ends that transactions have applied. A decision that depends on one that is merely due is neither used nor kept.
+An entry holds for an interval of steps of its tenant's ``InvalidationLog``. The interval is extended lazily, when a
+request is at a later step and the log shows no relevant change in between. So a write costs nothing here, however many
+entries it invalidates (docs/adr/0010-the-exact-cache.md). Steps show only the starts and ends that transactions have
+applied. A decision that depends on one that is merely due is neither used nor kept.
 
 Most questions are never repeated, so a cheap entry starts on *probation*, a short FIFO queue as in S3-FIFO. At the end
 of the queue it is dropped, unless it was used again or the ghost filter shows that its key was dropped before.
@@ -25,8 +25,8 @@ from itertools import combinations
 from math import inf
 from typing import NamedTuple
 
-from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.tenants.heads.invalidation_log import InvalidationLog
 from ringward.engine.decisions import ANY_ENTITY, MAX_ENTITIES, Decision
 from ringward.engine.lookup.paging import Window
 from ringward.engine.records import EntityKey

@@ -9,11 +9,11 @@ from time import monotonic
 import structlog
 
 from ringward.cluster.invoker.cache import AnswerCache, cache_key, scope_of
-from ringward.cluster.invoker.index.indexes import Indexes
-from ringward.cluster.invoker.index.reader import IndexReader
-from ringward.cluster.invoker.index.unread import UnreadGap
 from ringward.cluster.invoker.results import Checked, CheckResults, PendingResult, completed
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.tenants.index.indexes import Indexes
+from ringward.cluster.tenants.index.reader import IndexReader
+from ringward.cluster.tenants.index.unread import UnreadGap
 from ringward.engine.check.check import CheckRun, answer_of
 from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision

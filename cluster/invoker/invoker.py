@@ -21,7 +21,6 @@ from functools import partial
 from typing import TypeVar
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key
-from ringward.cluster.invoker.commit_wait import CommitWait
 from ringward.cluster.invoker.evaluator import Evaluator, results_of, scope_for
 from ringward.cluster.invoker.lookups import Lookups
 from ringward.cluster.invoker.own_writes import OwnWrites
@@ -39,6 +38,7 @@ from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, SnapshotResolver
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
+from ringward.cluster.tenants.commit_wait import CommitWait
 from ringward.engine.decisions import Decision
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest, PermissionsRequest, Question

@@ -12,8 +12,8 @@ from hashlib import blake2b
 from sys import getsizeof
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, WindowsEntry
-from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.tenants.heads.invalidation_log import InvalidationLog
 from ringward.engine.lookup.paging import ListKind, Window
 from ringward.model.check import NO_CONTEXT
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest

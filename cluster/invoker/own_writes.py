@@ -18,14 +18,14 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 
-from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.results import REQUEST_ERRORS, peer_answer
 from ringward.cluster.invoker.routing.router import Router
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.state import PeerTerms, State
-from ringward.cluster.invoker.state.tenant_head import TenantHead
 from ringward.cluster.task_group import all_results
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
+from ringward.cluster.tenants.heads.tenant_head import TenantHead
+from ringward.cluster.tenants.index.indexes import Indexes
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import AuthzError, ErrorCode, OutcomeUnknown

@@ -10,7 +10,6 @@ from contextlib import asynccontextmanager
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
-from ringward.cluster.invoker.preload import PeerTenants
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.handover import Holdings
 from ringward.cluster.member import Member
@@ -26,6 +25,7 @@ from ringward.cluster.peers.node_info import (
     node_info_from_proto,
 )
 from ringward.cluster.peers.settings import PeerSettings
+from ringward.cluster.tenants.preload import PeerTenants
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream, ClientCall, StatusError, TransportClient
 

@@ -15,14 +15,14 @@ from typing import Any, Generic, TypeVar
 from google.protobuf.message import DecodeError, Message
 
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall, ReadResult
-from ringward.cluster.invoker.state import outage
 from ringward.cluster.invoker.state.offers import Offer, state_of_answer
 from ringward.cluster.invoker.state.state import State
-from ringward.cluster.invoker.state.view import ClockUncertain
 from ringward.cluster.peers.peer import Peer
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.stream import Ask
 from ringward.cluster.peers.wire import encode_terms, snapshot_from_proto
+from ringward.cluster.tenants.heads import outage
+from ringward.cluster.tenants.heads.view import ClockUncertain
 from ringward.convert import VERDICTS, context_to_proto
 from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest
 from ringward.model.current_call import (

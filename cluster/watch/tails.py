@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 from contextvars import Context
 from typing import Generic, TypeVar
 
-from ringward.cluster.invoker.commit_wait import CommitWait
 from ringward.cluster.task_group import task_group
+from ringward.cluster.tenants.commit_wait import CommitWait
 from ringward.cluster.watch.tail import ChangeCursor, Tail
 from ringward.cluster.watch.visible import VisibleCommits
 from ringward.model.errors import AuthzError, SnapshotExpired, Unavailable

@@ -4,8 +4,8 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from ringward.cluster.invoker.state import lease
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.cluster.tenants.heads import lease
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
 from ringward.model.errors import Unavailable
 from ringward.node import load
 from ringward.node.maintenance import opened_lease

@@ -1,8 +1,8 @@
 """A CheckMemory for tests of the engine: a real tenant index, and a dictionary of sub-checks."""
 
-from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
-from ringward.cluster.invoker.index.packed.packer import Packer
-from ringward.cluster.invoker.index.tenant_index import TenantIndex
+from ringward.cluster.tenants.index.packed.packed_index import PackedIndex
+from ringward.cluster.tenants.index.packed.packer import Packer
+from ringward.cluster.tenants.index.tenant_index import TenantIndex
 from ringward.storage.versions import VersionPage, Versions
 
 

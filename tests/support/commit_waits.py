@@ -3,7 +3,7 @@
 import asyncio
 
 from ringward import sdk
-from ringward.cluster.invoker.commit_wait import CommitWait
+from ringward.cluster.tenants.commit_wait import CommitWait
 from tests.support.eventually import wait_until
 
 

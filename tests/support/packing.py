@@ -2,8 +2,8 @@
 
 import asyncio
 
-from ringward.cluster.invoker.index import building, loaded_tenant, part
-from ringward.cluster.invoker.index.packed import packed_keys, packer_columns
+from ringward.cluster.tenants.index import building, loaded_tenant, part
+from ringward.cluster.tenants.index.packed import packed_keys, packer_columns
 
 
 def force_packing(patch, *, rows=0, merged_bytes=1_500, on_thread=False):

@@ -14,7 +14,6 @@ from typing import Any
 import grpc
 import trustme
 
-from ringward.cluster.invoker.preload import PeerTenants
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.member import Member
 from ringward.cluster.peers.breaker import BreakerSettings
@@ -26,6 +25,7 @@ from ringward.cluster.peers.request_handler import Reply
 from ringward.cluster.peers.service import PeerService
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.peers.stream import Ask
+from ringward.cluster.tenants.preload import PeerTenants
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import GrpcListener, Transport, TransportClient
 from ringward.transport.grpcio import GrpcioClient, GrpcioTransport

@@ -14,9 +14,9 @@ from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.invoker.routing.placement import Placement, routing_key
 from ringward.cluster.invoker.routing.router import Forwarding, Router
-from ringward.cluster.invoker.state import outage
 from ringward.cluster.member import Member
 from ringward.cluster.peers.forwarding import Forwarder
+from ringward.cluster.tenants.heads import outage
 from ringward.model.errors import Unavailable
 from ringward.model.tuples import SubjectRef
 from ringward.node.check_stack import CheckStack

@@ -14,11 +14,11 @@ from itertools import islice
 from typing import NamedTuple
 
 from ringward.cluster.hashring.ring import position_of
-from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.placement import RingSource, routing_key
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.task_group import all_results
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
+from ringward.cluster.tenants.index.indexes import Indexes
 from ringward.model.tuples import EntityRef, SubjectRef
 
 _DELAY_S = 0.1  # before a poll; a small tenant is loaded by then

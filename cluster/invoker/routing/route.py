@@ -14,10 +14,10 @@ from math import inf
 from typing import Literal, NamedTuple, Protocol, TypeVar
 
 from ringward.cluster.invoker.results import PeerCall, PendingResult, peer_answer
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
 from ringward.cluster.invoker.state.state import State, StateRequest
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
 
 RouteReason = Literal[
     "owner",

@@ -12,14 +12,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.results import PeerChecks
 from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.invoker.routing.placement import Placement
 from ringward.cluster.invoker.routing.recent_counts import RecentCounts
 from ringward.cluster.invoker.routing.route import Route, RouteReason
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
+from ringward.cluster.tenants.index.indexes import Indexes
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, PermissionsRequest
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.expand import ExpandRequest

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple
 
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
-from ringward.cluster.invoker.state.tenant_head import TenantHead
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
+from ringward.cluster.tenants.heads.tenant_head import TenantHead
 from ringward.model.current_call import EXACT
 
 

@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.offers import Offer, offer_for
 from ringward.cluster.invoker.state.state import (
     ROW_USES,
@@ -28,8 +27,9 @@ from ringward.cluster.invoker.state.state import (
     request_to_retry,
     skips_writer,
 )
-from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
-from ringward.cluster.invoker.state.view import TenantView
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
+from ringward.cluster.tenants.heads.tenant_head import HeadReading, TenantHead
+from ringward.cluster.tenants.heads.view import TenantView
 from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.check import CheckRequest

@@ -13,8 +13,8 @@ from enum import Enum, IntEnum, auto
 from math import inf
 from typing import NamedTuple
 
-from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
-from ringward.cluster.invoker.state.view import ClockUncertain, Uncertainty
+from ringward.cluster.tenants.heads.tenant_head import HeadReading, TenantHead
+from ringward.cluster.tenants.heads.view import ClockUncertain, Uncertainty
 from ringward.model.check import value_class
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import (

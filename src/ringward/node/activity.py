@@ -15,7 +15,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from ringward.cluster.invoker.cache import CacheCounts
-from ringward.cluster.invoker.state.lease import LeaseTracker
+from ringward.cluster.tenants.heads.lease import LeaseTracker
 from ringward.node.memory import resident_bytes
 from ringward.proto.ringward.v1.inspect_pb2 import CallOutcomes, LoadInterval
 from ringward.telemetry.call_metrics import CallMetrics

@@ -25,8 +25,8 @@ from ringward.api.rpc.playground import PlaygroundService
 from ringward.api.services import Services, StreamEndpoint
 from ringward.api.tls import ListenerTls
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.preload import Preloader
 from ringward.cluster.task_group import kept_running
+from ringward.cluster.tenants.preload import Preloader
 from ringward.insight.erasure import ErasureService
 from ringward.node.activity import PeerTraffic
 from ringward.node.check_stack import CheckStack

@@ -7,16 +7,16 @@ from dataclasses import dataclass
 from math import inf
 
 from ringward.cluster.invoker.cache import AnswerCache
-from ringward.cluster.invoker.commit_wait import CommitWait
 from ringward.cluster.invoker.evaluator import Evaluator
-from ringward.cluster.invoker.follower import Follower
-from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.invoker import Flights, Invoker
 from ringward.cluster.invoker.own_writes import OwnWrites
-from ringward.cluster.invoker.preload import Preloader
 from ringward.cluster.invoker.routing.router import Forwarding, Router
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
+from ringward.cluster.tenants.commit_wait import CommitWait
+from ringward.cluster.tenants.follower import Follower
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
+from ringward.cluster.tenants.index.indexes import Indexes
+from ringward.cluster.tenants.preload import Preloader
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.current_call import EXACT
 from ringward.model.room import Room

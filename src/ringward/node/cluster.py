@@ -17,13 +17,10 @@ from ringward.api.health import NodeStatus
 from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.tls import ListenerTls
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.index.indexes import IDLE_S
-from ringward.cluster.invoker.preload import PeerTenants
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.invoker.routing.placement import Placement
 from ringward.cluster.invoker.routing.router import Router
-from ringward.cluster.invoker.state.events import DatabaseChanged, HeadEvent
 from ringward.cluster.member import Member
 from ringward.cluster.membership.backends import membership_of
 from ringward.cluster.membership.base import PeerTls
@@ -38,6 +35,9 @@ from ringward.cluster.peers.service import PeerService
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.service_url import joined_address
 from ringward.cluster.task_group import all_results, kept_running
+from ringward.cluster.tenants.heads.events import DatabaseChanged, HeadEvent
+from ringward.cluster.tenants.index.indexes import IDLE_S
+from ringward.cluster.tenants.preload import PeerTenants
 from ringward.model.errors import AuthzError
 from ringward.node.activity import PeerTraffic
 from ringward.node.check_stack import CheckStack

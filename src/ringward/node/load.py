@@ -10,8 +10,8 @@ from contextlib import suppress
 
 from ringward.api.health import Health
 from ringward.api.rpc.lease import lease_to_proto
-from ringward.cluster.invoker.index.indexes import Indexes
-from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
+from ringward.cluster.tenants.index.indexes import Indexes
+from ringward.cluster.tenants.index.loaded_tenant import LoadedTenant
 from ringward.model.caller import TenantScope
 from ringward.model.errors import AuthzError
 from ringward.node.activity import ActivityLog, CounterReading, PeerTraffic, memory_s, read_counters

@@ -19,7 +19,7 @@ from ringward.api.settings import (
     PresharedSettings,
     WatchSettings,
 )
-from ringward.cluster.invoker.index.budget import IndexBudget
+from ringward.cluster.tenants.index.budget import IndexBudget
 from ringward.insight import erasure
 from ringward.insight.replay.record_reader import RecordReader
 from ringward.model.errors import Unavailable

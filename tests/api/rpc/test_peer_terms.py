@@ -9,10 +9,10 @@ import pytest
 
 from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker.results import completed
-from ringward.cluster.invoker.state import outage
 from ringward.cluster.invoker.state.state import PeerTerms, StateRequest
 from ringward.cluster.peers.breaker import BreakerSettings
 from ringward.cluster.task_group import kept_running
+from ringward.cluster.tenants.heads import outage
 from ringward.model.check import PermissionsRequest, Verdict
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import OutcomeUnknown, Unavailable

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ringward.cluster.invoker.index import loaded_tenant
+from ringward.cluster.tenants.index import loaded_tenant
 from tests.support.pipeline import pipeline, storage
 
 __all__ = ("pipeline", "storage")

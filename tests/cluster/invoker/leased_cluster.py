@@ -10,8 +10,8 @@ from types import SimpleNamespace
 from unittest.mock import Mock, patch
 
 from ringward.api.settings import WatchSettings
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.task_group import kept_running
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.node import check_stack
 from ringward.node.services import services_of, tails_of

@@ -3,7 +3,7 @@
 from ringward.cluster.invoker.cache import AnswerCache
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import State
-from ringward.cluster.invoker.state.tenant_head import TenantHead
+from ringward.cluster.tenants.heads.tenant_head import TenantHead
 from ringward.engine.decisions import ALLOWED, Decision
 from ringward.engine.plan import Plan
 from ringward.model.snapshot import Snapshot

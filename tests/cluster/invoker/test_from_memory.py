@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from ringward.api.rpc.reads import state_request
-from ringward.cluster.invoker.index import read_ahead
+from ringward.cluster.tenants.index import read_ahead
 from ringward.model.conditions import ID
 from ringward.model.current_call import EXACT, time_limited
 from ringward.model.errors import Unavailable

@@ -25,8 +25,21 @@ from hypothesis import strategies as st
 from ringward.api.rpc.reads import state_request
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import cache
-from ringward.cluster.invoker.follower import Follower
-from ringward.cluster.invoker.index import (
+from ringward.cluster.invoker.results import CheckResults, NoAnswer, PendingResult, completed
+from ringward.cluster.invoker.routing import placement
+from ringward.cluster.invoker.routing.handover import Handover
+from ringward.cluster.invoker.routing.placement import Placement
+from ringward.cluster.invoker.routing.router import Forwarding, Router
+from ringward.cluster.invoker.routing.subject_spread import SubjectSpread
+from ringward.cluster.invoker.state.offers import Offer
+from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state.state import State
+from ringward.cluster.member import Member
+from ringward.cluster.task_group import kept_running
+from ringward.cluster.tenants.follower import Follower
+from ringward.cluster.tenants.heads import head_tracker, invalidation_log, outage
+from ringward.cluster.tenants.heads.resumption import surviving_reading
+from ringward.cluster.tenants.index import (
     estimates,
     former_holders,
     gaps,
@@ -38,20 +51,7 @@ from ringward.cluster.invoker.index import (
     unread,
     versioned_records,
 )
-from ringward.cluster.invoker.index.packed import packer
-from ringward.cluster.invoker.results import CheckResults, NoAnswer, PendingResult, completed
-from ringward.cluster.invoker.routing import placement
-from ringward.cluster.invoker.routing.handover import Handover
-from ringward.cluster.invoker.routing.placement import Placement
-from ringward.cluster.invoker.routing.router import Forwarding, Router
-from ringward.cluster.invoker.routing.subject_spread import SubjectSpread
-from ringward.cluster.invoker.state import head_tracker, invalidation_log, outage
-from ringward.cluster.invoker.state.offers import Offer
-from ringward.cluster.invoker.state.resumption import surviving_reading
-from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
-from ringward.cluster.invoker.state.state import State
-from ringward.cluster.member import Member
-from ringward.cluster.task_group import kept_running
+from ringward.cluster.tenants.index.packed import packer
 from ringward.engine.check import check as engine
 from ringward.engine.check import search
 from ringward.engine.decisions import FAILED

@@ -15,12 +15,12 @@ from math import inf
 
 import pytest
 
-from ringward.cluster.invoker import commit_wait
-from ringward.cluster.invoker.commit_wait import CommitWait
 from ringward.cluster.invoker.results import completed
-from ringward.cluster.invoker.state import lease as node_lease
-from ringward.cluster.invoker.state.lease import LeaseTracker
 from ringward.cluster.invoker.state.state import StateRequest
+from ringward.cluster.tenants import commit_wait
+from ringward.cluster.tenants.commit_wait import CommitWait
+from ringward.cluster.tenants.heads import lease as node_lease
+from ringward.cluster.tenants.heads.lease import LeaseTracker
 from ringward.model import turns
 from ringward.model.check import Verdict
 from ringward.model.errors import Conflict, FailedPrecondition, NotFound

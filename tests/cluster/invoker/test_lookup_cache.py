@@ -9,9 +9,9 @@ import pytest
 from ringward.api.rpc.pages import cursor_of
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.cluster.invoker.lookup_cache import LookupCache
-from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import PeerTerms
+from ringward.cluster.tenants.heads.invalidation_log import InvalidationLog
 from ringward.engine.lookup.paging import Window
 from ringward.model.check import Context
 from ringward.model.current_call import EXACT

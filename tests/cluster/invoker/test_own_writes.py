@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 import pytest
 
 from ringward.api.rpc import peer_calls
-from ringward.cluster.invoker.state import outage
 from ringward.cluster.task_group import kept_running
+from ringward.cluster.tenants.heads import outage
 from ringward.model.check import Verdict
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.storage.sqlite import SqliteStorage

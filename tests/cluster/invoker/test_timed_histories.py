@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 import pytest
 
-from ringward.cluster.invoker.index import building, read_ahead, reader
-from ringward.cluster.invoker.state import tenant_head
-from ringward.cluster.invoker.state.schedule_window import DueChanges, ScheduleWindow
 from ringward.cluster.invoker.state.state import StateRequest
+from ringward.cluster.tenants.heads import tenant_head
+from ringward.cluster.tenants.heads.schedule_window import DueChanges, ScheduleWindow
+from ringward.cluster.tenants.index import building, read_ahead, reader
 from ringward.engine.decisions import ALLOWED
 from ringward.model.errors import Unavailable
 from ringward.model.periods import ALWAYS

@@ -2,8 +2,8 @@
 
 import pytest
 
-from ringward.cluster.invoker.index import former_holders, tenant_index
 from ringward.cluster.invoker.results import completed
+from ringward.cluster.tenants.index import former_holders, tenant_index
 from ringward.model.check import Context, Verdict
 from ringward.model.errors import DepthExhausted
 from ringward.model.tuples import RelationTuple

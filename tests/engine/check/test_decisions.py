@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
+from ringward.cluster.tenants.heads.invalidation_log import InvalidationLog
 from ringward.engine.check.check import CheckRun
 from ringward.engine.check.pruning import Pruner
 from ringward.engine.check.reads import FactBatcher, Tally

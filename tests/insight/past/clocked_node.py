@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from unittest.mock import patch
 
 from ringward.api.services import StreamEndpoint
-from ringward.cluster.invoker.state.transitions import Transitions
+from ringward.cluster.tenants.heads.transitions import Transitions
 from ringward.convert import time_to_proto
 from ringward.model.caller import ALL_ROLES, Caller, set_caller
 from ringward.model.current_call import REQUEST_ID, CurrentCall, RequestIds, set_call

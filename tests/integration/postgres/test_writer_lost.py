@@ -22,7 +22,7 @@ import pytest
 from google.protobuf.message import Message
 
 from ringward.api.settings import RestSettings
-from ringward.cluster.invoker.index.indexes import Indexes
+from ringward.cluster.tenants.index.indexes import Indexes
 from ringward.model.current_call import StalenessBound
 from ringward.node.node import Node, open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings

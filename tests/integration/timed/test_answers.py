@@ -12,11 +12,11 @@ from structlog.testing import capture_logs
 
 from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker.results import completed
-from ringward.cluster.invoker.state import transitions as transitions_module
 from ringward.cluster.invoker.state.state import PeerTerms, TokenUse
-from ringward.cluster.invoker.state.tenant_head import TenantHead
-from ringward.cluster.invoker.state.transitions import Transitions
 from ringward.cluster.task_group import kept_running
+from ringward.cluster.tenants.heads import transitions as transitions_module
+from ringward.cluster.tenants.heads.tenant_head import TenantHead
+from ringward.cluster.tenants.heads.transitions import Transitions
 from ringward.engine.check.check import check
 from ringward.engine.decisions import ALLOWED
 from ringward.model.check import Verdict

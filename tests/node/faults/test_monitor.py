@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock
 import pytest
 
 from ringward.api.settings import DecisionLogSettings, LimitSettings
-from ringward.cluster.invoker.follower import Follower
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.cluster.redis_server import RedisServer
+from ringward.cluster.tenants.follower import Follower
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
 from ringward.cluster.watch.tails import Tails
 from ringward.insight.decision_log.file import DecisionFile
 from ringward.model.errors import Unavailable

@@ -29,10 +29,10 @@ from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import REQUEST_ERRORS, CheckResults
 from ringward.cluster.invoker.state.state import State, has_reached
-from ringward.cluster.invoker.state.view import ClockUncertain
 from ringward.cluster.peers.forwarding import READ_BACK_S
 from ringward.cluster.peers.request_handler import Reply
 from ringward.cluster.peers.wire import decode_terms
+from ringward.cluster.tenants.heads.view import ClockUncertain
 from ringward.model.current_call import (
     EXACT,
     CurrentCall,

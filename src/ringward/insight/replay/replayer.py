@@ -11,8 +11,8 @@ from typing import NamedTuple
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import Known, State, StateRequest, TokenUse, choose_state
-from ringward.cluster.invoker.state.tenant_head import TenantHead
 from ringward.cluster.task_group import all_results
+from ringward.cluster.tenants.heads.tenant_head import TenantHead
 from ringward.engine.check.check import check
 from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import text_digest

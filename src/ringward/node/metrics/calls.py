@@ -7,7 +7,7 @@ from collections import Counter
 from ringward.api.auth.keys import Keys
 from ringward.api.limits.admission import AdmissionControl
 from ringward.api.limits.cluster_limit import ClusterLimit
-from ringward.cluster.invoker.index.indexes import Indexes
+from ringward.cluster.tenants.index.indexes import Indexes
 from ringward.node.check_stack import CheckStack
 from ringward.node.load import partial_tenants
 from ringward.telemetry.call_metrics import CallMetrics

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from ringward.api.health import Health
-from ringward.cluster.invoker.state.lease import LeaseTracker
+from ringward.cluster.tenants.heads.lease import LeaseTracker
 from ringward.model.room import Room
 from ringward.node.housekeeping import CollectionCounts, TableSampler
 from ringward.telemetry.metrics import Metrics, Numbers

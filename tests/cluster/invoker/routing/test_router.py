@@ -12,10 +12,10 @@ from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import invoker
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.router import Forwarding
-from ringward.cluster.invoker.state import outage
 from ringward.cluster.member import Member
 from ringward.cluster.peers import forwarding
 from ringward.cluster.task_group import kept_running
+from ringward.cluster.tenants.heads import outage
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question, Verdict
 from ringward.model.current_call import StalenessBound, time_limited
 from ringward.model.errors import NotFound, Unavailable

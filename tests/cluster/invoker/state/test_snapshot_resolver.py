@@ -12,10 +12,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ringward.cluster.invoker.state.head_tracker import HeadTracker
-from ringward.cluster.invoker.state.outage import PATIENCE_S
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
 from ringward.cluster.invoker.state.state import StateRequest, TokenUse
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
+from ringward.cluster.tenants.heads.outage import PATIENCE_S
 from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost
 from ringward.model.errors import Unavailable
 from ringward.model.snapshot import Snapshot, encode_snap_token

@@ -13,9 +13,9 @@ from base64 import b64encode
 
 import pytest
 
-from ringward.cluster.invoker.state.schedule_window import ScheduleWindow
 from ringward.cluster.invoker.state.state import Known, Missing, PeerTerms, StateRequest, TokenUse, choose_state
-from ringward.cluster.invoker.state.tenant_head import HeadReading, TenantHead
+from ringward.cluster.tenants.heads.schedule_window import ScheduleWindow
+from ringward.cluster.tenants.heads.tenant_head import HeadReading, TenantHead
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import InvalidRequest, NotFound, SnapshotExpired, Unavailable
 from ringward.model.snapshot import DatabaseId, Epochs, Snapshot, decode_snap_token, encode_snap_token

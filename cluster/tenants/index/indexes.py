@@ -1,0 +1,367 @@
+"""Finds the tenants that a node has in memory for requests, and keeps them at the newest head.
+
+A tenant is loaded after its first use, with as many of its entity types as fit (``loaded_tenant.py``, ``loader.py``).
+Background work runs in five lanes, each with one or two statements at a time, so that a rollout doesn't overload
+the database, and minutes of packing delay no small tenant:
+
+    loading    counts a tenant's rows, and loads a small tenant, or the smallest types of a large one
+    packing    loads the other types, packs one that has grown, or merges changes; the old index answers meanwhile
+    gaps       reads the changes that a head read did not bring (``gaps.py``)
+    schedules  reads the next starts and ends (``read_ahead.py``)
+    chores     applies pending changes, and frees indexes
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from math import inf
+
+from ringward.cluster.tenants.heads.events import (
+    AllBehind,
+    DatabaseChanged,
+    GapFound,
+    HeadDropped,
+    HeadEvent,
+    HeadResumed,
+    HeadStarted,
+    HeadSuspended,
+    RowsChanged,
+    TimesChanged,
+)
+from ringward.cluster.tenants.heads.head_tracker import HeadTracker
+from ringward.cluster.tenants.heads.tenant_head import HeadReading, TenantHead
+from ringward.cluster.tenants.index.budget import IndexBudget
+from ringward.cluster.tenants.index.gaps import GapReader
+from ringward.cluster.tenants.index.lanes import Chores
+from ringward.cluster.tenants.index.loaded_tenant import LoadedTenant
+from ringward.cluster.tenants.index.loader import Loader
+from ringward.cluster.tenants.index.pacing import LoadPacing
+from ringward.cluster.tenants.index.part import Part
+from ringward.cluster.tenants.index.read_ahead import ScheduleReader
+from ringward.cluster.tenants.index.unread import UnreadGap
+from ringward.model.room import Room
+from ringward.model.turns import give_way
+from ringward.storage.versions import VersionReader
+
+IDLE_S = 60.0
+"""How long a tenant must have been unused before it is evicted for another one."""
+
+_PAGES_PER_CHORE = 20
+_POLL_S = 0.02
+_RELOAD_S = 3_600.0  # for an index that is full of expired rows, once garbage collection has removed some
+
+
+class Indexes:
+    """The indexes of a node, within one memory budget.
+
+    Tenants are loaded only while ``run`` is running.
+
+    Args:
+        is_placed_here: Returns whether a tenant should be loaded on this node.
+        fills_room: Whether to load other tenants in use too, as long as there is free room.
+        room: Paces loads and merges.
+        snapshot_lifetime_s: How long garbage collection keeps a snapshot readable, as far as this node knows.
+        max_age_s: See ``ScheduleReader``.
+
+    Attributes:
+        hot: Recently used entities of the types that are not loaded.
+    """
+
+    def __init__(  # noqa: PLR0913 - the settings of its parts
+        self,
+        store: VersionReader,
+        heads: HeadTracker,
+        max_bytes: int,
+        *,
+        is_placed_here: Callable[[str], bool],
+        fills_room: bool,
+        room: Room,
+        snapshot_lifetime_s: float,
+        max_age_s: float,
+    ) -> None:
+        self._heads = heads
+        self._pinned_until: dict[str, float] = {}
+        self._chores = chores = Chores()
+        self._budget = budget = IndexBudget(
+            max_bytes,
+            is_placed_here=lambda name: is_placed_here(name) or self._is_pinned(name),
+            is_idle=self._is_idle,
+            was_used=self._was_used,
+            on_drop=self._on_drop,
+            clock=heads.now,
+        )
+        self._loader = loader = Loader(
+            store,
+            heads,
+            budget=budget,
+            chores=chores,
+            fills_room=fills_room,
+            pacing=LoadPacing(room, snapshot_lifetime_s),
+            on_change=self._update,
+        )
+        self._gaps = GapReader(
+            store, heads, budget=budget, chores=chores, on_change=self._update, on_outdated=loader.note_interruption
+        )
+        self._schedules = ScheduleReader(heads, budget, max_age_s)
+        self._lanes = loader.loading, loader.packing, self._gaps.lane, self._schedules.lane, chores
+        self.read_ahead = self._schedules.read
+        self.is_placed_here = budget.is_placed_here
+        self.hot = budget.hot
+        self.shrink_hot = budget.shrink_hot
+        self.retry_interrupted = loader.retry_interrupted
+        self.preload = loader.preload
+        self.was_interrupted = loader.was_interrupted
+        self._loaded = budget.tenants
+        self._wanted = loader.wanted
+        heads.subscribe(self._on_event)
+
+    @property
+    def max_bytes(self) -> int:
+        """The budget; 0 turns the index off."""
+        return self._budget.max_bytes
+
+    @property
+    def size_bytes(self) -> int:
+        """About how much memory is used, or reserved for packing."""
+        return self._budget.used_bytes + self.hot.size_bytes
+
+    @property
+    def needed_bytes(self) -> int:
+        """The approximate budget that would hold all loaded tenants in use completely; 0 if none lacks a type."""
+        missing_bytes = sum(
+            one.missing_bytes for one in self._loaded.values() if one.missing and not self._is_idle(one)
+        )
+        return round(self._budget.needed_for(missing_bytes)) if missing_bytes else 0
+
+    @property
+    def loads(self) -> int:
+        """See ``Loader``."""
+        return self._loader.loads
+
+    @property
+    def merges(self) -> int:
+        """See ``Loader``."""
+        return self._loader.merges
+
+    @property
+    def evictions(self) -> int:
+        """See ``IndexBudget``."""
+        return self._budget.evictions
+
+    @property
+    def relationships(self) -> int:
+        """The relationships in memory, of all tenants that are loaded or loading."""
+        return self._budget.relationships
+
+    @property
+    def tenants(self) -> dict[str, int]:
+        """The number of tenants in each state: "loading", "complete" and "partial".
+
+        A partial tenant lacks some types, or has nothing in memory but hot entities.
+        """
+        # Hot entities know their tenant only by its invalidation log.
+        logs = {log for log in self.hot.tenants if not log.is_closed}
+        logs.difference_update(loaded.head.log for loaded in self._loaded.values())
+        logs.difference_update(head.log for head in map(self._heads.known, self._wanted) if head)
+        only_hot = len(logs)
+        lacking = [bool(loaded.missing) for name, loaded in self._loaded.items() if name not in self._wanted]
+        return {"loading": len(self._wanted), "complete": lacking.count(False), "partial": sum(lacking) + only_hot}
+
+    @property
+    def loaded(self) -> list[tuple[str, LoadedTenant]]:
+        """The tenants that are loaded or loading, with their ids."""
+        return list(self._loaded.items())
+
+    @property
+    def loading(self) -> list[str]:
+        """The tenants that are being loaded, or are queued for that."""
+        return list(self._wanted)
+
+    @property
+    def busy(self) -> list[str]:
+        """The loaded tenants that are not idle, the most recently used first."""
+        heads = [loaded.head for loaded in self._loaded.values() if not self._is_idle(loaded)]
+        return [head.name for head in sorted(heads, key=lambda head: -head.used_at)]
+
+    def now(self) -> float:
+        """Return the time by the clock of head reads."""
+        return self._heads.now()
+
+    def find(self, tenant: TenantHead) -> LoadedTenant | None:
+        """Return a tenant if it is loaded and follows this head, and start loading whatever it lacks.
+
+        It may still have changes in its journals, or unread ones.
+        """
+        loaded = self._loaded.get(tenant.name)
+        if loaded is None or loaded.missing:
+            self._loader.want(tenant)
+        if loaded is None or loaded.head is not tenant or loaded.shared.horizon is None:
+            return None
+        return loaded
+
+    def is_complete(self, tenant: TenantHead) -> bool:
+        """Return whether memory can answer for all types of the tenant, at its head."""
+        loaded = self.find(tenant)
+        return loaded is not None and not loaded.missing and not loaded.unread
+
+    def before_gap(self, tenant: TenantHead) -> HeadReading | None:
+        """Return the last reading before a loaded tenant's oldest unread gap; None if there is no such gap.
+
+        Memory has the tenant's data up to that reading.
+        """
+        loaded = self.find(tenant)
+        gap = loaded.unread.first_gap if loaded is not None and loaded.unread else None
+        return None if gap is None else gap.before
+
+    def gaps_of(self, tenant: TenantHead) -> Sequence[UnreadGap]:
+        """Return the gaps whose rows have not all reached the parts of a loaded or loading tenant, oldest first."""
+        loaded = self._loaded.get(tenant.name)
+        if loaded is None or loaded.unread is None or loaded.head is not tenant:
+            return ()
+        return [change.gap for change in loaded.unread.changes if change.gap]
+
+    def holds(self, name: str) -> bool:
+        """Return whether some of a tenant is in memory; unlike ``find``, this starts no load."""
+        loaded = self._loaded.get(name)
+        return loaded is not None and loaded.shared.horizon is not None
+
+    def holds_all_of(self, name: str) -> bool:
+        """Return whether all types of a tenant are in memory, without starting a load."""
+        return self.holds(name) and not self._loaded[name].missing
+
+    def is_loading(self, name: str) -> bool:
+        """Return whether a tenant is being loaded, or is queued for that."""
+        return name in self._wanted
+
+    def pin(self, name: str, for_s: float = IDLE_S) -> None:
+        """Treat a tenant as in use and placed on this node for some time, while its calls still go to peers."""
+        self._pinned_until[name] = max(self._heads.now() + for_s, self._pinned_until.get(name, -inf))
+
+    async def catch_up_in_outage(self, tenant: TenantHead) -> bool:
+        """While the writer is lost, wait until a tenant's fetched changes are applied; return whether it waited."""
+        has_waited = False
+        while self._heads.outage.is_lost:
+            loaded = self._loaded.get(tenant.name)
+            if loaded is None or not loaded.is_catching_up:
+                break
+            has_waited = True
+            await asyncio.sleep(_POLL_S)
+        return has_waited
+
+    async def settled(self) -> None:
+        """Wait until the background work that is queued now, and what follows from it, is done."""
+        # Twice, since a job can queue work in a lane that has been joined already.
+        for lane in (*self._lanes, *self._lanes):
+            await lane.jobs.join()
+
+    async def run(self) -> None:
+        """Do the background work until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            for lane in self._lanes:
+                lane.start(group)
+            await self._schedules.run()
+
+    def _is_pinned(self, name: str) -> bool:
+        return name in self._pinned_until and self._heads.now() < self._pinned_until[name]
+
+    def _was_used(self, name: str) -> bool:
+        tenant = self._heads.known(name)
+        return tenant is None or tenant.used_at > -inf or self._is_pinned(name)
+
+    def _is_idle(self, loaded: LoadedTenant) -> bool:
+        """Return whether a tenant has been unused for ``IDLE_S``."""
+        # A long load counts as use, since other nodes may answer the tenant's calls meanwhile.
+        if loaded.head.name in self._wanted or self._is_pinned(loaded.head.name):
+            return False
+        return loaded.head.used_at <= self._heads.now() - IDLE_S
+
+    # --- following changes ---
+
+    def _on_event(self, event: HeadEvent) -> None:
+        if not isinstance(event, AllBehind | DatabaseChanged):
+            self._on_tenant_event(event, event.tenant)
+
+    def _on_tenant_event(self, event: HeadEvent, tenant: TenantHead) -> None:
+        loaded = self._loaded.get(tenant.name)
+        match event:
+            case RowsChanged() if loaded:
+                loaded.follow(event.changes)
+                self._after_change(loaded)
+            case GapFound() if loaded:
+                self._gaps.start(event, loaded.follow_gap(event.gap, event.before))
+                self._after_change(loaded)
+            case GapFound():
+                self._gaps.start(event, None)
+            case TimesChanged() if loaded:
+                self._update(loaded)
+            case HeadSuspended():
+                self._release_hot(tenant)
+                self._loader.end_pause(tenant.name)
+            case HeadResumed() if loaded:
+                self._resume(loaded, tenant)
+            case HeadStarted() if loaded:
+                self._drop_for_reload(loaded)
+            case HeadDropped():
+                self._loader.forget(tenant.name)
+                self._pinned_until.pop(tenant.name, None)
+                if loaded:
+                    self._budget.drop(loaded)
+
+    def _after_change(self, loaded: LoadedTenant) -> None:
+        if self._needs_reload(loaded):
+            self._drop_for_reload(loaded)
+        else:
+            self._update(loaded)
+
+    def _resume(self, loaded: LoadedTenant, tenant: TenantHead) -> None:
+        if not loaded.resume(tenant):
+            self._drop_for_reload(loaded)
+            return
+        for unread in loaded.unread.gaps if loaded.unread else ():
+            self._gaps.restart(tenant, unread)
+
+    def _drop_for_reload(self, loaded: LoadedTenant) -> None:
+        self._budget.drop(loaded)
+        self._loader.note_interruption(loaded.head.name)
+
+    def _on_drop(self, name: str) -> None:
+        self._loader.end_pause(name)
+
+    def _needs_reload(self, loaded: LoadedTenant) -> bool:
+        """Return whether to reload a small tenant that has run out of room for expired rows.
+
+        That helps only after garbage collection has moved the horizon, and is done at most every ``_RELOAD_S``.
+        """
+        if not loaded.records.dropped or loaded.packed:
+            return False
+        has_horizon_moved = loaded.shared.horizon not in (None, loaded.head.reading.head.horizon)
+        return has_horizon_moved and self._heads.now() - loaded.loaded_at > _RELOAD_S
+
+    def _update(self, loaded: LoadedTenant) -> None:
+        """Count a tenant's memory, and queue the work that it needs."""
+        if not self._budget.update(loaded):
+            return
+        self._loader.queue_packing(loaded)
+        self._schedules.follow(loaded.head)
+        is_current = not (loaded.missing or loaded.unread)
+        for part in loaded.parts:
+            is_current = is_current and part.horizon is not None and not part.journal.pending
+            if part.can_catch_up:
+                self._chores.add(part, partial(self._catch_up, loaded, part))
+        # The index now answers for every entity, so the tenant's hot entities only take up memory.
+        if is_current:
+            self._release_hot(loaded.head)
+
+    def _release_hot(self, tenant: TenantHead) -> None:
+        if self.hot.has_many_of(tenant.log):
+            self._chores.add_steps(tenant.log, self.hot.forget(tenant.log))
+
+    async def _catch_up(self, loaded: LoadedTenant, part: Part) -> None:
+        for _ in range(_PAGES_PER_CHORE):
+            # Test again for each page: the tenant or the part may have been dropped during the pause.
+            if loaded in self._budget and part in loaded.parts and part.can_catch_up:
+                part.index.apply(part.journal.take().versions())
+                self._update(loaded)
+                await give_way()
