@@ -41,7 +41,7 @@ async def loaded_stack(storage: Storage) -> CheckStack:
     """Return the check pipeline over a store, without transport or other nodes, with the tenant in its index."""
     stack = CheckStack.over(storage, NodeSettings(index_bytes=2**40))
     (tenant,) = await stack.heads.read([TENANT])
-    stack.indexes.find(tenant)
+    stack.indexes.want(tenant)
     async with kept_running(stack.indexes.run):
         await stack.indexes.settled()
     return stack

@@ -26,7 +26,7 @@ from math import inf
 from typing import NamedTuple
 
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
-from ringward.cluster.tenants.heads.invalidation_log import InvalidationLog
+from ringward.cluster.tenants import InvalidationLog
 from ringward.engine.decisions import ANY_ENTITY, MAX_ENTITIES, Decision
 from ringward.engine.lookup.paging import Window
 from ringward.engine.records import EntityKey

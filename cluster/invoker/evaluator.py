@@ -11,9 +11,7 @@ import structlog
 from ringward.cluster.invoker.cache import AnswerCache, cache_key, scope_of
 from ringward.cluster.invoker.results import Checked, CheckResults, PendingResult, completed
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
-from ringward.cluster.tenants.index.indexes import Indexes
-from ringward.cluster.tenants.index.reader import IndexReader
-from ringward.cluster.tenants.index.unread import UnreadGap
+from ringward.cluster.tenants import IndexReader, Tenants, UnreadGap
 from ringward.engine.check.check import CheckRun, answer_of
 from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision
@@ -21,11 +19,9 @@ from ringward.engine.records import EntityKey
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context
 from ringward.model.current_call import wants_reasons
 from ringward.model.errors import AuthzError
-from ringward.model.room import Room
 from ringward.model.tuples import SubjectRef
 from ringward.model.turns import give_way
 from ringward.schema.warnings import context_warnings
-from ringward.storage.versions import IndexedStore
 from ringward.telemetry.histogram import Histogram
 
 log = structlog.get_logger(__name__)
@@ -52,13 +48,11 @@ class Evaluator:
         entities_read: The entities read in each evaluation.
     """
 
-    def __init__(self, store: IndexedStore, indexes: Indexes, cache: AnswerCache, room: Room) -> None:
+    def __init__(self, tenants: Tenants, cache: AnswerCache) -> None:
         self.rounds = Histogram(_ROUND_BUCKETS)
         self.reads = Histogram(_ROUND_BUCKETS)
         self.entities_read = Histogram(_ENTITY_BUCKETS)
-        self.store = store
-        self.room = room
-        self._indexes = indexes
+        self._tenants = tenants
         self._cache = cache
         self._next_warning_at = 0.0
 
@@ -68,29 +62,28 @@ class Evaluator:
         Args:
             scope: The prefix of the request's cache keys; see ``cache.scope_of``.
         """
-        return RequestMemory(self.store, self._indexes, at, self._cache, scope)
+        return RequestMemory(self._tenants.reader(at), at, self._cache, scope)
 
     def evaluate(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         """Evaluate a request; the result is pending if that needs a read or more than one turn of the event loop."""
         # Waiting briefly for the index costs less than reading the store; see GAP_WAIT_S.
-        if at.tenant is not None:
-            gaps = self._indexes.gaps_of(at.tenant)
-            if gaps and gaps[-1].left_s(GAP_WAIT_S) and self._indexes.holds(at.tenant.name):
-                return PendingResult(partial(self._after_gap, gaps[-1], request, at))
+        gap = at.tenant and self._tenants.newest_gap(at.tenant)
+        if gap and gap.left_s(GAP_WAIT_S):
+            return PendingResult(partial(self._after_gap, gap, request, at))
         return self._run(request, at)
 
     async def _after_gap(self, gap: UnreadGap, request: CheckRequest, at: ResolvedRequest) -> CheckResults:
         await gap.wait(GAP_WAIT_S)
         # All checks that waited for the gap resume at once. Yield, so that they don't block the event loop together.
         await give_way()
-        self.room.note_wait(monotonic() - gap.noticed_at)
+        self._tenants.room.note_wait(monotonic() - gap.noticed_at)
         return await completed(self._run(request, at))
 
     def _run(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         if request.context is not NO_CONTEXT:
             self.warn_of_ignored_facts(request.tenant, request.context, at)
         memory = self.memory(at, scope_for(request, at))
-        run = CheckRun(memory, at.plan, at.snapshot, request, memory, wants_reasons=wants_reasons())
+        run = CheckRun(memory.reader, at.plan, at.snapshot, request, memory, wants_reasons=wants_reasons())
         decisions = run.start(at.max_steps)
         if decisions is None:
             return PendingResult(partial(self._finish, run, at))
@@ -116,17 +109,20 @@ class Evaluator:
         self.entities_read.observe(tally.entities_read)
 
 
-class RequestMemory(IndexReader):
-    """Implements ``engine.decisions.CheckMemory`` with the index and the cache."""
+class RequestMemory:
+    """Implements ``engine.decisions.CheckMemory`` with the index and the cache.
 
-    __slots__ = ("_cache", "_scope")
+    Attributes:
+        reader: Reads the facts that ``records`` lacks.
+    """
 
-    _at: ResolvedRequest
+    __slots__ = ("_at", "_cache", "_scope", "holders", "reader", "records")
 
-    def __init__(
-        self, store: IndexedStore, indexes: Indexes, at: ResolvedRequest, cache: AnswerCache, scope: str
-    ) -> None:
-        IndexReader.__init__(self, store, indexes, at)
+    def __init__(self, reader: IndexReader, at: ResolvedRequest, cache: AnswerCache, scope: str) -> None:
+        self.reader = reader
+        self.records = reader.records
+        self.holders = reader.holders
+        self._at = at
         self._cache = cache
         self._scope = scope
 

@@ -7,7 +7,7 @@
 If the owner gives no answer, this node does. So a failed owner, or nodes that disagree about the owner, cost cache hits
 but never an answer. A forwarded check also enters ``submit`` on its owner, on an invoker without a router.
 
-A transport calls ``refresh`` once for the calls that have arrived, and then ``submit`` for each. Every step returns its
+A batch reads the head once for the calls that have arrived, and then calls ``submit`` for each. Every step returns its
 results at once if it needs no I/O, so that most checks need no task. Otherwise it returns a ``PendingResult``.
 
 Throughout this package, ``wanted`` is the state that a call asks for, and ``at`` is the state that it was given.
@@ -38,7 +38,6 @@ from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, SnapshotResolver
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
-from ringward.cluster.tenants.commit_wait import CommitWait
 from ringward.engine.decisions import Decision
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest, PermissionsRequest, Question
@@ -72,9 +71,9 @@ class Invoker:
 
     Args:
         router: None on a single node, and in the invoker that answers the calls of peers.
+        bound: See ``OwnWrites``.
 
     Attributes:
-        now: The clock for the arrival times that ``submit`` takes.
         lookups: Answers the requests that are not checks.
     """
 
@@ -86,23 +85,13 @@ class Invoker:
         cache: AnswerCache,
         flights: Flights,
         evaluator: Evaluator,
-        writes: OwnWrites,
-        commit_wait: CommitWait,
+        bound: StalenessBound,
     ) -> None:
         self.resolver = resolver
-        self.lookups = Lookups(evaluator, cache, mark=resolver.heads.database.mark, router=router)
-        self.now = resolver.heads.now
-        self.writing = partial(writes.writing, router=router)
-        self.commit_wait = commit_wait
-        self.room = evaluator.room
-        self.read_back = writes.read_back
-        self.forget = resolver.catalog.forget
-        self.head_needed = resolver.head_needed
-        self.revision = resolver.revision
-        self.refresh = resolver.refresh
-        self.plan = resolver.plan
-        self.plan_for_write = resolver.plan_for_write
+        self.tenants = resolver.tenants
         self.router = router
+        self.lookups = Lookups(self.tenants, evaluator, cache, router)
+        self.writes = OwnWrites(self.tenants, router, bound)
         self._cache = cache
         self._flights = flights
         self._evaluator = evaluator
@@ -121,8 +110,8 @@ class Invoker:
         Raises as ``choose_state`` and ``CheckRun.finish``.
 
         Args:
-            arrived: When the call arrived, by ``now``. A head whose read began later is fresh. None if no head read so
-                far counts as fresh.
+            arrived: When the call arrived, by ``Tenants.now``. A head whose read began later is fresh. None if no head
+                read so far counts as fresh.
             bound: How stale an answer the call accepts.
             terms: What the called node has decided, if the request was forwarded.
         """
@@ -206,7 +195,7 @@ class Invoker:
         self, request: CheckRequest, wanted: StateRequest, arrived: float | None
     ) -> PendingResult[CheckResults]:
         """Return the pending result of a check whose state cannot be resolved without a read."""
-        if self.router is None or not self.resolver.heads.outage.is_lost:
+        if self.router is None or not self.tenants.is_writer_lost:
             return PendingResult(partial(self._retrying, wanted, arrived, partial(self._route, request, wanted)))
         # This node has lost the writer, but the owner may still reach it. So forward without a state, and resolve one
         # here only if the owner gives no answer.
@@ -301,7 +290,11 @@ class Invoker:
 
     async def check(self, request: CheckRequest, bound: StalenessBound = EXACT) -> CheckResults:
         """Submit a check that is in no batch, and wait for its results."""
-        return await completed(self.submit(request, self.now(), bound))
+        return await completed(self.submit(request, self.tenants.now(), bound))
+
+    def revision(self, tenant: str, arrived: float) -> object | None:
+        """See ``SnapshotResolver.revision``."""
+        return self.resolver.revision(tenant, arrived)
 
     def count_replayed(self, requests: Sequence[CheckRequest], arrived: float) -> None:
         """Count requests whose responses were replayed because ``revision`` was unchanged."""
@@ -342,7 +335,7 @@ class Invoker:
 
     def rerouting(self, bound: StalenessBound, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Run work that routes and answers a call, and run it again if only peers may be able to answer by now."""
-        return self.resolver.heads.outage.retry_on_outage(work) if self.router and bound.outage_s else work()
+        return self.tenants.retry_on_outage(work) if self.router and bound.outage_s else work()
 
 
 def checks_of_all(request: PermissionsRequest, plan: Plan) -> CheckRequest:

@@ -13,7 +13,7 @@ from sys import getsizeof
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, WindowsEntry
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
-from ringward.cluster.tenants.heads.invalidation_log import InvalidationLog
+from ringward.cluster.tenants import InvalidationLog
 from ringward.engine.lookup.paging import ListKind, Window
 from ringward.model.check import NO_CONTEXT
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest

@@ -11,6 +11,7 @@ from ringward.cluster.invoker.evaluator import Evaluator, RequestMemory
 from ringward.cluster.invoker.lookup_cache import LookupCache
 from ringward.cluster.invoker.routing.router import RoutedRequest, Router
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.tenants import Tenants
 from ringward.engine.expand import expand
 from ringward.engine.lookup.columns import ColumnCandidates
 from ringward.engine.lookup.entities import lookup_entities
@@ -46,15 +47,13 @@ class Lookups:
     """Evaluates lookups, list filters and expansions on this node.
 
     Run its methods through ``SnapshotResolver.answer``, which supplies their state.
-
-    Args:
-        mark: The database's mark, for snap tokens.
     """
 
-    def __init__(self, evaluator: Evaluator, cache: AnswerCache, *, mark: int, router: Router | None) -> None:
+    def __init__(self, tenants: Tenants, evaluator: Evaluator, cache: AnswerCache, router: Router | None) -> None:
+        self._tenants = tenants
         self._evaluator = evaluator
         self._cache = cache
-        self._mark = mark
+        self._mark = tenants.database.mark
         self._router = router
 
     async def expand(self, request: ExpandRequest, at: ResolvedRequest) -> Expansion:
@@ -62,7 +61,7 @@ class Lookups:
 
         Raises as ``engine.expand``.
         """
-        return await expand(self.memory(at, request), at.plan.schema, at.snapshot, request)
+        return await expand(self.memory(at, request).reader, at.plan.schema, at.snapshot, request)
 
     def entities(self, request: EntitiesRequest, at: ResolvedRequest, *, about: int) -> Lookup:
         """Start a lookup of entities.
@@ -74,7 +73,7 @@ class Lookups:
         """
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
-        ids = lookup_entities(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
+        ids = lookup_entities(memory.reader, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
         return self._lookup(at, ids)
 
     async def filter(self, request: FilterRequest, at: ResolvedRequest) -> ListFilter:
@@ -86,12 +85,12 @@ class Lookups:
         assert at.tenant is not None, "a filter is made at a head"
         candidates = ColumnCandidates(
             at.tenant.columns,
-            store=self._evaluator.store,
+            store=self._tenants.store,
             tenant=request.tenant,
             snapshot=at.snapshot,
             can_scan=not at.state.is_writer_lost,
         )
-        condition = await filter_of(memory, at.plan, at.snapshot, request, candidates=candidates, memory=memory)
+        condition = await filter_of(memory.reader, at.plan, at.snapshot, request, candidates=candidates, memory=memory)
         return ListFilter(encode_snap_token(at.snapshot, self._mark), at.state.schema_version, condition)
 
     def subjects(self, request: SubjectsRequest, at: ResolvedRequest, *, about: int) -> Lookup:
@@ -101,7 +100,7 @@ class Lookups:
         """
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
-        ids = lookup_subjects(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
+        ids = lookup_subjects(memory.reader, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
         return self._lookup(at, ids)
 
     async def subject_list(
@@ -114,7 +113,7 @@ class Lookups:
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         found = await lookup_subject_list(
-            memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache
+            memory.reader, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache
         )
         return found, self._lookup(at, found.ids)
 

@@ -16,21 +16,16 @@ avoided, or does not answer in time, is skipped. Its answers then stay within it
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 
-from ringward.cluster.invoker.results import REQUEST_ERRORS, peer_answer
+from ringward.cluster.invoker.results import peer_answer
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.state import PeerTerms, State
 from ringward.cluster.task_group import all_results
-from ringward.cluster.tenants.heads.head_tracker import HeadTracker
-from ringward.cluster.tenants.heads.tenant_head import TenantHead
-from ringward.cluster.tenants.index.indexes import Indexes
-from ringward.engine.schema_catalog import SchemaCatalog
+from ringward.cluster.tenants import TenantHead, Tenants
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import AuthzError, ErrorCode, OutcomeUnknown
-
-_READ_BACK_S = 2.0  # between tests that the writer is still up, while a write waits for a gap
 
 
 class OwnWrites:
@@ -40,48 +35,30 @@ class OwnWrites:
         bound: The node's own settings. Calls may accept more staleness, for their tenants.
     """
 
-    def __init__(self, heads: HeadTracker, catalog: SchemaCatalog, indexes: Indexes, *, bound: StalenessBound) -> None:
+    def __init__(self, tenants: Tenants, router: Router | None, bound: StalenessBound) -> None:
+        self._tenants = tenants
+        self._router = router
         self._bound = bound
-        self._catalog = catalog
-        self._heads = heads
-        self._indexes = indexes
 
     @asynccontextmanager
-    async def writing(self, name: str, router: Router | None) -> AsyncIterator[None]:
+    async def writing(self, name: str) -> AsyncIterator[None]:
         """Wrap a write to a tenant.
 
         Raises OutcomeUnknown if it must be read back, and that fails.
         """
         yield
-        committed_at = self._heads.now()
-        tenant = self._heads.known(name)
+        committed_at = self._tenants.now()
+        tenant = self._tenants.head(name)
         if self._bound != EXACT or (tenant is not None and tenant.serves_stale):
             try:
-                tenant = await self.read_back(name)
-                if router is not None:
-                    await self._read_back_on_peers(tenant, router)
+                tenant = await self._tenants.read_back(name)
+                if self._router is not None:
+                    await self._read_back_on_peers(tenant, self._router)
             except AuthzError as error:
                 message = f"the write was committed, but reading it back failed, so checks may not show it yet: {error}"
                 raise OutcomeUnknown(message, ErrorCode.DATASTORE) from error
         # Only now rule out the older heads. If the read above has failed, stale answers still need them.
-        self._heads.record_write(name, committed_at)
-
-    async def read_back(self, name: str) -> TenantHead:
-        """Read the head after a write, and wait until memory has its schema, its times and all gaps up to it.
-
-        Raises the errors of the store.
-        """
-        (tenant,) = await self._heads.read([name])
-        for unread in self._indexes.gaps_of(tenant):
-            while not await unread.wait_until_read(_READ_BACK_S):
-                # The gap reader retries for as long as an outage lasts. This read raises in one, which ends the wait.
-                await self._heads.read([name])
-        # The tenant may have been deleted since, which is no failure of this write.
-        with suppress(*REQUEST_ERRORS):
-            await self._indexes.read_ahead(name)
-            if tenant.schema_version:
-                await self._catalog.plan(name, tenant.schema_version, tenant.log)
-        return tenant
+        self._tenants.record_write(name, committed_at)
 
     def _peers_to_ask(self, name: str, router: Router) -> Sequence[str]:
         """Return the peers that must read a write back."""
@@ -99,4 +76,4 @@ class OwnWrites:
         answers = await all_results(peer_answer(peers.read_back(each, tenant.name, offer)) for each in asked)
         if not all(answers):
             # A fault of a peer must not fail the write. But if the cause is the writer, this read fails too.
-            await self._heads.read([])
+            await self._tenants.read_heads()

@@ -25,7 +25,7 @@ from ringward.cluster.peers.node_info import (
     node_info_from_proto,
 )
 from ringward.cluster.peers.settings import PeerSettings
-from ringward.cluster.tenants.preload import PeerTenants
+from ringward.cluster.tenants import PeerTenants
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream, ClientCall, StatusError, TransportClient
 

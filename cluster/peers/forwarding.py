@@ -14,6 +14,7 @@ from typing import Any, Generic, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
+from ringward.cluster import tenants
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall, ReadResult
 from ringward.cluster.invoker.state.offers import Offer, state_of_answer
 from ringward.cluster.invoker.state.state import State
@@ -21,8 +22,7 @@ from ringward.cluster.peers.peer import Peer
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.stream import Ask
 from ringward.cluster.peers.wire import encode_terms, snapshot_from_proto
-from ringward.cluster.tenants.heads import outage
-from ringward.cluster.tenants.heads.view import ClockUncertain
+from ringward.cluster.tenants import ClockUncertain
 from ringward.convert import VERDICTS, context_to_proto
 from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest
 from ringward.model.current_call import (
@@ -268,7 +268,7 @@ def _patience_s(offer: Offer | None) -> float:
     if offer.has_fallback:
         return _OUTAGE_PATIENCE_S
     # Only a peer can give a stale answer, and it may first have to find out that the writer is silent.
-    return PATIENCE_S + (outage.PATIENCE_S if offer.terms.bound.outage_s else 0.0)
+    return PATIENCE_S + (tenants.PATIENCE_S if offer.terms.bound.outage_s else 0.0)
 
 
 @lru_cache(1_000)

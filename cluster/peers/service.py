@@ -32,7 +32,7 @@ from ringward.cluster.peers.node_info import (
 )
 from ringward.cluster.peers.request_handler import NewCall, PeerRequestHandler
 from ringward.cluster.peers.settings import PeerSettings
-from ringward.cluster.tenants.preload import PeerTenants
+from ringward.cluster.tenants import PeerTenants
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import SMALL_MESSAGE_BYTES, Handle, Method, MethodKind, ServerCall, StatusError

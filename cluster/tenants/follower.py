@@ -17,7 +17,8 @@ slice, and three of them fit into a lease. So even the head of a tenant that has
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from itertools import islice
 
 import structlog
@@ -133,7 +134,7 @@ class Follower:
             took_s = heads.now() - began_at
             self._has_read.set()
         if self.follows_tenants:
-            self._indexes.retry_interrupted()
+            self._indexes.loader.retry_interrupted()
 
     async def compile_schemas(self) -> None:
         """Cache the latest schema of each tenant that has a new head or a new schema.
@@ -144,10 +145,8 @@ class Follower:
             # Remove them first, so that a schema that changes during the reads queues its tenant again.
             for name in names:
                 del self._uncompiled[name]
-            tenants = [each for each in map(self._heads.known, names) if each and each.schema_version]
-            latest = [WantedVersion(each.name, each.schema_version, each.log) for each in tenants]
             try:
-                await self._catalog.prefetch(latest)
+                await compile_latest(self._catalog, filter(None, map(self._heads.known, names)))
             except AuthzError:
                 self._uncompiled.update(dict.fromkeys(names))
                 raise
@@ -212,11 +211,21 @@ class Follower:
     async def _keep_compiling(self) -> None:
         while await self._has_read.wait():
             self._has_read.clear()
-            try:
+            # If the store fails, the next round tries again.
+            with suppress(AuthzError):
                 await self.compile_schemas()
-            except AuthzError:
-                # The store has failed. The next round tries again.
-                continue
-            except Exception:
-                # A bug that one tenant's schema triggers must not stop the node.
-                log.exception("schemas could not be compiled in the background")
+
+
+async def compile_latest(catalog: SchemaCatalog, tenants: Iterable[TenantHead]) -> None:
+    """Cache the latest schemas of tenants that no call is waiting for.
+
+    Raises the errors of the store.
+    """
+    latest = [WantedVersion(each.name, each.schema_version, each.log) for each in tenants if each.schema_version]
+    try:
+        await catalog.prefetch(latest)
+    except AuthzError:
+        raise
+    except Exception:
+        # A bug that one tenant's schema triggers must not stop the node.
+        log.exception("schemas could not be compiled in the background")

@@ -17,9 +17,10 @@ from typing import NamedTuple
 
 import structlog
 
+from ringward.cluster.tenants.follower import compile_latest
 from ringward.cluster.tenants.heads.head_tracker import HeadTracker
-from ringward.cluster.tenants.index.indexes import Indexes
-from ringward.engine.schema_catalog import SchemaCatalog, WantedVersion
+from ringward.cluster.tenants.index.indexes import Indexes, Residency
+from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.caller import TenantScope
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.model.turns import give_way
@@ -68,7 +69,7 @@ class Preloader:
         self._indexes = indexes
         self._catalog = catalog
         self._schemas = schemas
-        self._is_placed_here = indexes.is_placed_here
+        self._is_placed_here = indexes.budget.is_placed_here
         self._prefixes = [each for each in patterns if each.endswith("*")]  # emptied once they are listed
         # The tenants that are not loaded yet, each with the time until which it is remembered.
         self._named = {each: inf for each in patterns if not each.endswith("*")}
@@ -80,7 +81,7 @@ class Preloader:
     @property
     def unfit(self) -> Sequence[str]:
         """The tenants that found no room, or not for all their types, and that no call has loaded since."""
-        return [name for name in self._unfit if not self._indexes.holds_all_of(name)]
+        return [name for name in self._unfit if not self._is_held(name)]
 
     def to_hand_over(self) -> list[str]:
         """Return the tenants that this node holds, the most recently used first, and then those that it remembers."""
@@ -156,7 +157,7 @@ class Preloader:
         for start in range(0, len(names), _TENANTS_AT_ONCE):
             await give_way()
             for name in await self._prepare([*filter(self._needs_load, names[start : start + _TENANTS_AT_ONCE])]):
-                await self._indexes.preload(name)
+                await self._indexes.loader.preload(name)
                 # A large tenant is packed in another lane, so the small ones need not wait for it.
                 if self._indexes.is_loading(name):
                     large.append(name)
@@ -169,7 +170,7 @@ class Preloader:
 
     def _needs_load(self, name: str) -> bool:
         """Return whether to load a tenant now, and forget it if it is loaded or was named too long ago."""
-        is_held = self._indexes.holds_all_of(name)
+        is_held = self._is_held(name)
         is_expired = self._named[name] <= self._heads.now()
         if not is_held and self._is_placed_here(name):
             return True
@@ -185,28 +186,21 @@ class Preloader:
         tenants = await self._heads.track(names)
         if not tenants:
             raise Unavailable("the writer cannot be reached")
-        latest = []
-        for tenant in tenants:
-            if tenant.schema_version:
-                latest.append(WantedVersion(tenant.name, tenant.schema_version, tenant.log))
-                continue
-            self._unfit.discard(tenant.name)
-            if self._named.pop(tenant.name) == inf:
-                log.warning("a tenant of service.preload has no schema, and is not loaded", tenant=tenant.name)
-        try:
-            await self._catalog.prefetch(latest)
-        except AuthzError:
-            raise
-        except Exception:
-            # A bug that one tenant's schema triggers must not keep the node from starting.
-            log.exception("schemas could not be compiled in the background")
+        for name in [tenant.name for tenant in tenants if not tenant.schema_version]:
+            self._unfit.discard(name)
+            if self._named.pop(name) == inf:
+                log.warning("a tenant of service.preload has no schema, and is not loaded", tenant=name)
+        await compile_latest(self._catalog, tenants)
         return [tenant.name for tenant in tenants if tenant.name in self._named]
 
+    def _is_held(self, name: str) -> bool:
+        return self._indexes.residency(name) >= Residency.ALL_TYPES
+
     def _finish(self, name: str) -> None:
-        if self._indexes.holds_all_of(name):
+        if self._is_held(name):
             self._unfit.discard(name)
             del self._named[name]
-        elif self._indexes.was_interrupted(name):
+        elif self._indexes.loader.was_interrupted(name):
             self._has_work.set()
         elif self._is_placed_here(name):
             # It stays named, since a change of the ring may make room.

@@ -9,7 +9,7 @@ from contextvars import Context
 from typing import Generic, TypeVar
 
 from ringward.cluster.task_group import task_group
-from ringward.cluster.tenants.commit_wait import CommitWait
+from ringward.cluster.tenants import CommitWait
 from ringward.cluster.watch.tail import ChangeCursor, Tail
 from ringward.cluster.watch.visible import VisibleCommits
 from ringward.model.errors import AuthzError, SnapshotExpired, Unavailable

@@ -7,7 +7,7 @@ however many reads they take. A commit that arrives during a wait needs the next
 
 from __future__ import annotations
 
-from ringward.cluster.tenants.commit_wait import CommitWait
+from ringward.cluster.tenants import CommitWait
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Commit, Storage
 

@@ -63,8 +63,7 @@ class FakePipeline:
         self.may_read.set()
         self.error: BaseException | None = None
         self.state = object()
-        self.room = Room()
-        self.handler = CheckHandler(check_request_of, batches=CheckBatches(self), pipeline=self)
+        self.handler = CheckHandler(check_request_of, batches=CheckBatches(self, Room()), pipeline=self)
         self.endpoint = check_by(self.handler)
         self._ticks = count(1)
         self._read_at = 0.0

@@ -69,7 +69,7 @@ def test_each_check_is_answered_at_its_snapshot_or_at_the_head_if_that_expired(c
         pipeline = Pipeline(store)
         if chance.random() < 0.7:
             await pipeline.load()
-        plan = await pipeline.invoker.plan("t1", "")
+        plan = await pipeline.invoker.resolver.plan("t1", "")
         for one, snapshot, found in zip(checks, snapshots, await replay(pipeline, checks), strict=True):
             assert found.is_at_present == store.has_expired(snapshot)
             request = CheckRequest("t1", (one.question,), one.depth, context=one.context)

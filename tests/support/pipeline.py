@@ -13,6 +13,7 @@ from ringward.api.rpc.reads import read_rows, state_request
 from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.cluster.task_group import kept_running
+from ringward.cluster.tenants import Residency
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.snapshot import encode_snap_token
@@ -95,6 +96,7 @@ class Pipeline:
         self.store = RecordingStore(storage)
         self.stack = CheckStack.over(self.store, NodeSettings(**settings), is_placed_here=is_placed_here)
         self.heads, self.indexes, self.cache = self.stack.heads, self.stack.indexes, self.stack.cache
+        self.tenants = self.stack.tenants
         self.skipped_s = 0.0
         self.heads.now = lambda: monotonic() + self.skipped_s
         self.invoker = self.stack.invoker()
@@ -106,10 +108,13 @@ class Pipeline:
     async def load(self, name="t1"):
         """Use a tenant and finish the background work; returns it if it is complete, else None."""
         tenant = (await self.resolve(name)).tenant
-        self.indexes.find(tenant)
+        self.indexes.want(tenant)
         async with kept_running(self.indexes.run):
             await self.indexes.settled()
-        return self.indexes.find(tenant) if self.indexes.is_complete(tenant) else None
+        return self.indexes.find(tenant) if self.is_complete(name) else None
+
+    def is_complete(self, name="t1"):
+        return self.tenants.residency(name) is Residency.CURRENT
 
     async def resolve(self, name="t1", snap_token=""):
         """The state of a token whatever has happened since, or the head."""

@@ -59,23 +59,21 @@ class TwoStacks:
     def __init__(self, storage: SqliteStorage, *, forwarding=Forwarding.AUTO, **settings: Any) -> None:
         self.ring = Ring.of([Member(ME), Member(PEER)])
         self.now_s = 0.0
-        self.room = SimpleNamespace(is_busy=False)
         self.traces = KeptTraces()
         self.store, self.peer_store = Heads(storage), Heads(storage)
         self.local = CheckStack.over(self.store, NodeSettings(**settings))
         self.peer = CheckStack.over(self.peer_store, NodeSettings())
         self.local.heads.now = self.peer.heads.now = self._now
         self.local.resolver.has_peers = self.peer.resolver.has_peers = True
-        handover = Handover(self, ME, heads=self.local.heads, indexes=self.local.indexes)
+        self.room = self.local.tenants.room = SimpleNamespace(is_busy=False, note_wait=lambda _: None)
+        handover = Handover(self, ME, self.local.tenants)
         forwarder = Forwarder(self, on_loading=handover.watch)
         self.routed = Router(
             ME,
             placement=Placement(self),
             handover=handover,
             peers=forwarder,
-            heads=self.local.heads,
-            indexes=self.local.indexes,
-            room=self.room,
+            tenants=self.local.tenants,
             forwarding=forwarding,
         )
         self.invoker = self.local.invoker(self.routed)

@@ -17,8 +17,7 @@ from ringward.cluster.hashring.ring import position_of
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.placement import RingSource, routing_key
 from ringward.cluster.task_group import all_results
-from ringward.cluster.tenants.heads.head_tracker import HeadTracker
-from ringward.cluster.tenants.index.indexes import Indexes
+from ringward.cluster.tenants import Tenants
 from ringward.model.tuples import EntityRef, SubjectRef
 
 _DELAY_S = 0.1  # before a poll; a small tenant is loaded by then
@@ -44,11 +43,10 @@ class Handover:
         me: The address of this node.
     """
 
-    def __init__(self, rings: RingSource, me: str, *, heads: HeadTracker, indexes: Indexes) -> None:
+    def __init__(self, rings: RingSource, me: str, tenants: Tenants) -> None:
         self._rings = rings
         self._me = me
-        self._heads = heads
-        self._indexes = indexes
+        self._tenants = tenants
         self._watched: dict[str, None] = {}
         self._has_watched = asyncio.Event()
         self._polled: dict[str, Holdings] = {}  # by address
@@ -62,7 +60,7 @@ class Handover:
         """Return the owner, or while it is loading the tenant, a member that holds it, preferably this node."""
         polled = self._polled
         if owner == self._me:
-            if not self._indexes.is_loading(tenant):
+            if not self._tenants.is_loading(tenant):
                 return owner
             # Forwarded answers flag a loading peer, but this node's own load must start the polls here.
             self.watch(tenant)
@@ -71,7 +69,7 @@ class Handover:
         members = (member.address for member in self._rings.ring.members)
         holders = [one for one in members if one != owner and one in polled and tenant in polled[one].held]
         # Without the writer this node may be unable to answer, while the owner may still reach the database.
-        if not holders or self._heads.outage.is_lost:
+        if not holders or self._tenants.is_writer_lost:
             return owner
         if self._me in holders:
             return self._me
@@ -85,11 +83,11 @@ class Handover:
         """
         held = set()
         loading = set()
-        for tenant in filter(None, map(self._heads.known, tenants)):
-            if self._indexes.is_loading(tenant.name):
+        for tenant in filter(None, map(self._tenants.head, tenants)):
+            if self._tenants.is_loading(tenant.name):
                 loading.add(tenant.name)
-                self._indexes.pin(tenant.name)
-            elif self._indexes.find(tenant) is not None:
+                self._tenants.pin(tenant.name)
+            elif self._tenants.residency(tenant.name):
                 held.add(tenant.name)
         return Holdings(held, loading)
 

@@ -17,7 +17,7 @@ from ringward.cluster.invoker.results import PeerCall, PendingResult, peer_answe
 from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
 from ringward.cluster.invoker.state.state import State, StateRequest
-from ringward.cluster.tenants.heads.head_tracker import HeadTracker
+from ringward.cluster.tenants import Tenants
 
 RouteReason = Literal[
     "owner",
@@ -78,10 +78,10 @@ def forward(
     if route.reason != "outage":
         return PendingResult(here, call(route.peers[0], resolver.offer(wanted, state)))
     calls = (call(peer, resolver.offer(wanted, None)) for peer in route.peers)
-    return PendingResult(partial(_newest_answer, calls, resolver.heads, here=here))
+    return PendingResult(partial(_newest_answer, calls, resolver.tenants, here=here))
 
 
-async def _newest_answer(calls: Iterable[PeerCall[T]], heads: HeadTracker, *, here: Callable[[], Awaitable[T]]) -> T:
+async def _newest_answer(calls: Iterable[PeerCall[T]], tenants: Tenants, *, here: Callable[[], Awaitable[T]]) -> T:
     """Send one call after another until an answer is recent, and return the newest."""
     newest = None
     newest_at = -inf
@@ -89,8 +89,8 @@ async def _newest_answer(calls: Iterable[PeerCall[T]], heads: HeadTracker, *, he
         answer = await peer_answer(call)
         if answer is None:
             continue
-        read_at = heads.now() - (answer.state.age_s or 0.0)
-        if read_at >= heads.read_at - _MAX_LAG_S:
+        read_at = tenants.now() - (answer.state.age_s or 0.0)
+        if read_at >= tenants.read_at - _MAX_LAG_S:
             return answer
         if read_at > newest_at:
             newest = answer

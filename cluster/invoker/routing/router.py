@@ -18,13 +18,11 @@ from ringward.cluster.invoker.routing.placement import Placement
 from ringward.cluster.invoker.routing.recent_counts import RecentCounts
 from ringward.cluster.invoker.routing.route import Route, RouteReason
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
-from ringward.cluster.tenants.heads.head_tracker import HeadTracker
-from ringward.cluster.tenants.index.indexes import Indexes
+from ringward.cluster.tenants import Residency, Tenants
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, PermissionsRequest
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
-from ringward.model.room import Room
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.telemetry.spans import set_attribute
 
@@ -79,23 +77,20 @@ class Router:
 
     Args:
         me: The address of this node.
-        room: Says whether this node is busy.
 
     Attributes:
         reasons: The number of calls, by where they were tried first ("here" or "peer"), and why.
         unanswered_rushed: How many of ``counts.unanswered`` had a deadline that even a healthy peer could miss.
     """
 
-    def __init__(  # noqa: PLR0913 - what the policy depends on
+    def __init__(
         self,
         me: str,
         *,
         placement: Placement,
         handover: Handover,
         peers: PeerChecks,
-        heads: HeadTracker,
-        indexes: Indexes,
-        room: Room,
+        tenants: Tenants,
         forwarding: Forwarding,
     ) -> None:
         self.placement = placement
@@ -105,9 +100,7 @@ class Router:
         self.reasons: defaultdict[tuple[str, RouteReason], int] = defaultdict(int)
         self.unanswered_rushed = 0
         self._me = me
-        self._heads = heads
-        self._indexes = indexes
-        self._room = room
+        self._tenants = tenants
         self._forwarding = forwarding
         self._passed_on_recently = RecentCounts[int]()
 
@@ -125,10 +118,11 @@ class Router:
         if isinstance(request, CheckRequest):
             about: SubjectRef | EntityRef = request.questions[0].subject
             owner, reason = self.placement.place(request.tenant, request.questions[0])
-        elif self._is_in_memory(request.tenant):
+        elif self._tenants.residency(request.tenant) is Residency.CURRENT:
             # No owner's cache has the answer to a lookup, so any holder is as good as another.
             return Route("holder")
         else:
+            self._tenants.want(request.tenant)
             about = request.subject if isinstance(request, EntitiesRequest | PermissionsRequest) else request.entity
             owner = self.placement.holder(request.tenant, about, me=self._me) or self._me
             reason = "holder"
@@ -184,14 +178,14 @@ class Router:
 
     def other_holders(self, tenant: str) -> Sequence[str]:
         """Return the peers on which this node depends for a tenant in an outage; none if it holds all of it."""
-        if self._indexes.holds_all_of(tenant):
+        if self._tenants.residency(tenant) >= Residency.ALL_TYPES:
             return ()
         return [each for each in self.placement.usual_holders(tenant) if each != self._me]
 
     def _depends_on_peers(self, tenant: str, at: ResolvedRequest | None) -> bool:
         """Return whether this node has lost the writer, and has no state for a call or lacks its tenant."""
         if at is None:
-            return self._heads.outage.is_lost
+            return self._tenants.is_writer_lost
         return at.state.is_writer_lost and bool(self.other_holders(tenant))
 
     def _peers_in_outage(self, owner: str, request: RoutedRequest, bound: StalenessBound) -> Sequence[str]:
@@ -204,20 +198,17 @@ class Router:
         return owners if isinstance(request, CheckRequest) else peers[:1]
 
     def _tries_cheaply_first(self, tenant: str) -> bool:
-        if self._forwarding is Forwarding.AUTO:
-            # Test that it is held first, so that a busy node starts no load.
-            return self._room.is_busy and self._indexes.holds_all_of(tenant) and self._is_in_memory(tenant)
-        return self._forwarding is Forwarding.COSTLY and self._is_in_memory(tenant)
-
-    def _is_in_memory(self, tenant: str) -> bool:
-        """Return whether memory can answer for a tenant, and otherwise start loading it if it belongs here."""
-        known = self._heads.known(tenant)
-        return known is not None and self._indexes.is_complete(known)
+        if self._forwarding is Forwarding.COSTLY:
+            # Such a node gains from each tenant that it has, also from one whose owners are elsewhere.
+            self._tenants.want(tenant)
+        elif self._forwarding is Forwarding.ALL or not self._tenants.room.is_busy:
+            return False
+        return self._tenants.residency(tenant) is Residency.CURRENT
 
     def _avoids(self, owner: str) -> bool:
         """Return whether to skip a slow owner."""
         # Without the database, a slow owner is better than none.
-        return self.peers.is_avoided(owner) and not self._heads.outage.is_lost
+        return self.peers.is_avoided(owner) and not self._tenants.is_writer_lost
 
     def _is_hot(self, request: CheckRequest) -> bool:
         """Count a single question that would be forwarded, and return whether it is hot."""

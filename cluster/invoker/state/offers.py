@@ -5,13 +5,11 @@ The owner's side of these terms is in ``state.py``.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple
 
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
-from ringward.cluster.tenants.heads.head_tracker import HeadTracker
-from ringward.cluster.tenants.heads.tenant_head import TenantHead
+from ringward.cluster.tenants import Residency, Tenants
 from ringward.model.current_call import EXACT
 
 
@@ -33,14 +31,7 @@ class Offer(NamedTuple):
     has_fallback: bool = False
 
 
-def offer_for(
-    wanted: StateRequest,
-    state: State | None,
-    heads: HeadTracker,
-    *,
-    is_in_memory: Callable[[TenantHead], object],
-    advances_tokens: bool,
-) -> Offer | None:
+def offer_for(wanted: StateRequest, state: State | None, tenants: Tenants, *, advances_tokens: bool) -> Offer | None:
     """Return the terms on which to forward a request; None if it must not be forwarded.
 
     Args:
@@ -54,27 +45,29 @@ def offer_for(
         head = None if state.is_at_token else state.snapshot
         bound = EXACT if state.age_s is None else wanted.bound
         return Offer(PeerTerms(state.database, head, state.schema_version, bound, accepts_lease=state.is_leased), state)
-    tenant = heads.known(wanted.tenant)
-    written_at = heads.written_at(wanted.tenant)
+    tenant = tenants.head(wanted.tenant)
+    written_at = tenants.written_at(wanted.tenant)
     # This node has acknowledged a write since its last head read. That write may have gone to a promoted standby,
     # which the owner doesn't use yet.
-    if written_at >= heads.read_at:
+    if written_at >= tenants.read_at:
         return None
     # The owner's state must be no older than one that this node can answer at from memory. Without such a state, it
     # must at least show this node's last write.
-    own_age_s = state.age_s if state and state.database and tenant and is_in_memory(tenant) else None
-    terms = PeerTerms(heads.database, None, "", wanted.bound, advances_tokens)
+    own_age_s = (
+        state.age_s if state and state.database and tenants.residency(wanted.tenant) is Residency.CURRENT else None
+    )
+    terms = PeerTerms(tenants.database, None, "", wanted.bound, advances_tokens)
     if own_age_s is not None:
         return Offer(terms, None, own_age_s, has_fallback=True)
     # The tenant has no schema, as after its deletion. An owner that is behind must not answer from before that.
     if tenant and not tenant.schema_version:
-        return Offer(terms, None, heads.now() - max(written_at, tenant.reading.read_at))
+        return Offer(terms, None, tenants.now() - max(written_at, tenant.reading.read_at))
     # The owner measures its age later than this node does. So by age alone, a head that it has read just after this
     # node's write would seem too old. A write of times may change no row, and is not found in ``changed_at``.
     same_as = None
     if tenant and tenant.reading.read_at >= written_at and not tenant.has_times:
         same_as = State(tenant.database, tenant.changed_at, wanted.schema_version or tenant.schema_version)
-    return Offer(terms, None, heads.now() - written_at, same_as)
+    return Offer(terms, None, tenants.now() - written_at, same_as)
 
 
 def state_of_answer(offer: Offer, reported: State | None) -> State | None:

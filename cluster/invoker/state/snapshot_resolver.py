@@ -13,7 +13,6 @@ from typing import Any, TypeVar
 from ringward.cluster.invoker.state.offers import Offer, offer_for
 from ringward.cluster.invoker.state.state import (
     ROW_USES,
-    BatchHead,
     Known,
     Missing,
     State,
@@ -27,11 +26,8 @@ from ringward.cluster.invoker.state.state import (
     request_to_retry,
     skips_writer,
 )
-from ringward.cluster.tenants.heads.head_tracker import HeadTracker
-from ringward.cluster.tenants.heads.tenant_head import HeadReading, TenantHead
-from ringward.cluster.tenants.heads.view import TenantView
+from ringward.cluster.tenants import HeadNeed, HeadReading, Residency, TenantHead, Tenants, TenantView
 from ringward.engine.plan import Plan
-from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost, set_writer_lost
 from ringward.model.errors import AuthzError, SnapshotExpired, Unavailable
@@ -70,8 +66,6 @@ class SnapshotResolver:
     """Resolves the snap token, staleness bound and schema version of a request to a state and a plan.
 
     Attributes:
-        is_in_memory: Returns whether a tenant is loaded completely.
-        before_gap: See ``Indexes.before_gap``.
         advances_tokens: Whether a snap token means "at least as new".
         has_peers: Whether other nodes can answer, so that no batch needs to wait for a lost writer.
         requests: The number of requests that needed a head.
@@ -79,26 +73,27 @@ class SnapshotResolver:
         reused_in_outage: How many were answered at an older head that only their outage bound allows.
     """
 
-    heads: HeadTracker
-    catalog: SchemaCatalog
-    is_in_memory: Callable[[TenantHead], object]
-    before_gap: Callable[[TenantHead], HeadReading | None] = lambda _: None
+    tenants: Tenants
     advances_tokens: bool = False
     has_peers: bool = False
     requests: int = 0
     reused: int = 0
     reused_in_outage: int = 0
 
-    def head_needed(self, name: str, bound: StalenessBound) -> BatchHead:
+    def now(self) -> float:
+        """Return the time by the clock for arrivals."""
+        return self.tenants.now()
+
+    def head_needed(self, name: str, bound: StalenessBound) -> HeadNeed:
         """Return which head a tenant's call with this bound needs now, and note if it accepts an older one."""
-        if bound == EXACT and not self.heads.lease.usable_s:
+        if bound == EXACT and not self.tenants.lease.usable_s:
             # Each check comes here, so skip the lookup and the clock if they cannot matter.
             return head_for_batch(bound, None, 0.0, has_peers=self.has_peers)
-        tenant = self.heads.known(name)
+        tenant = self.tenants.head(name)
         if tenant is not None and bound != EXACT:
             # From now on, writes to this tenant are read back before they are acknowledged (../own_writes.py).
             tenant.serves_stale = True
-        return head_for_batch(bound, tenant, self.heads.now(), has_peers=self.has_peers)
+        return head_for_batch(bound, tenant, self.tenants.now(), has_peers=self.has_peers)
 
     async def refresh(self, names: Collection[str], bound: StalenessBound) -> None:
         """Read the head once for the calls of a batch, unless they accept the known one.
@@ -106,17 +101,13 @@ class SnapshotResolver:
         The tenants needed the same head when their calls joined the batch. If they no longer do, the batch waits no
         longer than any of them must, and the calls of the others read the head themselves.
 
-        Raises as ``HeadTracker.read``.
+        Raises as ``Tenants.refresh``.
         """
         needed = {self.head_needed(name, bound) for name in names}
-        if BatchHead.KNOWN in needed:
+        if HeadNeed.KNOWN in needed:
             return
-        began_at = self.heads.now()
-        if needed == {BatchHead.FRESH}:
-            tenants = await self.heads.read_unless_silent([*names])
-        else:
-            tenants = await self.heads.read_unless_lost([*names], accepts_stale=BatchHead.FRESH_OR_KNOWN in needed)
-        for tenant in tenants:
+        began_at = self.tenants.now()
+        for tenant in await self.tenants.refresh([*names], min(needed)):
             tenant.awaited_at = began_at
 
     def resolve_now(self, wanted: StateRequest, arrived: float | None) -> ResolvedRequest | None:
@@ -127,17 +118,17 @@ class SnapshotResolver:
         Args:
             arrived: As for ``run``.
         """
-        tenant = self.heads.known(wanted.tenant)
+        tenant = self.tenants.head(wanted.tenant)
         # Only a read that began after the call arrived is certain to show all writes acknowledged before it.
         is_fresh = tenant is not None and arrived is not None and tenant.reading.read_at > arrived
-        lease = self.heads.lease
+        lease = self.tenants.lease
         is_leased = self._is_leased(tenant, arrived) if lease.usable_s and tenant else False
         resolved = None
         if tenant is not None:
             known = self._known(wanted, tenant, is_fresh, is_leased)
             state = choose_state(wanted, known, advances_tokens=self.advances_tokens)
             if isinstance(state, State):
-                plan = self.catalog.peek(wanted.tenant, state.schema_version, tenant.log)
+                plan = self.tenants.catalog.peek(wanted.tenant, state.schema_version, tenant.log)
                 resolved = ResolvedRequest(state, plan, tenant) if plan else None
         if resolved is not None:
             self._count(wanted, resolved.state, tenant)
@@ -150,11 +141,11 @@ class SnapshotResolver:
 
         Returns None if the tenant's head is neither fresh nor leased, or if a start or an end may be due.
         """
-        tenant = self.heads.known(name)
+        tenant = self.tenants.head(name)
         if tenant is None or tenant.is_due:
             return None
         is_fresh = tenant.reading.read_at > arrived
-        if not is_fresh and (not self._is_leased(tenant, arrived) or tenant.may_be_due(self.heads.now())):
+        if not is_fresh and (not self._is_leased(tenant, arrived) or tenant.may_be_due(self.tenants.now())):
             return None
         tenant.used_at = arrived
         return tenant.revision
@@ -162,9 +153,9 @@ class SnapshotResolver:
     def count_replayed(self, requests: Sequence[CheckRequest], arrived: float) -> None:
         """Count requests whose responses were replayed because ``revision`` was unchanged."""
         self.requests += len(requests)
-        if self.heads.lease.usable_s:
+        if self.tenants.lease.usable_s:
             for request in requests:
-                self.heads.lease.record_call(has_waited=_has_waited(self.heads.known(request.tenant), arrived))
+                self.tenants.lease.record_call(has_waited=_has_waited(self.tenants.head(request.tenant), arrived))
 
     async def resolve(self, wanted: StateRequest) -> ResolvedRequest:
         """Return the resolved request, reading whatever that needs.
@@ -175,7 +166,7 @@ class SnapshotResolver:
 
     async def answer_lookup(self, wanted: StateRequest, work: Work[T], arrived: float | None = None) -> T:
         """Do as ``answer`` does, for a call that the read lease may serve as it serves a check."""
-        first = self.resolve_now(wanted, arrived) if self.heads.lease.usable_s else None
+        first = self.resolve_now(wanted, arrived) if self.tenants.lease.usable_s else None
         return await self.answer(wanted, work, arrived, first)
 
     async def answer(self, wanted: StateRequest, work: Work[T], arrived: float | None = None, first: First = None) -> T:
@@ -198,18 +189,17 @@ class SnapshotResolver:
                 as fresh.
             first: The result of ``resolve_now``, if any, which is used for the first attempt.
         """
-        heads = self.heads
-        outage = self.heads.outage
+        tenants = self.tenants
         state = None
         if arrived is None and wanted.is_decided and not (first and first.state.is_leased):
             # The called node's state was accepted without a head read. Before reading rows at it, confirm that the
             # store has not become another database, in which the same snapshot would mean other rows.
-            arrived = heads.now()
-            await heads.read_unless_lost([wanted.tenant])
-            first = first if first and first.state.database == heads.database else None
+            arrived = tenants.now()
+            await tenants.refresh([wanted.tenant], HeadNeed.FRESH_OR_PEERS)
+            first = first if first and first.state.database == tenants.database else None
         can_lose_writer = wanted.has_outage_fallback
         # The writer was lost after the state was chosen. Choose again, or the work would wait for the writer.
-        if first and is_overtaken_by_outage(wanted, first.state, is_writer_lost=outage.is_lost):
+        if first and is_overtaken_by_outage(wanted, first.state, is_writer_lost=tenants.is_writer_lost):
             first = arrived = None
 
         async def attempt() -> T:
@@ -229,25 +219,23 @@ class SnapshotResolver:
         while True:
             try:
                 # Interrupt only calls that have a fallback. The others can do nothing but wait for the writer.
-                return await (outage.retry_on_outage(attempt) if can_lose_writer else attempt())
+                return await (tenants.retry_on_outage(attempt) if can_lose_writer else attempt())
             except AuthzError as error:
-                may_be_slow = is_writer_lost() and not outage.is_silent
+                may_be_slow = is_writer_lost() and not tenants.is_writer_silent
                 if (again := request_to_retry(wanted, state, error, may_be_slow=may_be_slow)) is None:
                     raise
                 wanted = again
 
     def offer(self, wanted: StateRequest, state: State | None) -> Offer | None:
         """See ``offer_for``."""
-        return offer_for(
-            wanted, state, self.heads, is_in_memory=self.is_in_memory, advances_tokens=self.advances_tokens
-        )
+        return offer_for(wanted, state, self.tenants, advances_tokens=self.advances_tokens)
 
     async def plan(self, name: str, schema_version: str) -> Plan:
         """Return the plan of a schema version; if that is empty, of the latest version at the time of the call."""
         if not schema_version:
             return await self.plan_for_write(name, "")
-        tenant = self.heads.known(name)
-        return await self.catalog.plan(name, schema_version, tenant.log if tenant else None)
+        tenant = self.tenants.head(name)
+        return await self.tenants.catalog.plan(name, schema_version, tenant.log if tenant else None)
 
     async def plan_for_write(self, name: str, schema_version: str) -> Plan:
         """Do as ``plan`` does, but always read the head first.
@@ -255,14 +243,14 @@ class SnapshotResolver:
         So the plan is never of a version that was deleted with its tenant, even if another node deleted it.
         """
         self.requests += 1
-        (tenant,) = await self.heads.read([name])
-        return await self.catalog.plan(name, schema_version or latest_version(name, tenant), tenant.log)
+        (tenant,) = await self.tenants.read_heads(name)
+        return await self.tenants.catalog.plan(name, schema_version or latest_version(name, tenant), tenant.log)
 
     async def _choose(self, wanted: StateRequest, arrived: float | None) -> tuple[State, TenantHead | None]:
         """Call ``choose_state``, and do the read that it asks for, until it returns a state."""
-        heads = self.heads
+        tenants = self.tenants
         name = wanted.tenant
-        tenant = heads.known(name)
+        tenant = tenants.head(name)
         # The fields of ``Known`` that this request's reads have set. They keep the rules from asking for a read twice.
         outcomes = dict[str, Any]()
         is_fresh = tenant is not None and arrived is not None and tenant.reading.read_at > arrived
@@ -277,73 +265,65 @@ class SnapshotResolver:
                     set_writer_lost(skips_writer(wanted, known))
                     outcomes["has_times"] = await self._may_have_times(wanted)
                 case Missing.ALL_TRANSITIONS if tenant:
-                    tenant = await heads.without_due(tenant)
+                    tenant = await tenants.without_due(tenant)
                 case missing:
+                    fallback = HeadNeed.FRESH_OR_KNOWN if wanted.bound.outage_s else HeadNeed.FRESH_OR_PEERS
                     try:
-                        if missing is Missing.HEAD:
-                            read = await heads.read_unless_silent([name])
-                        else:
-                            read = await heads.read_unless_lost([name], accepts_stale=wanted.bound.outage_s > 0)
+                        read = await tenants.refresh([name], HeadNeed.FRESH if missing is Missing.HEAD else fallback)
                     except Unavailable as error:
                         # Don't raise yet: with a token and a schema version, the request can do without a head.
                         # Otherwise the rules raise this error.
                         read = ()
                         outcomes["head_error"] = error.copy()
                     # Without a new head, look the tenant up again: another read may have replaced or dropped it.
-                    tenant = read[0] if read else heads.known(name)
+                    tenant = read[0] if read else tenants.head(name)
                     is_fresh = bool(read)
 
     async def _may_have_times(self, wanted: StateRequest) -> bool:
         """Return False only if the store shows that the tenant had no timed relationships at the request's token."""
         try:
-            return await self.heads.store.has_times(wanted.tenant, decode_snap_token(wanted.snap_token))
+            return await self.tenants.has_times(wanted.tenant, decode_snap_token(wanted.snap_token))
         except SnapshotExpired:
             # The token's rows are gone. The request then needs a head, which decides whether to replace the token.
             return True
 
     def _is_leased(self, tenant: TenantHead, arrived: float | None) -> bool:
-        now = self.heads.now()
+        now = self.tenants.now()
         # In an outage, the rules of an outage apply at once, so that no call waits for rows from the writer.
-        return not self.heads.outage.is_lost and lease_covers(tenant, arrived=arrived or now, now=now)
+        return not self.tenants.is_writer_lost and lease_covers(tenant, arrived=arrived or now, now=now)
 
     def _known(self, wanted: StateRequest, tenant: TenantHead | None, is_fresh: bool, is_leased: bool = False) -> Known:
         """Collect what the rules need to know for a request."""
-        heads = self.heads
+        tenants = self.tenants
         # The usual case. With a fresh head, only forwarded calls depend on the clock, an outage or the replica.
         if is_fresh and wanted.terms is None and not is_leased:
-            return Known(heads.database, tenant, is_fresh)
-        is_lost = heads.outage.is_lost
-        age_s = tenant and replica_age_s(wanted, tenant, is_writer_lost=is_lost, is_in_memory=self.is_in_memory)
-        earlier = self._earlier_reading(wanted, tenant, age_s) if tenant and age_s else None
+            return Known(tenants.database, tenant, is_fresh)
+        is_lost = tenants.is_writer_lost
+        age_s = tenant and replica_age_s(wanted, tenant, is_writer_lost=is_lost, is_in_memory=self._is_in_memory)
+        earlier = None
+        if tenant and age_s:
+            earlier = tenants.earlier_reading(tenant, age_s, may_use_memory=wanted.use not in ROW_USES)
         if is_lost and tenant and not earlier:
             earlier = self._before_missing_schema(wanted, tenant)
         # A call that accepts the replica's state keeps its reads there, with or without a lease.
-        return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, earlier, is_leased and not earlier)
+        return Known(tenants.database, tenant, is_fresh, tenants.now(), is_lost, earlier, is_leased and not earlier)
 
     def _before_missing_schema(self, wanted: StateRequest, tenant: TenantHead) -> HeadReading | None:
         """Return the reading before the latest schema, if the writer was lost before that schema could be fetched."""
         reading = tenant.before_schema
         if reading is None or wanted.schema_version or wanted.use in ROW_USES:
             return None
-        if self.catalog.has(tenant.name, tenant.schema_version, tenant.log):
+        if self.tenants.catalog.has(tenant.name, tenant.schema_version, tenant.log):
             return None
-        has_former = self.catalog.has(tenant.name, tenant.former_version, tenant.log)
+        has_former = self.tenants.catalog.has(tenant.name, tenant.former_version, tenant.log)
         limit_s = wanted.bound.limit_s(is_writer_lost=True)
-        return reading if has_former and tenant.accepts(reading, limit_s, self.heads.now()) else None
+        return reading if has_former and tenant.accepts(reading, limit_s, self.tenants.now()) else None
 
-    def _earlier_reading(self, wanted: StateRequest, tenant: TenantHead, age_s: float) -> HeadReading | None:
-        """Return an earlier reading, at most ``age_s`` old, at which memory or the replica can answer.
-
-        This is for calls that memory cannot answer at the tenant's head.
-        """
-        # Without the writer a gap cannot be read, but memory still has the state before it.
-        reading = self.before_gap(tenant) if self.heads.outage.is_lost and wanted.use not in ROW_USES else None
-        if reading is not None and tenant.accepts(reading, age_s, self.heads.now()):
-            return reading
-        return self.heads.shown_by_replica(tenant, age_s)
+    def _is_in_memory(self, tenant: TenantHead) -> bool:
+        return self.tenants.residency(tenant.name) is Residency.CURRENT
 
     async def _with_plan(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> ResolvedRequest:
-        plan = await self.catalog.plan(wanted.tenant, state.schema_version, tenant.log if tenant else None)
+        plan = await self.tenants.catalog.plan(wanted.tenant, state.schema_version, tenant.log if tenant else None)
         return ResolvedRequest(state, plan, tenant)
 
     def _count(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> None:
@@ -353,12 +333,12 @@ class SnapshotResolver:
             return
         self.requests += 1
         tenant.used_at = tenant.reading.read_at
-        if state.snapshot.time and tenant.can_apply_due and not self.heads.outage.is_lost:
-            self.heads.transitions.start(tenant.name)
+        if state.snapshot.time:
+            self.tenants.apply_due_soon(tenant)
         if wanted.bound != EXACT:
             tenant.serves_stale = True
             # The head of such a call may be old, so the time of its read is not the time of use.
-            tenant.used_at = self.heads.now()
+            tenant.used_at = self.tenants.now()
             if state.age_s is not None:
                 usual_s = wanted.bound.usual_s
                 if usual_s > 0 and state.age_s <= usual_s:

@@ -9,12 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from enum import Enum, IntEnum, auto
+from enum import Enum, auto
 from math import inf
 from typing import NamedTuple
 
-from ringward.cluster.tenants.heads.tenant_head import HeadReading, TenantHead
-from ringward.cluster.tenants.heads.view import ClockUncertain, Uncertainty
+from ringward.cluster.tenants import ClockUncertain, HeadNeed, HeadReading, TenantHead, Uncertainty
 from ringward.model.check import value_class
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import (
@@ -155,15 +154,6 @@ class State:
     uncertainty: Uncertainty | None = None
 
 
-class BatchHead(IntEnum):  # hashed for each check, which a plain Enum does in Python
-    """The head that the calls of a batch need."""
-
-    KNOWN = auto()  # the last one is new enough
-    FRESH_OR_KNOWN = auto()  # the last one will do if the writer turns out to be lost
-    FRESH_OR_PEERS = auto()  # without the writer, the owners may answer
-    FRESH = auto()
-
-
 class Missing(Enum):
     """What must be read before the state can be chosen."""
 
@@ -184,17 +174,17 @@ def lease_covers(tenant: TenantHead, *, arrived: float, now: float) -> bool:
     return int(reading.earliest_time(now)) == int(reading.latest_time(now))
 
 
-def head_for_batch(bound: StalenessBound, tenant: TenantHead | None, now: float, *, has_peers: bool) -> BatchHead:
+def head_for_batch(bound: StalenessBound, tenant: TenantHead | None, now: float, *, has_peers: bool) -> HeadNeed:
     """Return which head a batch of calls with one staleness bound needs.
 
     Args:
         tenant: The tenant of the calls, if a head of it is known.
     """
     if tenant and (lease_covers(tenant, arrived=now, now=now) or tenant.is_within(bound.usual_s, now)):
-        return BatchHead.KNOWN
+        return HeadNeed.KNOWN
     if tenant and tenant.is_within(bound.outage_s, now):
-        return BatchHead.FRESH_OR_KNOWN
-    return BatchHead.FRESH_OR_PEERS if has_peers else BatchHead.FRESH
+        return HeadNeed.FRESH_OR_KNOWN
+    return HeadNeed.FRESH_OR_PEERS if has_peers else HeadNeed.FRESH
 
 
 def choose_state(wanted: StateRequest, known: Known, *, advances_tokens: bool) -> State | Missing:

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from enum import IntEnum
 from functools import partial
 from math import inf
 
@@ -53,6 +54,15 @@ _POLL_S = 0.02
 _RELOAD_S = 3_600.0  # for an index that is full of expired rows, once garbage collection has removed some
 
 
+class Residency(IntEnum):
+    """How much of a tenant is in memory. Each value includes those before it."""
+
+    NONE = 0
+    SOME_TYPES = 1
+    ALL_TYPES = 2
+    CURRENT = 3  # and no gap is unread, so that memory can answer everything at the tenant's head
+
+
 class Indexes:
     """The indexes of a node, within one memory budget.
 
@@ -66,7 +76,7 @@ class Indexes:
         max_age_s: See ``ScheduleReader``.
 
     Attributes:
-        hot: Recently used entities of the types that are not loaded.
+        budget: Has the loaded tenants, and the cache of entities whose types are not loaded.
     """
 
     def __init__(  # noqa: PLR0913 - the settings of its parts
@@ -84,7 +94,7 @@ class Indexes:
         self._heads = heads
         self._pinned_until: dict[str, float] = {}
         self._chores = chores = Chores()
-        self._budget = budget = IndexBudget(
+        self.budget = budget = IndexBudget(
             max_bytes,
             is_placed_here=lambda name: is_placed_here(name) or self._is_pinned(name),
             is_idle=self._is_idle,
@@ -92,7 +102,7 @@ class Indexes:
             on_drop=self._on_drop,
             clock=heads.now,
         )
-        self._loader = loader = Loader(
+        self.loader = loader = Loader(
             store,
             heads,
             budget=budget,
@@ -104,56 +114,22 @@ class Indexes:
         self._gaps = GapReader(
             store, heads, budget=budget, chores=chores, on_change=self._update, on_outdated=loader.note_interruption
         )
-        self._schedules = ScheduleReader(heads, budget, max_age_s)
-        self._lanes = loader.loading, loader.packing, self._gaps.lane, self._schedules.lane, chores
-        self.read_ahead = self._schedules.read
-        self.is_placed_here = budget.is_placed_here
-        self.hot = budget.hot
-        self.shrink_hot = budget.shrink_hot
-        self.retry_interrupted = loader.retry_interrupted
-        self.preload = loader.preload
-        self.was_interrupted = loader.was_interrupted
-        self._loaded = budget.tenants
-        self._wanted = loader.wanted
+        self.schedules = ScheduleReader(heads, budget, max_age_s)
+        self._lanes = loader.loading, loader.packing, self._gaps.lane, self.schedules.lane, chores
         heads.subscribe(self._on_event)
-
-    @property
-    def max_bytes(self) -> int:
-        """The budget; 0 turns the index off."""
-        return self._budget.max_bytes
 
     @property
     def size_bytes(self) -> int:
         """About how much memory is used, or reserved for packing."""
-        return self._budget.used_bytes + self.hot.size_bytes
+        return self.budget.used_bytes + self.budget.hot.size_bytes
 
     @property
     def needed_bytes(self) -> int:
         """The approximate budget that would hold all loaded tenants in use completely; 0 if none lacks a type."""
         missing_bytes = sum(
-            one.missing_bytes for one in self._loaded.values() if one.missing and not self._is_idle(one)
+            one.missing_bytes for one in self.budget.tenants.values() if one.missing and not self._is_idle(one)
         )
-        return round(self._budget.needed_for(missing_bytes)) if missing_bytes else 0
-
-    @property
-    def loads(self) -> int:
-        """See ``Loader``."""
-        return self._loader.loads
-
-    @property
-    def merges(self) -> int:
-        """See ``Loader``."""
-        return self._loader.merges
-
-    @property
-    def evictions(self) -> int:
-        """See ``IndexBudget``."""
-        return self._budget.evictions
-
-    @property
-    def relationships(self) -> int:
-        """The relationships in memory, of all tenants that are loaded or loading."""
-        return self._budget.relationships
+        return round(self.budget.needed_for(missing_bytes)) if missing_bytes else 0
 
     @property
     def tenants(self) -> dict[str, int]:
@@ -162,27 +138,33 @@ class Indexes:
         A partial tenant lacks some types, or has nothing in memory but hot entities.
         """
         # Hot entities know their tenant only by its invalidation log.
-        logs = {log for log in self.hot.tenants if not log.is_closed}
-        logs.difference_update(loaded.head.log for loaded in self._loaded.values())
-        logs.difference_update(head.log for head in map(self._heads.known, self._wanted) if head)
+        logs = {log for log in self.budget.hot.tenants if not log.is_closed}
+        logs.difference_update(loaded.head.log for loaded in self.budget.tenants.values())
+        logs.difference_update(head.log for head in map(self._heads.known, self.loader.wanted) if head)
         only_hot = len(logs)
-        lacking = [bool(loaded.missing) for name, loaded in self._loaded.items() if name not in self._wanted]
-        return {"loading": len(self._wanted), "complete": lacking.count(False), "partial": sum(lacking) + only_hot}
+        lacking = [
+            bool(loaded.missing) for name, loaded in self.budget.tenants.items() if name not in self.loader.wanted
+        ]
+        return {
+            "loading": len(self.loader.wanted),
+            "complete": lacking.count(False),
+            "partial": sum(lacking) + only_hot,
+        }
 
     @property
     def loaded(self) -> list[tuple[str, LoadedTenant]]:
         """The tenants that are loaded or loading, with their ids."""
-        return list(self._loaded.items())
+        return list(self.budget.tenants.items())
 
     @property
     def loading(self) -> list[str]:
         """The tenants that are being loaded, or are queued for that."""
-        return list(self._wanted)
+        return list(self.loader.wanted)
 
     @property
     def busy(self) -> list[str]:
         """The loaded tenants that are not idle, the most recently used first."""
-        heads = [loaded.head for loaded in self._loaded.values() if not self._is_idle(loaded)]
+        heads = [loaded.head for loaded in self.budget.tenants.values() if not self._is_idle(loaded)]
         return [head.name for head in sorted(heads, key=lambda head: -head.used_at)]
 
     def now(self) -> float:
@@ -190,21 +172,30 @@ class Indexes:
         return self._heads.now()
 
     def find(self, tenant: TenantHead) -> LoadedTenant | None:
-        """Return a tenant if it is loaded and follows this head, and start loading whatever it lacks.
+        """Return a tenant if it is loaded and follows this head.
 
         It may still have changes in its journals, or unread ones.
         """
-        loaded = self._loaded.get(tenant.name)
-        if loaded is None or loaded.missing:
-            self._loader.want(tenant)
+        loaded = self.budget.tenants.get(tenant.name)
         if loaded is None or loaded.head is not tenant or loaded.shared.horizon is None:
             return None
         return loaded
 
-    def is_complete(self, tenant: TenantHead) -> bool:
-        """Return whether memory can answer for all types of the tenant, at its head."""
-        loaded = self.find(tenant)
-        return loaded is not None and not loaded.missing and not loaded.unread
+    def want(self, tenant: TenantHead) -> None:
+        """Start loading whatever a tenant lacks; see ``Loader.want``."""
+        loaded = self.budget.tenants.get(tenant.name)
+        if loaded is None or loaded.missing:
+            self.loader.want(tenant)
+
+    def residency(self, name: str) -> Residency:
+        """Return how much of a tenant is in memory."""
+        loaded = self.budget.tenants.get(name)
+        if loaded is None or loaded.shared.horizon is None:
+            return Residency.NONE
+        if loaded.missing:
+            return Residency.SOME_TYPES
+        is_behind = loaded.unread or loaded.head is not self._heads.known(name)
+        return Residency.ALL_TYPES if is_behind else Residency.CURRENT
 
     def before_gap(self, tenant: TenantHead) -> HeadReading | None:
         """Return the last reading before a loaded tenant's oldest unread gap; None if there is no such gap.
@@ -217,23 +208,14 @@ class Indexes:
 
     def gaps_of(self, tenant: TenantHead) -> Sequence[UnreadGap]:
         """Return the gaps whose rows have not all reached the parts of a loaded or loading tenant, oldest first."""
-        loaded = self._loaded.get(tenant.name)
+        loaded = self.budget.tenants.get(tenant.name)
         if loaded is None or loaded.unread is None or loaded.head is not tenant:
             return ()
         return [change.gap for change in loaded.unread.changes if change.gap]
 
-    def holds(self, name: str) -> bool:
-        """Return whether some of a tenant is in memory; unlike ``find``, this starts no load."""
-        loaded = self._loaded.get(name)
-        return loaded is not None and loaded.shared.horizon is not None
-
-    def holds_all_of(self, name: str) -> bool:
-        """Return whether all types of a tenant are in memory, without starting a load."""
-        return self.holds(name) and not self._loaded[name].missing
-
     def is_loading(self, name: str) -> bool:
         """Return whether a tenant is being loaded, or is queued for that."""
-        return name in self._wanted
+        return name in self.loader.wanted
 
     def pin(self, name: str, for_s: float = IDLE_S) -> None:
         """Treat a tenant as in use and placed on this node for some time, while its calls still go to peers."""
@@ -243,7 +225,7 @@ class Indexes:
         """While the writer is lost, wait until a tenant's fetched changes are applied; return whether it waited."""
         has_waited = False
         while self._heads.outage.is_lost:
-            loaded = self._loaded.get(tenant.name)
+            loaded = self.budget.tenants.get(tenant.name)
             if loaded is None or not loaded.is_catching_up:
                 break
             has_waited = True
@@ -261,7 +243,7 @@ class Indexes:
         async with asyncio.TaskGroup() as group:
             for lane in self._lanes:
                 lane.start(group)
-            await self._schedules.run()
+            await self.schedules.run()
 
     def _is_pinned(self, name: str) -> bool:
         return name in self._pinned_until and self._heads.now() < self._pinned_until[name]
@@ -273,7 +255,7 @@ class Indexes:
     def _is_idle(self, loaded: LoadedTenant) -> bool:
         """Return whether a tenant has been unused for ``IDLE_S``."""
         # A long load counts as use, since other nodes may answer the tenant's calls meanwhile.
-        if loaded.head.name in self._wanted or self._is_pinned(loaded.head.name):
+        if loaded.head.name in self.loader.wanted or self._is_pinned(loaded.head.name):
             return False
         return loaded.head.used_at <= self._heads.now() - IDLE_S
 
@@ -284,7 +266,7 @@ class Indexes:
             self._on_tenant_event(event, event.tenant)
 
     def _on_tenant_event(self, event: HeadEvent, tenant: TenantHead) -> None:
-        loaded = self._loaded.get(tenant.name)
+        loaded = self.budget.tenants.get(tenant.name)
         match event:
             case RowsChanged() if loaded:
                 loaded.follow(event.changes)
@@ -298,16 +280,16 @@ class Indexes:
                 self._update(loaded)
             case HeadSuspended():
                 self._release_hot(tenant)
-                self._loader.end_pause(tenant.name)
+                self.loader.end_pause(tenant.name)
             case HeadResumed() if loaded:
                 self._resume(loaded, tenant)
             case HeadStarted() if loaded:
                 self._drop_for_reload(loaded)
             case HeadDropped():
-                self._loader.forget(tenant.name)
+                self.loader.forget(tenant.name)
                 self._pinned_until.pop(tenant.name, None)
                 if loaded:
-                    self._budget.drop(loaded)
+                    self.budget.drop(loaded)
 
     def _after_change(self, loaded: LoadedTenant) -> None:
         if self._needs_reload(loaded):
@@ -323,11 +305,11 @@ class Indexes:
             self._gaps.restart(tenant, unread)
 
     def _drop_for_reload(self, loaded: LoadedTenant) -> None:
-        self._budget.drop(loaded)
-        self._loader.note_interruption(loaded.head.name)
+        self.budget.drop(loaded)
+        self.loader.note_interruption(loaded.head.name)
 
     def _on_drop(self, name: str) -> None:
-        self._loader.end_pause(name)
+        self.loader.end_pause(name)
 
     def _needs_reload(self, loaded: LoadedTenant) -> bool:
         """Return whether to reload a small tenant that has run out of room for expired rows.
@@ -341,10 +323,10 @@ class Indexes:
 
     def _update(self, loaded: LoadedTenant) -> None:
         """Count a tenant's memory, and queue the work that it needs."""
-        if not self._budget.update(loaded):
+        if not self.budget.update(loaded):
             return
-        self._loader.queue_packing(loaded)
-        self._schedules.follow(loaded.head)
+        self.loader.queue_packing(loaded)
+        self.schedules.follow(loaded.head)
         is_current = not (loaded.missing or loaded.unread)
         for part in loaded.parts:
             is_current = is_current and part.horizon is not None and not part.journal.pending
@@ -355,13 +337,13 @@ class Indexes:
             self._release_hot(loaded.head)
 
     def _release_hot(self, tenant: TenantHead) -> None:
-        if self.hot.has_many_of(tenant.log):
-            self._chores.add_steps(tenant.log, self.hot.forget(tenant.log))
+        if self.budget.hot.has_many_of(tenant.log):
+            self._chores.add_steps(tenant.log, self.budget.hot.forget(tenant.log))
 
     async def _catch_up(self, loaded: LoadedTenant, part: Part) -> None:
         for _ in range(_PAGES_PER_CHORE):
             # Test again for each page: the tenant or the part may have been dropped during the pause.
-            if loaded in self._budget and part in loaded.parts and part.can_catch_up:
+            if loaded in self.budget and part in loaded.parts and part.can_catch_up:
                 part.index.apply(part.journal.take().versions())
                 self._update(loaded)
                 await give_way()

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Sequence, Set
 from functools import partial
 
 from ringward.cluster.tenants.heads.schedule_window import DueChanges
+from ringward.cluster.tenants.heads.tenant_head import TenantHead
 from ringward.cluster.tenants.heads.view import TenantView, clock_wait_s
 from ringward.cluster.tenants.index.indexes import Indexes
 from ringward.cluster.tenants.index.journal import AS_SUBJECT, Journal
@@ -143,8 +144,8 @@ class IndexReader:
         """Read the entities that are not found yet in full, and cache them as hot, except those with many rows."""
         tenant = self._at.tenant
         step = self._at.step
-        hot = self._indexes.hot
-        if tenant is None or step is None or not self._indexes.max_bytes:
+        hot = self._indexes.budget.hot
+        if tenant is None or step is None or not self._indexes.budget.max_bytes:
             return
         numbers: dict[EntityRef, list[int]] = {}
         for number, read in enumerate(reads):
@@ -158,7 +159,7 @@ class IndexReader:
                 record = self._at_time(str(entity), record)
                 for number in of_entity:
                     found[number] = facts_from_record(record, reads[number].subject, reads[number].wanted)
-            self._indexes.shrink_hot()
+            self._indexes.budget.shrink_hot()
             if self._is_turn_over(2 * _WORK_PER_READ):
                 await give_way()
 
@@ -273,7 +274,7 @@ class IndexReader:
         # The index cannot answer at an unconfirmed snapshot, or without the starts and ends that are due.
         if at.tenant is None or (at.snapshot.time and at.due is None):
             return _not_in_memory
-        loaded = self._indexes.find(at.tenant)
+        loaded = self._loaded(at.tenant)
         if loaded is None:
             return self._hot_records()
         # Look up each entity's part only if some type is outside the shared part, or behind a gap.
@@ -284,9 +285,9 @@ class IndexReader:
     def _stored_holders(self) -> PeekHolders | None:
         at = self._at
         at.owns_keys = True
-        if at.tenant is None or (at.snapshot.time and at.due is None) or not self._indexes.max_bytes:
+        if at.tenant is None or (at.snapshot.time and at.due is None) or not self._indexes.budget.max_bytes:
             return None
-        loaded = self._indexes.find(at.tenant)
+        loaded = self._loaded(at.tenant)
         if loaded is None:
             return None if at.step is None else _not_in_memory
         if loaded.records.excluded or loaded.unread:
@@ -323,7 +324,7 @@ class IndexReader:
         at.owns_keys = True
         if at.tenant is None or at.step is None:
             return _not_in_memory
-        return partial(self._indexes.hot.record, at.tenant.log, at.step)
+        return partial(self._indexes.budget.hot.record, at.tenant.log, at.step)
 
     def _holders(
         self, loaded: LoadedTenant, entity_type: str, slot: str, subject: EntityKey, limit: int
@@ -360,8 +361,15 @@ class IndexReader:
         at = self._at
         if at.tenant is None or (at.snapshot.time and at.due is None):
             return None
-        loaded = self._indexes.find(at.tenant)
+        loaded = self._loaded(at.tenant)
         return None if loaded is None else loaded.part_of(entity_type, at.snapshot)
+
+    def _loaded(self, tenant: TenantHead) -> LoadedTenant | None:
+        """Return what memory has of the tenant, and start loading the rest."""
+        loaded = self._indexes.find(tenant)
+        if loaded is None or loaded.missing:
+            self._indexes.want(tenant)
+        return loaded
 
     def _is_turn_over(self, work: int) -> bool:
         """Count some work, and return whether it is time to yield to the event loop."""

@@ -16,7 +16,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from ringward.api.streams import Responses
-from ringward.cluster.tenants.commit_wait import CommitWait
+from ringward.cluster.tenants import CommitWait
 from ringward.model.errors import AuthzError
 
 

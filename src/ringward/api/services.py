@@ -25,7 +25,7 @@ from ringward.api.limits.background import BackgroundCalls
 from ringward.api.observation.traces import describe
 from ringward.api.streams import Responses, ResponseStream, send_all
 from ringward.api.validation import check_fields
-from ringward.cluster.tenants.commit_wait import CommitWait
+from ringward.cluster.tenants import CommitWait
 from ringward.model.caller import current_caller
 from ringward.model.current_call import note_origin
 from ringward.model.errors import AuthzError, Conflict, FailedPrecondition, InvalidRequest, NotFound, SnapshotExpired

@@ -104,7 +104,7 @@ class ErasureService:
             # From here on no undo restores the subject's rows, so the facts are read only afterwards.
             await self._storage.history.begin_erasure(tenant, subject)
             head = await self._storage.head(tenant)
-        plan = await self._invoker.plan(tenant, head.schema_version) if head.schema_version else None
+        plan = await self._invoker.resolver.plan(tenant, head.schema_version) if head.schema_version else None
         reader = FactReader(self._storage, tenant, head.snapshot)
         facts = await reader.facts_of(subject)
         bans = await BanFinder(reader, plan, subject=subject, facts=facts).bans() if plan else []
@@ -127,12 +127,12 @@ class ErasureService:
             author = _author_of(erasure)
             deletion, response.deleted = await self._delete(erasure, facts, author)
             # Apply the deletion here before its rows are removed: an index that missed it would be loaded again.
-            await self._invoker.read_back(tenant)
+            await self._invoker.tenants.read_back(tenant)
             # Until the read lease has run out, checks may still use the deleted rows, and log them.
-            await self._invoker.commit_wait.wait()
+            await self._invoker.tenants.commit_wait.wait()
             await _settle(response.deleted)
             await erase_logs()
-            async with self._invoker.writing(tenant):
+            async with self._invoker.writes.writing(tenant):
                 await self._storage.erase(erasure, deletion, author=author)
             response.snap_token = encode_snap_token(deletion, self._storage.mark)
         response.MergeFrom(_findings(erasure, bans))
@@ -140,7 +140,7 @@ class ErasureService:
 
     async def _delete(self, erasure: Erasure, facts: Sequence[SubjectFact], author: Author) -> AppliedChange:
         """Delete the subject's facts, except the bans that are kept."""
-        async with self._invoker.writing(erasure.tenant):
+        async with self._invoker.writes.writing(erasure.tenant):
             if not erasure.kept:
                 change = AtomicChange(deletes=filters_of(erasure.mentions.subject))
                 return await self._storage.apply(erasure.tenant, change, author=author)

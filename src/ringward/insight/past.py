@@ -124,7 +124,7 @@ class PastService:
 
     async def _answers(self, request: CheckRequest, at: ResolvedRequest) -> Sequence[CheckAnswer]:
         memory = self._invoker.lookups.memory(at, request)
-        return await check(memory, at.plan, at.snapshot, request, memory=memory)
+        return await check(memory.reader, at.plan, at.snapshot, request, memory=memory)
 
     async def _relationships(
         self, request: ReadRelationshipsRequest, _moment: Moment, at: ResolvedRequest

@@ -117,7 +117,7 @@ class UndoService:
             raise FailedPrecondition(f"{_REFUSED}: its plan warns that the history may have lost a ban. {_OVERRIDE}")
         undo = replace(prepared.undo, refusal=partial(_refusal, prepared))
         try:
-            async with self._invoker.writing(tenant):
+            async with self._invoker.writes.writing(tenant):
                 schema = RequiredSchema(version, must_be_latest=True)
                 snapshot, rows = await self._storage.undo(tenant, undo, schema=schema, author=author)
         except NotFound as error:
@@ -141,7 +141,7 @@ class UndoService:
             raise _nothing_found(tenant, where)
         ensure_complete(selection.since, complete_since)
         head = await self._storage.head(tenant)
-        plan = await self._invoker.plan(tenant, latest_version(tenant, head))
+        plan = await self._invoker.resolver.plan(tenant, latest_version(tenant, head))
         undo = Undo(
             selected=selection.ids,
             first_entries=selection.first_entries,

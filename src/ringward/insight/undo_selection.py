@@ -165,7 +165,7 @@ async def history_gaps(
     erasures = await storage.history.erasures(tenant)
     erased_at = [each.time for each in erasures if each.value is None and each.time < selection.until]
     erased_under = {version_at(versions, time) for time in erased_at} - {""}
-    exclusions = [ExcludedMembers(await invoker.plan(tenant, version)) for version in erased_under]
+    exclusions = [ExcludedMembers(await invoker.resolver.plan(tenant, version)) for version in erased_under]
 
     def may_be_unrecorded(row: RelationTuple) -> bool:
         # Rows that are older than the history have no times, so a write without times would have left no entry.

@@ -131,7 +131,7 @@ class NodeAssembly:
             kept_running(*self._background_jobs()),
             self._cluster.running() if self._cluster else _preloaded(checks.preloader, health, settings),
             _listening(hosts, health, settings.grace_s),
-            garbage_collected(storage, settings.database.garbage_collection, self._collections, checks.room),
+            garbage_collected(storage, settings.database.garbage_collection, self._collections, checks.tenants.room),
             self._tails.running(),  # ends before the listeners, which would otherwise wait for the watchers
             self._resources.decisions.streams.running(),
             _leaving(self._cluster, health, settings.drain_s),
@@ -150,7 +150,7 @@ class NodeAssembly:
             self._resources.storage, self._settings, is_placed_here=is_placed_here, is_traced=tracer is not None
         )
         if tracer is not None:
-            tracer.sampling.limit.is_busy = lambda: checks.room.is_busy
+            tracer.sampling.limit.is_busy = lambda: checks.tenants.room.is_busy
         return checks
 
     def _new_load_reporter(self) -> LoadReporter:
@@ -226,21 +226,14 @@ class NodeAssembly:
             self._playground.serve,
             self._load.activity.run,
             self._faults.run,
-            checks.heads.watch_writer,
-            checks.follower.keep_renewing,
-            checks.indexes.run,
-            checks.preloader.run,
+            partial(checks.tenants.run, resources.storage.schedule, is_in_ring=self._cluster is not None),
             *(listener.follow_files for listener in resources.tls.values()),
-            partial(checks.heads.transitions.run, resources.storage.schedule),
         ]
-        # A member of a ring that only answers peers from memory would otherwise miss an outage or a new timeline.
-        if self._cluster or checks.follower.follows_tenants:
-            jobs.append(checks.follower.run)
         if resources.cluster_limit is not None:
             jobs.append(resources.cluster_limit.keep_filled)
         if retention_s := self._settings.database.history_retention_s:
             failures = self._collections.history_failures
-            jobs.append(partial(remove_old_history, resources.storage, retention_s, checks.room, failures))
+            jobs.append(partial(remove_old_history, resources.storage, retention_s, checks.tenants.room, failures))
         return jobs
 
 

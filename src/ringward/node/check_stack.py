@@ -9,16 +9,16 @@ from math import inf
 from ringward.cluster.invoker.cache import AnswerCache
 from ringward.cluster.invoker.evaluator import Evaluator
 from ringward.cluster.invoker.invoker import Flights, Invoker
-from ringward.cluster.invoker.own_writes import OwnWrites
 from ringward.cluster.invoker.routing.router import Forwarding, Router
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
+from ringward.cluster.tenants import Tenants
 from ringward.cluster.tenants.commit_wait import CommitWait
 from ringward.cluster.tenants.follower import Follower
 from ringward.cluster.tenants.heads.head_tracker import HeadTracker
 from ringward.cluster.tenants.index.indexes import Indexes
 from ringward.cluster.tenants.preload import Preloader
 from ringward.engine.schema_catalog import SchemaCatalog
-from ringward.model.current_call import EXACT
+from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.room import Room
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import replica_of
@@ -28,20 +28,18 @@ from ringward.storage.traced import TracedReads
 
 @dataclass(frozen=True, slots=True)
 class CheckStack:
-    """The parts that all requests of a node share."""
+    """The parts that all requests of a node share, including those behind ``tenants``, for metrics and the ring."""
 
+    tenants: Tenants
     heads: HeadTracker
-    catalog: SchemaCatalog
-    resolver: SnapshotResolver
     indexes: Indexes
+    follower: Follower
+    preloader: Preloader
+    resolver: SnapshotResolver
     cache: AnswerCache
     flights: Flights
     evaluator: Evaluator
-    writes: OwnWrites
-    follower: Follower
-    commit_wait: CommitWait
-    room: Room
-    preloader: Preloader
+    staleness: StalenessBound
 
     @classmethod
     def over(
@@ -62,7 +60,7 @@ class CheckStack:
             storage,
             mark=storage.mark,
             # The heads and the indexes need each other, so the lambda looks ``indexes`` up only when it is called.
-            is_held=lambda name: indexes.holds(name),  # noqa: PLW0108 - see above
+            is_held=lambda name: bool(indexes.residency(name)),
             replica=replica_of(storage, settings.database),
             max_silence_s=settings.staleness.outage_s,
         )
@@ -86,44 +84,21 @@ class CheckStack:
             max_bytes=settings.schema_cache_bytes,
             max_text_bytes=settings.max_schema_bytes,
         )
-        resolver = SnapshotResolver(
-            heads,
-            catalog,
-            is_in_memory=indexes.is_complete,
-            before_gap=indexes.before_gap,
-            advances_tokens=settings.advances_tokens,
-            has_peers=settings.cluster is not None,
-        )
-        cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
-        evaluator = Evaluator(TracedReads(storage) if is_traced else storage, indexes, cache, room)
-        writes = OwnWrites(heads, catalog, indexes, bound=settings.staleness)
         follower = Follower(heads, catalog, indexes, follows_tenants=settings.staleness != EXACT)
+        preloader = Preloader(heads, indexes, catalog=catalog, schemas=storage.schemas, patterns=settings.preload)
+        store = TracedReads(storage) if is_traced else storage
         commit_wait = CommitWait(heads, is_needed=storage.lease is not None)
-        preloader = Preloader(
-            heads,
-            indexes,
-            catalog=catalog,
-            schemas=storage.schemas,
-            patterns=settings.preload,
-        )
+        tenants = Tenants(heads, indexes, follower, preloader, store, catalog, heads.lease, commit_wait, room)
+        resolver = SnapshotResolver(tenants, settings.advances_tokens, has_peers=settings.cluster is not None)
+        cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
+        evaluator = Evaluator(tenants, cache)
         return cls(
-            heads,
-            catalog,
-            resolver,
-            indexes,
-            cache,
-            Flights(),
-            evaluator,
-            writes,
-            follower,
-            commit_wait,
-            room,
-            preloader,
+            tenants, heads, indexes, follower, preloader, resolver, cache, Flights(), evaluator, settings.staleness
         )
 
     def size_bytes(self) -> int:
         """Return the estimated memory of the index and the caches."""
-        return self.indexes.size_bytes + self.cache.counts.size_bytes + self.catalog.size_bytes
+        return self.indexes.size_bytes + self.cache.counts.size_bytes + self.tenants.catalog.size_bytes
 
     def invoker(self, router: Router | None = None) -> Invoker:
         """Return an invoker over these parts.
@@ -137,6 +112,5 @@ class CheckStack:
             cache=self.cache,
             flights=self.flights,
             evaluator=self.evaluator,
-            writes=self.writes,
-            commit_wait=self.commit_wait,
+            bound=self.staleness,
         )

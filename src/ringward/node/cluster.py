@@ -138,27 +138,19 @@ class Cluster:
             on_leave=self.member_tracker.member_left,
             on_suspect=self.member_tracker.suspect,
         )
-        handover = Handover(self.member_tracker, me.address, heads=self._heads, indexes=self._indexes)
+        handover = Handover(self.member_tracker, me.address, check_stack.tenants)
         self.forwarder = Forwarder(self.peers, on_loading=handover.watch)
         self.router = Router(
             me.address,
             placement=view.placement,
             handover=handover,
             peers=self.forwarder,
-            heads=self._heads,
-            indexes=self._indexes,
-            room=check_stack.room,
+            tenants=check_stack.tenants,
             forwarding=settings.forwarding,
         )
         # This invoker has no router, so a forwarded check is never forwarded again.
         local = check_stack.invoker()
-        calls = PeerCalls(
-            local,
-            me=me.address,
-            count_received=view.placement.count_received,
-            is_loading=self._indexes.is_loading,
-            tracer=tracer,
-        )
+        calls = PeerCalls(local, me=me.address, count_received=view.placement.count_received, tracer=tracer)
         self.admin = NodeClusterAdmin(
             info=self._current_info,
             counts=self.counts,

@@ -102,7 +102,7 @@ class LoadReporter:
             partial_tenant_count=len(partial),
             unfit_preload_count=sum(map(is_wanted, self._checks.preloader.unfit)),
             index_needed_bytes=indexes.needed_bytes,
-            index_limit_bytes=indexes.max_bytes,
+            index_limit_bytes=indexes.budget.max_bytes,
             index_bytes=indexes.size_bytes,
             busiest_tenants=busiest_in(steps, is_wanted=is_wanted, now_s=time.monotonic()) if steps else None,
         )

@@ -47,7 +47,7 @@ def tails_of(settings: NodeSettings, storage: Storage, invoker: Invoker) -> Tail
     return Tails(
         storage,
         CommitEncoder(storage.mark).messages_of,
-        commit_wait=invoker.commit_wait,
+        commit_wait=invoker.tenants.commit_wait,
         kept_commits=settings.database.watch_buffer_size,
         refresh_s=settings.watch.heartbeat_interval_s,
         size_of=CommitMessages.size_bytes,
@@ -90,7 +90,7 @@ def services_of(  # noqa: PLR0913 - the composition root
             "Bundles": BundleListService(storage.bundles),
             "Backup": BackupService(storage, invoker),
             "Inspect": inspect,
-            "Lease": LeaseService(storage.lease, invoker.commit_wait, describe=describe),
+            "Lease": LeaseService(storage.lease, invoker.tenants.commit_wait, describe=describe),
             "Erasure": erasure,
             "Past": PastService(Moments(storage, invoker), invoker, present),
             "Undo": UndoService(storage, invoker, retention_s=settings.database.history_retention_s),
@@ -106,6 +106,6 @@ def services_of(  # noqa: PLR0913 - the composition root
                 storage,
             ),
         },
-        invoker.commit_wait,
-        BackgroundCalls(invoker.room, settings.limits),
+        invoker.tenants.commit_wait,
+        BackgroundCalls(invoker.tenants.room, settings.limits),
     )

@@ -24,6 +24,7 @@ from ringward.api.settings import LimitSettings
 from ringward.model.caller import ANONYMOUS
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import Unavailable
+from ringward.model.room import Room
 from tests.api.fake_pipeline import (
     CHECK,
     DEADLINE,
@@ -243,7 +244,7 @@ async def test_a_long_batch_yields_to_other_tasks(monkeypatch: pytest.MonkeyPatc
             order.append("entry")
             asyncio.get_running_loop().call_soon(order.append, "other")
 
-    batches = CheckBatches(FakePipeline())
+    batches = CheckBatches(FakePipeline(), Room())
     for _ in range(3):
         batches.join(Entry(), ["t1"], EXACT)
     await batches.run("t1", lambda arrived: arrived)
@@ -259,7 +260,7 @@ def short_slices(monkeypatch):
 @pytest.mark.usefixtures("short_slices")
 async def test_a_tenant_overtakes_the_backlog_of_another_after_its_own_head_read(monkeypatch):
     pipeline, order = FakePipeline(), []
-    batches = CheckBatches(pipeline)
+    batches = CheckBatches(pipeline, Room())
 
     def call(tenant, number):
         return batches.run(tenant, lambda _: order.append((tenant, number, len(pipeline.readings))))

@@ -68,13 +68,13 @@ async def node(storage):
             node.ring = ring_of_five(name)
             if not node.routed.placement.is_placed_here("t1", me=ME):
                 break
-        await node.invoker.plan("t1", "")
+        await node.invoker.resolver.plan("t1", "")
         yield node
 
 
 def is_idle(node):
     """Whether the node has evaluated and read nothing itself."""
-    return node.local.evaluator.rounds.count == 0 and node.local.indexes.hot.size_bytes == 0
+    return node.local.evaluator.rounds.count == 0 and node.local.indexes.budget.hot.size_bytes == 0
 
 
 class Check(BatchedCall):

@@ -12,6 +12,7 @@ from ringward.cluster.invoker.results import completed
 from ringward.cluster.invoker.state.state import PeerTerms, StateRequest
 from ringward.cluster.peers.breaker import BreakerSettings
 from ringward.cluster.task_group import kept_running
+from ringward.cluster.tenants import Residency
 from ringward.cluster.tenants.heads import outage
 from ringward.model.check import PermissionsRequest, Verdict
 from ringward.model.current_call import EXACT, StalenessBound
@@ -67,7 +68,7 @@ async def node(storage):
     async with TwoStacks(storage).connected() as node:
         node.routed.placement.place = lambda *_: (PEER, "owner")
         node.routed.placement.holder = lambda *_, **__: PEER
-        node.routed._is_in_memory = lambda _: False
+        node.local.indexes.residency = lambda _: Residency.NONE
         yield node
 
 
@@ -126,7 +127,7 @@ async def test_the_outage_of_an_owner_makes_no_answer_stale(storage, node, metho
 async def test_the_setting_of_the_called_node_decides_about_a_token(storage, node, method, advances, trouble):
     node.local.resolver.advances_tokens, node.peer.resolver.advances_tokens = advances, not advances
     token = await write(storage, "doc:2#editor@user:bob")
-    await node.invoker.plan("t1", "")
+    await node.invoker.resolver.plan("t1", "")
     await write(storage, deleted=[GRANT])
     node.store.trouble = trouble
     assert await views(node, method, IN_OUTAGE, snap_token=token) is not (advances or method == "filter")
@@ -135,7 +136,7 @@ async def test_the_setting_of_the_called_node_decides_about_a_token(storage, nod
 
 async def test_without_a_head_since_its_last_write_a_node_does_not_forward(storage, node, method):
     assert await views(node, method)
-    async with node.invoker.writing("t1"):
+    async with node.invoker.writes.writing("t1"):
         await write(storage, deleted=[GRANT])
     node.store.trouble = "refuses"
     with pytest.raises(Unavailable):
@@ -148,7 +149,7 @@ async def test_in_an_outage_a_node_takes_no_older_answer_than_it_has_in_memory(s
     await write(storage, deleted=[GRANT])
     node.now_s += 1
     await node.local.heads.read(["t1"])
-    node.local.resolver.is_in_memory = node.local.indexes.holds_all_of = bool
+    node.local.indexes.residency = lambda _: Residency.CURRENT
     node.store.trouble = node.peer_store.trouble = "refuses"
     assert not await views(node, "check", IN_OUTAGE)
 
@@ -208,13 +209,13 @@ async def lose_writer(node):
 
 async def test_in_an_outage_any_holder_answers_for_a_tenant_that_the_node_lacks(lacking, method):
     if method == "subject_permission":  # the called node lists the permissions, so it needs the schema
-        await lacking.invoker.plan("t1", "")
+        await lacking.invoker.resolver.plan("t1", "")
     await lose_writer(lacking)
     assert await views(lacking, method, IN_OUTAGE)
 
 
 async def test_a_holder_shows_the_last_write_before_an_outage(storage, lacking, method):
-    async with lacking.invoker.writing("t1"):
+    async with lacking.invoker.writes.writing("t1"):
         await write(storage, deleted=[GRANT])
     await lose_writer(lacking)
     # The holder measures its age later than the called node does.
@@ -224,7 +225,7 @@ async def test_a_holder_shows_the_last_write_before_an_outage(storage, lacking, 
 
 async def test_a_holder_that_has_missed_a_write_is_not_believed(storage, lacking, method):
     lacking.peer_store.trouble = "refuses"
-    async with lacking.invoker.writing("t1"):
+    async with lacking.invoker.writes.writing("t1"):
         await write(storage, deleted=[GRANT])
     await lose_writer(lacking)
     with pytest.raises(Unavailable):
@@ -238,7 +239,7 @@ async def test_a_write_is_not_acknowledged_if_the_writer_goes_before_the_holder_
 
     lacking.peer_store.read_head = read_head
     with pytest.raises(OutcomeUnknown):
-        async with lacking.invoker.writing("t1"):
+        async with lacking.invoker.writes.writing("t1"):
             await write(storage, deleted=[GRANT])
     assert await views(lacking, "check", IN_OUTAGE)
 
@@ -267,7 +268,7 @@ async def test_a_holder_that_is_far_behind_answers_only_if_none_is_current(stora
     current.peer.heads.now = lacking.local.heads.now
     await write(storage, deleted=[GRANT])
     lacking.now_s += 20
-    await lacking.invoker.plan("t1", "")
+    await lacking.invoker.resolver.plan("t1", "")
     if is_other_current:
         await current.peer.resolver.plan("t1", "")
     async with current.connected():
@@ -280,7 +281,7 @@ async def test_a_holder_that_is_far_behind_answers_only_if_none_is_current(stora
 
 
 async def load_tenant(stack):
-    stack.indexes.find((await stack.resolver.resolve(StateRequest("t1"))).tenant)
+    stack.indexes.want((await stack.resolver.resolve(StateRequest("t1"))).tenant)
     async with kept_running(stack.indexes.run):
         await stack.indexes.settled()
 
@@ -299,8 +300,8 @@ async def test_in_an_outage_a_node_that_lacks_a_type_asks_the_other_holders(stor
 async def test_the_caller_learns_that_the_holder_is_uncertain_of_the_time(storage, node, method):
     row = RelationTuple.parse(GRANT)
     await write_to(storage, "t1", [Changeset([row], periods={row: Period(None, int(time.time()) + 250)})])
-    node.peer.indexes._schedules._ahead_s = 400
-    await node.invoker.plan("t1", "")
+    node.peer.indexes.schedules._ahead_s = 400
+    await node.invoker.resolver.plan("t1", "")
     await load_tenant(node.peer)
     node.now_s += 250
     node.store.trouble = node.peer_store.trouble = "refuses"

@@ -130,7 +130,7 @@ class FollowingNode(LeasedNode):
     async def check(self, doc, user, *, bound=BOUND, terms=None, **options):
         asked = request(user, member=f"doc:{doc}#view", **options)
         arrived = self.clock()
-        await self.invoker.refresh([asked.tenant], bound)
+        await self.invoker.resolver.refresh([asked.tenant], bound)
         results = await completed(self.invoker.submit(asked, arrived, bound, terms))
         return results.answers[0].verdict() is Verdict.ALLOWED, results.state
 

@@ -149,7 +149,7 @@ async def test_a_check_after_a_write_does_not_join_an_earlier_evaluation(storage
         earlier = asyncio.create_task(pipeline.can("ann"))
         await pipeline.store.called("read")
         await write(storage, deleted=[MEMBERSHIP])
-        await pipeline.invoker.refresh(["t1"], EXACT)
+        await pipeline.invoker.resolver.refresh(["t1"], EXACT)
         later = asyncio.ensure_future(pipeline.invoker.submit(request("ann"), 0))
         await asyncio.sleep(0)
     assert (await earlier, (await later).answers[0].outcome) == ([True], Verdict.DENIED)

@@ -6,6 +6,7 @@ from functools import partial
 import pytest
 
 from ringward.api.rpc.reads import state_request
+from ringward.cluster.tenants import Residency
 from ringward.cluster.tenants.index import read_ahead
 from ringward.model.conditions import ID
 from ringward.model.current_call import EXACT, time_limited
@@ -210,7 +211,7 @@ async def add_tenants(database, *names, rows=1):
 
 def held_by(node):
     indexes = node.stack.indexes
-    return {name for name, _ in indexes.loaded if indexes.holds_all_of(name)}
+    return {name for name, _ in indexes.loaded if indexes.residency(name) >= Residency.ALL_TYPES}
 
 
 @story

@@ -65,6 +65,7 @@ from ringward.model.check import NO_CONTEXT, CheckRequest, Question
 from ringward.model.current_call import EXACT
 from ringward.model.errors import AuthzError, InvalidRequest, NotFound, SnapshotExpired
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
+from ringward.model.room import Room
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.node.check_stack import CheckStack
@@ -141,20 +142,24 @@ class Node:
         self.stack = stack = CheckStack.over(history.store, limits)
         stack.heads.now = count().__next__  # so that a history can be replayed
         plans = {text_digest(text): _plan(text) for text in history.schemas}
-        stack.catalog._by_digest.update(plans)  # no threads, for the same
+        stack.tenants.catalog._by_digest.update(plans)  # no threads, for the same
         self.me = address
         self.ring = _ring_of(frozenset({address}))
         router = Router(
             address,
             placement=(PlacementByQuestion if chance.random() < 0.3 else Placement)(self),
-            handover=Handover(self, address, heads=stack.heads, indexes=stack.indexes),
+            handover=Handover(self, address, stack.tenants),
             peers=history,
-            heads=stack.heads,
-            indexes=stack.indexes,
-            room=self,
+            tenants=stack.tenants,
             forwarding=history.forwarding,
         )
         self.local, self.routed = stack.invoker(), stack.invoker(router)
+        stack.tenants.room = SometimesBusy()
+
+
+class SometimesBusy(Room):
+    def __init__(self) -> None:
+        super().__init__()
         self._busy = cycle([False, False, True])
 
     @property
@@ -224,9 +229,9 @@ class History:
                 for question in self.case.questions:
                     await self._ask(node, question)
                 held = node.stack.indexes
-                assert held.size_bytes <= held.max_bytes
-                self.seen.update(loads=held.loads, evictions=held.evictions, hits=node.stack.cache.counts.given)
-                self.seen.update(merges=held.merges)
+                assert held.size_bytes <= held.budget.max_bytes
+                self.seen.update(loads=held.loader.loads, evictions=held.budget.evictions, hits=node.stack.cache.counts.given)
+                self.seen.update(merges=held.loader.merges)
 
     # --- what nodes do when a question is somebody else's ---
 
@@ -373,9 +378,9 @@ class History:
 
     async def _check(self, node: Node, request: CheckRequest):
         invoker = node.routed if self.chance.random() < 0.6 else node.local
-        arrived = invoker.now()
+        arrived = invoker.tenants.now()
         if self.chance.random() < 0.8:  # as in a batch
-            await invoker.refresh(["t1"], EXACT)
+            await invoker.resolver.refresh(["t1"], EXACT)
             await self._pause()
         for _, loaded in node.stack.indexes.loaded:
             self.seen["some types held"] += bool(loaded.missing and loaded.relationships)
@@ -543,7 +548,7 @@ class GapHistory(FolderHistory):
         super().__init__(seed)
         self.store.max_changes, self.store.epoch = 2, 1
         self.nodes = self.nodes[:1]
-        self.nodes[0].stack.indexes._budget.max_bytes = 2**30
+        self.nodes[0].stack.indexes.budget.max_bytes = 2**30
 
     async def _run(self) -> None:
         async with kept_running(self._keep_examining):
@@ -618,9 +623,9 @@ class FailoverHistory(FolderHistory):
         self.nodes = self.nodes[:2]
         self.followers = []
         for stack in (node.stack for node in self.nodes):
-            stack.indexes._budget.max_bytes = 2**30
+            stack.indexes.budget.max_bytes = 2**30
             stack.heads.subscribe(lambda event: self.seen.update([type(event).__name__]))
-            self.followers.append(Follower(stack.heads, stack.catalog, stack.indexes, follows_tenants=True))
+            self.followers.append(Follower(stack.heads, stack.tenants.catalog, stack.indexes, follows_tenants=True))
 
     async def _keep_writing(self) -> None:
         for _ in range(12):

@@ -115,7 +115,7 @@ async def test_a_version_given_is_used_however_old_and_its_absence_means_the_lat
     assert await may_view(invoker, "ann", schema_version=old) == [True]
     assert await may_view(invoker, "ann", schema_version=new) == [False]
     assert await may_view(invoker, "ann") == [False]
-    assert await invoker.plan("t1", "") is await invoker.plan("t1", new)
+    assert await invoker.resolver.plan("t1", "") is await invoker.resolver.plan("t1", new)
 
 
 @pytest.mark.parametrize("has_token", [False, True])
@@ -146,7 +146,7 @@ async def test_an_unknown_version_is_not_found(storage: CountingStorage, invoker
 async def test_a_version_of_another_tenant_is_not_found(storage: CountingStorage, invoker: Invoker) -> None:
     await storage.schemas.write("t1", OPEN)
     theirs = await storage.schemas.write("t2", OPEN)
-    await invoker.plan("t2", theirs)
+    await invoker.resolver.plan("t2", theirs)
     with pytest.raises(NotFound, match=f"'t1'.*'{theirs}'"):
         await may_view(invoker, "ann", schema_version=theirs)
 
@@ -158,7 +158,7 @@ async def test_a_tenant_without_schema_raises_not_found(storage: CountingStorage
             await may_view(invoker, "ann", snap_token=snap_token)
         assert refusal.value.code == ErrorCode.SCHEMA_NOT_FOUND
     with pytest.raises(NotFound, match="'t1' has no schema"):
-        await invoker.plan("t1", "")
+        await invoker.resolver.plan("t1", "")
 
 
 async def test_a_malformed_token_is_refused_whether_or_not_a_version_is_given(

@@ -46,7 +46,7 @@ async def holding(storage, staleness=IN_OUTAGE):
 
 
 async def revoke(node):
-    async with node.invoker.writing("t1"):
+    async with node.invoker.writes.writing("t1"):
         await write(node.store.storage, deleted=[GRANT])
 
 

@@ -25,6 +25,6 @@ async def test_a_tenant_placed_elsewhere_uses_free_memory_without_evicting(stora
     held = await pipeline.load()
     await storage.schemas.write("t2", SCHEMA)
     await write(storage, *(f"doc:{n}#viewer@user:{n}" for n in range(200)), tenant="t2")
-    pipeline.indexes._budget.max_bytes = (200 * 150 + held.size_bytes // 2) / 0.9  # room for either
+    pipeline.indexes.budget.max_bytes = (200 * 150 + held.size_bytes // 2) / 0.9  # room for either
     assert await pipeline.load("t2") is None
-    assert (pipeline.indexes.busy, pipeline.indexes.evictions) == (["t1"], 0)
+    assert (pipeline.indexes.busy, pipeline.indexes.budget.evictions) == (["t1"], 0)

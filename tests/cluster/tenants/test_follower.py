@@ -117,9 +117,9 @@ async def test_the_rows_before_an_unread_change_are_not_used_with_a_later_schema
 
 
 async def test_own_writes_show_in_an_outage_that_follows_at_once(storage, node):
-    async with node.invoker.writing("a"):
+    async with node.invoker.writes.writing("a"):
         await storage.schemas.write("a", DENYING)
-    async with node.invoker.writing("b"):
+    async with node.invoker.writes.writing("b"):
         await write(storage, deleted=[MEMBERSHIP], tenant="b")
     assert await viewed_in_outage(node) == ["c", "d", "e"]
 
@@ -169,13 +169,13 @@ async def test_a_tenant_that_was_dropped_is_loaded_again(storage, node, monkeypa
             await follow(node)
         node.skipped_s += NEVER_S
     await follow(node, 3)
-    assert (await viewed_in_outage(node, "bob"), node.indexes.loads) == (["a"], len(NAMES) + 1)
+    assert (await viewed_in_outage(node, "bob"), node.indexes.loader.loads) == (["a"], len(NAMES) + 1)
 
 
 async def test_a_deleted_tenant_allows_nothing_in_an_outage(storage, node):
     await storage.tenants.delete("a")
     await follow(node)
-    assert not node.indexes.holds("a")
+    assert not node.tenants.residency("a")
     with pytest.raises(Unavailable):
         await viewed_in_outage(node)
 
@@ -191,7 +191,7 @@ async def test_the_running_follower_compiles_new_schemas(storage, node, monkeypa
     monkeypatch.setattr(follower, "ROUND_S", 0.001)
     version = await storage.schemas.write("a", DENYING)
     async with kept_running(node.stack.follower.run):
-        await wait_until(lambda: node.stack.catalog.has("a", version, node.heads.known("a").log))
+        await wait_until(lambda: node.stack.tenants.catalog.has("a", version, node.heads.known("a").log))
     assert await viewed_in_outage(node) == [*NAMES[1:]]
 
 
@@ -214,6 +214,6 @@ async def test_after_a_failover_only_the_tenant_that_lost_a_write_is_loaded_agai
         await write(store, BOB, tenant="b")
         node.store.calls.clear()
         await follow(node)
-        assert (node.indexes.loads, node.store.calls.count("digests")) == (len(NAMES) + 1, 1)
+        assert (node.indexes.loader.loads, node.store.calls.count("digests")) == (len(NAMES) + 1, 1)
         assert "read_schema" not in node.store.calls
         assert (await viewed_in_outage(node), await viewed_in_outage(node, "bob")) == ([*NAMES], ["b"])

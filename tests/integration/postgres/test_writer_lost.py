@@ -174,7 +174,7 @@ async def test_answers_go_on_while_the_writer_is_lost(
     async with node_over(primary, replica) as (node, client), client_of(node.rest_url) as rest, loaded(client) as load:
         await asyncio.sleep(2.0)
         (indexes,) = run.call_args.args
-        await wait_until(lambda: indexes.loads > 0)  # the replica may never receive the last writes
+        await wait_until(lambda: indexes.loader.loads > 0)  # the replica may never receive the last writes
         lost_at = monotonic()
         stopped = WAYS[way](primary)
         await asyncio.to_thread(stopped.__enter__)

@@ -68,8 +68,8 @@ async def test_cached_answers_change_at_the_second(store, clock, node, is_loaded
         await node.load()
     for now, expected in ((9.9, False), (10, True), (19.9, True), (20, False), (30, True), (39.9, True), (40, False)):
         clock.set(now)
-        arrived = node.invoker.now()
-        await node.invoker.refresh(["t1"], EXACT)
+        arrived = node.invoker.tenants.now()
+        await node.invoker.resolver.refresh(["t1"], EXACT)
         assert (node.invoker.revision("t1", arrived) is None) == (now % 1 == 0)
         assert [*await node.can("ann"), *await node.can("ann")] == [expected] * 2
         await node.heads.transitions.start("t1")
@@ -235,7 +235,7 @@ async def test_the_token_of_an_answer_before_its_transition_shows_that_answer_on
     await node.load()
     past = await node.resolve("t1", token)
     memory = node.invoker.lookups.memory(past, request("ann"))
-    (answer,) = await check(memory, past.plan, past.snapshot, request("ann"), memory=memory)
+    (answer,) = await check(memory.reader, past.plan, past.snapshot, request("ann"), memory=memory)
     assert answer.outcome is Verdict.ALLOWED
 
 

@@ -44,19 +44,13 @@ _Lane = tuple[StalenessBound, Hashable]
 
 
 class HeadRefresher(Protocol):
-    """Reads the head for a batch; see ``Invoker``.
-
-    Attributes:
-        room: Gets the longest wait of each batch, and of each turn of a backlog.
-    """
-
-    room: Room
-
-    def now(self) -> float:
-        """Return the current time on the clock that head reads use."""
+    """Reads the head for a batch; see ``SnapshotResolver``."""
 
     def head_needed(self, tenant: str, bound: StalenessBound, /) -> Hashable:
         """Return a value that is equal for the tenants whose calls wait for the head in the same way."""
+
+    def now(self) -> float:
+        """Return the current time on the clock that head reads use."""
 
     async def refresh(self, tenants: Collection[str], bound: StalenessBound, /) -> None:
         """Read the head, unless the bound accepts a known one."""
@@ -155,10 +149,14 @@ class CheckBatches:
     """The batches and backlogs of a node.
 
     The task of a batch or a backlog ends with its last entry.
+
+    Args:
+        room: Gets the longest wait of each batch, and of each slice of a backlog.
     """
 
-    def __init__(self, heads: HeadRefresher) -> None:
+    def __init__(self, heads: HeadRefresher, room: Room) -> None:
         self._heads = heads
+        self._room = room
         self._gathering: dict[_Lane, Batch] = {}
         self._running: dict[_Lane, asyncio.Task[None]] = {}
         # For each flow: its waiting entries with their batches, oldest first, and the task that runs them.
@@ -224,7 +222,7 @@ class CheckBatches:
             if (batch := self._gathering.pop(lane)).entries:
                 await batch.read_head(self._heads, bound=lane[0])
                 await self._run_entries(batch)
-                self._heads.room.note_wait(perf_counter() - batch.began_s)
+                self._room.note_wait(perf_counter() - batch.began_s)
         finally:
             del self._running[lane]
             if lane in self._gathering:
@@ -276,7 +274,7 @@ class CheckBatches:
                     await give_way()
                 until_s = perf_counter() + turns.CHECK_SLICE_S
                 oldest_batch, _ = waiting[0]
-                self._heads.room.note_wait(perf_counter() - oldest_batch.began_s)
+                self._room.note_wait(perf_counter() - oldest_batch.began_s)
                 while waiting:
                     Batch.run(*waiting.popleft())
                     if perf_counter() > until_s:

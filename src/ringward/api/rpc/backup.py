@@ -74,14 +74,14 @@ class BackupService:
         """
         times = [_creation_time(each.created_at).replace(microsecond=0) for each in request.versions]
         for text in dict.fromkeys(each.schema for each in request.versions):
-            await self._invoker.resolver.catalog.compile_new(text)
+            await self._invoker.tenants.catalog.compile_new(text)
         is_dated_now = Role.ADMIN not in current_caller().roles
         if is_dated_now:
             times = [datetime.now(UTC)] * len(times)
         records = [
             SchemaRecord(each.version, each.schema, time) for each, time in zip(request.versions, times, strict=True)
         ]
-        async with self._invoker.writing(request.tenant_id):
+        async with self._invoker.writes.writing(request.tenant_id):
             await self._storage.schemas.restore(request.tenant_id, records, author=current_author())
         return pb.BackupWriteSchemasResponse(times_replaced=is_dated_now)
 

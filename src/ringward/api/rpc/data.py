@@ -227,7 +227,9 @@ class DataService:
             raise InvalidRequest(message, ErrorCode.VALIDATION)
         tenant = request.tenant_id
         filters = [filter_from_proto(message, needs_id=False) for message in request.filters]
-        await ensure_can_match(self._storage.schemas, tenant, (await self._invoker.plan(tenant, "")).schema, filters)
+        await ensure_can_match(
+            self._storage.schemas, tenant, (await self._invoker.resolver.plan(tenant, "")).schema, filters
+        )
         return await self._apply(tenant, AtomicChange(deletes=filters))
 
     async def _write(
@@ -257,7 +259,7 @@ class DataService:
         Every RPC that changes data ends here.
         """
         author = current_author()._replace(bundle=bundle)
-        async with self._invoker.writing(tenant):
+        async with self._invoker.writes.writing(tenant):
             snapshot, deleted = await self._storage.apply(
                 tenant, change, schema=schema, author=author, not_after=not_after
             )
@@ -287,21 +289,20 @@ class DataService:
         The first attempt reads no head: it assumes that the schema is unchanged, and the transaction verifies that. A
         rejection may come from an outdated schema, so only that of the second attempt counts.
         """
-        heads = self._invoker.resolver.heads
-        known = heads.known(tenant)
+        known = self._invoker.tenants.head(tenant)
         if assumed := version or (known.schema_version if known else ""):
             # Nothing was written after these errors, so the second attempt is safe.
             with suppress(InvalidRequest, NotFound):
-                plan = await self._invoker.plan(tenant, assumed)
+                plan = await self._invoker.resolver.plan(tenant, assumed)
                 return await commit(plan.schema, RequiredSchema(assumed, must_be_latest=not version))
         if version:
-            plan = await self._invoker.plan_for_write(tenant, version)
+            plan = await self._invoker.resolver.plan_for_write(tenant, version)
         else:
             # This version was the latest at some time after the call arrived. That is enough, so the transaction does
             # not require it to be the latest still.
-            (head,) = await heads.read([tenant])
+            (head,) = await self._invoker.tenants.read_heads(tenant)
             version = latest_version(tenant, head)
-            plan = await self._invoker.plan(tenant, version)
+            plan = await self._invoker.resolver.plan(tenant, version)
         return await commit(plan.schema, RequiredSchema(version))
 
     def _ensure_within_limit(self, items: int, kinds: str = "tuples and attributes") -> None:

@@ -48,7 +48,7 @@ class FeedOptions:
         if not version:
             warnings = [f"tenant {tenant!r} has no schema, so nothing can be written to it; check the tenant's id"]
         elif self.has_filter:
-            warnings = [*self._unknown_names((await self._invoker.plan(tenant, version)).schema)]
+            warnings = [*self._unknown_names((await self._invoker.resolver.plan(tenant, version)).schema)]
         reported = version if request.with_schemas else ""
         if reported or warnings:
             # The schema may have been written or deleted while the stream was waiting to open.
@@ -80,7 +80,7 @@ class FeedOptions:
 
     async def _wait_until_visible(self) -> None:
         """Wait until the exact answers of all nodes use the schema version that has just been read."""
-        await self._invoker.commit_wait.wait()
+        await self._invoker.tenants.commit_wait.wait()
 
     def _unknown_names(self, schema: CompiledSchema) -> Iterator[str]:
         """Yield a warning for each name in the filter that the schema lacks.

@@ -71,7 +71,7 @@ class InspectService:
         tenant = request.tenant_id
         entity = entity_from_proto(request.entity)
         permission = request.permission
-        schema = (await self._invoker.plan(tenant, "")).schema
+        schema = (await self._invoker.resolver.plan(tenant, "")).schema
         if not schema.definition(entity.type).has_member(permission) and permission not in schema.rules:
             raise schema.unknown_member(entity.type, permission)
         if self._cluster is None:
@@ -87,7 +87,7 @@ class InspectService:
         Raises LimitExceeded for a text that is too long.
         """
         try:
-            draft = await self._invoker.resolver.catalog.compile_new(request.schema, all_errors=True)
+            draft = await self._invoker.tenants.catalog.compile_new(request.schema, all_errors=True)
         except InvalidSchema as error:
             return pb.ValidateSchemaResponse(fault=fault_to_proto(error), faults=faults_to_proto(error))
         response = pb.ValidateSchemaResponse(warnings=await asyncio.to_thread(lambda: [*schema_warnings(draft)]))
@@ -101,7 +101,7 @@ class InspectService:
         head = await self._storage.head(tenant)
         if not head.schema_version:
             return pb.ValidateSchemaResponse()
-        latest = await self._invoker.plan(tenant, head.schema_version)
+        latest = await self._invoker.resolver.plan(tenant, head.schema_version)
         return await OrphanSearch(self._storage, tenant, snapshot).report(latest.schema, draft)
 
     async def list_ids(self, request: pb.ListIdsRequest) -> pb.ListIdsResponse:

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import structlog
 
-from ringward.cluster.tenants.commit_wait import CommitWait
+from ringward.cluster.tenants import CommitWait
 from ringward.model.caller import current_caller
 from ringward.model.current_call import waiting_for
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest

@@ -32,7 +32,7 @@ from ringward.cluster.invoker.state.state import State, has_reached
 from ringward.cluster.peers.forwarding import READ_BACK_S
 from ringward.cluster.peers.request_handler import Reply
 from ringward.cluster.peers.wire import decode_terms
-from ringward.cluster.tenants.heads.view import ClockUncertain
+from ringward.cluster.tenants import ClockUncertain
 from ringward.model.current_call import (
     EXACT,
     CurrentCall,
@@ -69,7 +69,6 @@ class PeerCalls:
         invoker: Answers on this node.
         me: This node's address.
         count_received: See ``Placement``.
-        is_loading: See ``Indexes``.
         tracer: Continues the traces of peers.
     """
 
@@ -79,7 +78,6 @@ class PeerCalls:
         *,
         me: str,
         count_received: Callable[[str], None],
-        is_loading: Callable[[str], bool] = lambda _: False,
         tracer: Tracer | None = None,
     ) -> None:
         permission = PermissionService(invoker)
@@ -95,11 +93,8 @@ class PeerCalls:
             pb.METHOD_SUBJECTS: (public.PermissionLookupSubjectRequest, lookup.subjects),
             pb.METHOD_FILTER: (lookup_pb2.FilterRequest, lookup.filter),
         }
-        self.heads = invoker.resolver.heads
+        self.tenants = invoker.tenants
         self.count_received = count_received
-        self.is_loading = is_loading
-        self.room = invoker.room
-        self.read_back = invoker.read_back
         self.new_call = partial(_IncomingCall, self)
         self._me = me
         self._tracer = tracer
@@ -183,9 +178,9 @@ class _IncomingCall(BatchedCall):
             return
         # Skip the batch if this node already knows the tenant at the wanted state, and no backlog would be overtaken.
         if not (must_wait or backlog_s):
-            known = calls.heads.known(tenant)
+            known = calls.tenants.head(tenant)
             if known and has_reached(known, terms, request.snap_token):
-                calls.room.note_wait(0.0)
+                calls.tenants.room.note_wait(0.0)
                 self._submit(None)
                 return
         # If the called node has chosen the snapshot, only a fresh head read can catch up with it. If it could not read
@@ -209,18 +204,18 @@ class _IncomingCall(BatchedCall):
             self._task = None
 
     async def _read_back(self, raw: bytes) -> None:
-        heads = self._calls.heads
+        tenants = self._calls.tenants
         try:
             tenant = pb.ReadBackRequest.FromString(raw).tenant
             # Not only a tenant in the index: in an outage, an old head would also keep cached answers alive.
-            if heads.tracks(tenant):
+            if tenants.tracks(tenant):
                 async with asyncio.timeout(_READ_BACK_S):
-                    await self._calls.read_back(tenant)
+                    await tenants.read_back(tenant)
             self._end(b"", None)
         except (AuthzError, DecodeError, TimeoutError):
             details = pb.AnswerDetails(refusal="it could not read the write back")
             # Make the called node avoid this one, or each write would wait for it for as long as it is cut off.
-            if heads.outage.is_lost:
+            if tenants.is_writer_lost:
                 details.cause = details.CAUSE_OVERLOAD
             self._end(b"", details)
         finally:
@@ -240,7 +235,7 @@ class _IncomingCall(BatchedCall):
 
         It needs them if this node has chosen the state, if this node is loading the tenant, or to log the reasons.
         """
-        is_loading = self._calls.is_loading(self._tenant)
+        is_loading = self._calls.tenants.is_loading(self._tenant)
         if self._terms and self._terms.schema_version and not (has_reasons or is_loading):
             return None
         return pb.AnswerDetails(

@@ -203,7 +203,7 @@ class PermissionService:
     ) -> None:
         self._invoker = invoker
         self._recorder = recorder
-        batches = CheckBatches(invoker)
+        batches = CheckBatches(invoker.resolver, invoker.tenants.room)
         self.check = CheckHandler(check_request_of, batches=batches, pipeline=invoker, recorder=recorder)
         self.bulk_check = BulkCheckHandler(
             _bulk_request, batches=batches, pipeline=invoker, recorder=recorder, bulks=bulks

@@ -84,7 +84,7 @@ class ReadHandler(Generic[R, M]):
     async def _forward(self, forwarder: Forwarder, route: Route, request: R, bound: StalenessBound) -> ReadResult[M]:
         resolver = self.invoker.resolver
         wanted = state_request(request, bound)
-        arrived = self.invoker.now()
+        arrived = self.invoker.tenants.now()
         asked = request.of if isinstance(request, PageOf) else request
         message = partial(_message_of, request)
 
@@ -94,7 +94,7 @@ class ReadHandler(Generic[R, M]):
 
         send = partial(forward, resolver=resolver, wanted=wanted, call=call)
         await resolver.refresh([wanted.tenant], bound)
-        if resolver.heads.outage.is_lost != (route.reason == "outage"):
+        if resolver.tenants.is_writer_lost != (route.reason == "outage"):
             # That read has found the writer lost, or back, so the route is outdated.
             route = self.route(request) or route._replace(peers=())
         if route.reason == "outage":

@@ -136,7 +136,7 @@ class RelationshipService:
         if len(filters) > 1:
             # Check the relations apart from the subject: not each of them has to take it.
             filters = [where, *(TupleFilter(where.entity_type, relation=each) for each in selection.relations)]
-        plan = await self._invoker.plan(tenant, version)
+        plan = await self._invoker.resolver.plan(tenant, version)
         await ensure_can_match(self._storage.schemas, tenant, plan.schema, filters)
 
     async def _read(

@@ -32,8 +32,8 @@ class SchemaService:
 
         Raises InvalidSchema.
         """
-        text = (await self._invoker.resolver.catalog.compile_new(request.schema)).text
-        async with self._invoker.writing(request.tenant_id):
+        text = (await self._invoker.tenants.catalog.compile_new(request.schema)).text
+        async with self._invoker.writes.writing(request.tenant_id):
             version = await self._storage.schemas.write(request.tenant_id, text, author=current_author())
         return pb.SchemaWriteResponse(schema_version=version)
 
@@ -51,11 +51,11 @@ class SchemaService:
         }
         while True:
             latest = await self._latest(tenant)
-            plan = await self._invoker.plan_for_write(tenant, base or latest)
+            plan = await self._invoker.resolver.plan_for_write(tenant, base or latest)
             merged = await asyncio.to_thread(apply_partials, plan.schema.text, partials)
-            text = (await self._invoker.resolver.catalog.compile_new(merged)).text
+            text = (await self._invoker.tenants.catalog.compile_new(merged)).text
             try:
-                async with self._invoker.writing(tenant):
+                async with self._invoker.writes.writing(tenant):
                     version = await self._storage.schemas.write(
                         tenant, text, replacing=None if base else latest, author=current_author()
                     )
@@ -66,7 +66,7 @@ class SchemaService:
 
     async def read(self, request: pb.SchemaReadRequest) -> pb.SchemaReadResponse:
         """Return the compiled form of a version, by default the latest."""
-        plan = await self._invoker.plan(request.tenant_id, request.metadata.schema_version)
+        plan = await self._invoker.resolver.plan(request.tenant_id, request.metadata.schema_version)
         return pb.SchemaReadResponse(schema=await asyncio.to_thread(schema_to_proto, plan.schema))
 
     async def list(self, request: pb.SchemaListRequest) -> pb.SchemaListResponse:

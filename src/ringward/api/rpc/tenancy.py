@@ -39,11 +39,11 @@ class TenancyService:
         Raises NotFound if it is unregistered and empty.
         """
         try:
-            async with self._invoker.writing(request.id):
+            async with self._invoker.writes.writing(request.id):
                 await self._tenants.delete(request.id, author=current_author())
         finally:
             # Also after an error, since the delete may have been committed anyway.
-            self._invoker.forget(request.id)
+            self._invoker.tenants.catalog.forget(request.id)
         return pb.TenantDeleteResponse(tenant_id=request.id)
 
     async def list(self, request: pb.TenantListRequest) -> pb.TenantListResponse:

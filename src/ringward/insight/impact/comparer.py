@@ -56,10 +56,10 @@ class SchemaComparer:
         tenant = request.tenant_id
         resolver = self._invoker.resolver
         limit_s = (request.time_limit_ms or _DEFAULT_TIME_LIMIT_MS) / 1000
-        draft = await resolver.catalog.draft(request.schema)
+        draft = await self._invoker.tenants.catalog.draft(request.schema)
         wanted = StateRequest(tenant, schema_version=request.schema_version)
         at = await resolver.resolve(wanted)
-        data = TenantSnapshot(self._invoker.lookups.memory(at, CheckRequest(tenant, (), 0)), tenant, at.snapshot)
+        data = TenantSnapshot(self._invoker.lookups.memory(at, CheckRequest(tenant, (), 0)).reader, tenant, at.snapshot)
         affected = await asyncio.to_thread(AffectedMembers, at.plan, draft)
         examples = request.examples or _DEFAULT_EXAMPLES
         comparison = SchemaComparison(data, at.plan, draft, affected=affected, examples=examples)
@@ -109,7 +109,7 @@ class SchemaComparer:
             SnapshotExpired: The tenant was deleted meanwhile, or a subject was erased.
         """
         page = await self._storage.schedule.read_pending(data.tenant, data.snapshot, TupleFilter(), PageRequest(1))
-        if not page.items and not await self._invoker.resolver.heads.store.has_times(data.tenant, data.snapshot):
+        if not page.items and not await self._invoker.tenants.has_times(data.tenant, data.snapshot):
             return ""
         example = f", such as {page.items[0]}" if page.items else ""
         return (

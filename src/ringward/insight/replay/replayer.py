@@ -12,7 +12,7 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import Known, State, StateRequest, TokenUse, choose_state
 from ringward.cluster.task_group import all_results
-from ringward.cluster.tenants.heads.tenant_head import TenantHead
+from ringward.cluster.tenants import TenantHead
 from ringward.engine.check.check import check
 from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import text_digest
@@ -91,7 +91,7 @@ class Replayer:
         """
         if schema:
             name = f"unstored {text_digest(schema)}"  # for the keys of cached sub-checks
-            draft = await self._invoker.resolver.catalog.draft(schema)
+            draft = await self._invoker.tenants.catalog.draft(schema)
             plans: _Plans = dict.fromkeys((one.schema_version for one in checks), (name, draft))
         else:
             plans = await self._plans(tenant, {one.schema_version for one in checks})
@@ -138,7 +138,7 @@ class Replayer:
             at = ResolvedRequest(replace(at.state, schema_version=version), plan, at.tenant)
         memory = self._invoker.lookups.memory(at, request)
         try:
-            (answer,) = await check(memory, at.plan, at.snapshot, request, memory=memory)
+            (answer,) = await check(memory.reader, at.plan, at.snapshot, request, memory=memory)
         except LimitExceeded as error:
             return ReplayedCheck(error.copy(), is_at_present=False)
         if has_masked_rules and isinstance(answer.outcome, AuthzError):
@@ -149,7 +149,7 @@ class Replayer:
         sentence = ""
         if explains and isinstance(answer.outcome, Verdict) and answer.outcome is not one.recorded:
             with suppress(LimitExceeded):
-                sentence = await sentence_of(memory, at.plan, at.snapshot, request)
+                sentence = await sentence_of(memory.reader, at.plan, at.snapshot, request)
         return ReplayedCheck(answer.outcome, is_at_present=False, sentence=sentence)
 
     async def _plans(self, tenant: str, versions: Collection[str]) -> _Plans:

@@ -135,7 +135,9 @@ def _declare_evaluations(metrics: Metrics, check_stack: CheckStack) -> None:
 def _declare_index(metrics: Metrics, check_stack: CheckStack) -> None:
     indexes = check_stack.indexes
     metrics.gauge("ringward_index_bytes", "Estimated memory of the tenant index.", lambda: indexes.size_bytes)
-    metrics.gauge("ringward_index_limit_bytes", "The memory budget of the tenant index.", lambda: indexes.max_bytes)
+    metrics.gauge(
+        "ringward_index_limit_bytes", "The memory budget of the tenant index.", lambda: indexes.budget.max_bytes
+    )
     metrics.gauge(
         "ringward_index_needed_bytes",
         "Estimated budget that would hold the tenants in use completely; 0 if none lacks an entity type.",
@@ -147,16 +149,22 @@ def _declare_index(metrics: Metrics, check_stack: CheckStack) -> None:
         ("entity_type", "state"),
         lambda: _type_bytes(indexes),
     )
-    metrics.gauge("ringward_index_relationships", "Relationships of loaded tenants.", lambda: indexes.relationships)
+    metrics.gauge(
+        "ringward_index_relationships", "Relationships of loaded tenants.", lambda: indexes.budget.relationships
+    )
     metrics.gauges(
         "ringward_index_tenants",
         "Tenants in memory.",
         ("state",),
         lambda: {(state,): count for state, count in indexes.tenants.items()},
     )
-    metrics.counter("ringward_index_loads_total", "Tenants loaded completely.", lambda: indexes.loads)
-    metrics.counter("ringward_index_merges_total", "Merges of changes into packed tenants.", lambda: indexes.merges)
-    metrics.counter("ringward_index_evictions_total", "Tenants dropped for lack of memory.", lambda: indexes.evictions)
+    metrics.counter("ringward_index_loads_total", "Tenants loaded completely.", lambda: indexes.loader.loads)
+    metrics.counter(
+        "ringward_index_merges_total", "Merges of changes into packed tenants.", lambda: indexes.loader.merges
+    )
+    metrics.counter(
+        "ringward_index_evictions_total", "Tenants dropped for lack of memory.", lambda: indexes.budget.evictions
+    )
 
 
 def _type_bytes(indexes: Indexes) -> Numbers:
@@ -204,7 +212,7 @@ def _declare_cache(metrics: Metrics, check_stack: CheckStack) -> None:
 def _declare_sharing(metrics: Metrics, check_stack: CheckStack) -> None:
     flights = check_stack.flights
     resolver = check_stack.resolver
-    catalog = check_stack.catalog
+    catalog = check_stack.tenants.catalog
     metrics.counter("ringward_flights_total", "Single-flight evaluations started.", lambda: flights.evaluations)
     metrics.counter(
         "ringward_flights_joined_total", "Checks that joined an evaluation in progress.", lambda: flights.joined

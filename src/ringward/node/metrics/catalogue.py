@@ -53,7 +53,7 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
     if store := as_postgres(parts.storage, settings.database):
         declare_postgres(metrics, store, lambda: measured.replica_lag_s)
         declare_lease(metrics, parts.check_stack.heads.lease)
-    declare_room(metrics, parts.check_stack.room)
+    declare_room(metrics, parts.check_stack.tenants.room)
     declare_watching(metrics, parts.tails)
     declare_health(metrics, parts.health)
     declare_findings(metrics, parts.own_verdict)

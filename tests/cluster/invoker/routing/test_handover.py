@@ -43,7 +43,7 @@ class Nodes(TwoStacks):
     async def _fetch(self, address, tenants):
         self.fetches += 1
         if address == PEER:
-            return Handover(self, PEER, heads=self.peer.heads, indexes=self.peer.indexes).holdings(tenants)
+            return Handover(self, PEER, self.peer.tenants).holdings(tenants)
         if self.third is None:
             raise NoAnswer("an older release")
         return self.third
@@ -97,7 +97,7 @@ async def test_without_a_holder_the_owner_answers(nodes, owner, third):
 
 @pytest.mark.parametrize("owner", [ME, PEER])
 async def test_without_an_index_nobody_is_polled(nodes, owner):
-    nodes.local.indexes._budget.max_bytes = nodes.peer.indexes._budget.max_bytes = 0
+    nodes.local.indexes.budget.max_bytes = nodes.peer.indexes.budget.max_bytes = 0
     await start_loading(nodes, owner)
     assert (await nodes.answerer(owner), nodes.fetches) == (owner, 0)
 
@@ -123,12 +123,12 @@ async def test_lookups_go_to_a_holder(nodes, owner, placed):
 
 async def test_a_tenant_stays_pinned_while_peers_ask_about_its_load(storage):
     pipeline = Pipeline(storage, is_placed_here=lambda _: False)
-    handover = Handover(None, ME, heads=pipeline.heads, indexes=pipeline.indexes)
+    handover = Handover(None, ME, pipeline.tenants)
     pipeline.indexes.pin("t1")
     await pipeline.can("ann")
     pipeline.skipped_s = 3600
     assert handover.holdings(["t1"]).loading == {"t1"}
     await finish_loading(pipeline)
-    assert (pipeline.indexes.busy, len(pipeline.indexes._budget._evictable())) == (["t1"], 0)
+    assert (pipeline.indexes.busy, len(pipeline.indexes.budget._evictable())) == (["t1"], 0)
     pipeline.skipped_s = 7200
-    assert (pipeline.indexes.busy, len(pipeline.indexes._budget._evictable())) == ([], 1)
+    assert (pipeline.indexes.busy, len(pipeline.indexes.budget._evictable())) == ([], 1)

@@ -62,7 +62,7 @@ async def unshare(storage: SqliteStorage, user: str, doc: str = "plan") -> None:
 
 async def may_view(node: TwoStacks, *users: str, doc: str = "plan", version: str = "", token: str = "") -> list[bool]:
     questions = tuple(_question(user, doc) for user in users)
-    arrived = await CheckBatches(node.invoker).run("t1", lambda arrived: arrived)
+    arrived = await CheckBatches(node.invoker.resolver, node.invoker.tenants.room).run("t1", lambda arrived: arrived)
     answered = await node.permission.check.results(CheckRequest("t1", questions, 20, token, version), 0.0, arrived)
     return [answer.verdict() is Verdict.ALLOWED for answer in answered.answers]
 
@@ -172,7 +172,7 @@ async def test_a_node_that_cannot_read_the_head_asks_the_owner(
     await unshare(storage, user)
     with monkeypatch.context() as patch:
         patch.setattr(outage, "PATIENCE_S", 0.01)
-        await CheckBatches(node.invoker).run("t1", lambda arrived: arrived)
+        await CheckBatches(node.invoker.resolver, node.invoker.tenants.room).run("t1", lambda arrived: arrived)
     assert [await may_view(node, user) for _ in range(3)] == [[False]] * 3
     assert len(node.asked) == asked + 3
     assert node.store.reads <= reads + 1, "only the first batch waits for the database"
@@ -231,7 +231,7 @@ async def test_an_owner_with_an_older_head_never_undoes_an_acknowledged_revocati
     await share(storage, user)
     with CallStaleness(bound):
         assert await may_view(node, user) == [True]
-    async with node.invoker.writing("t1"):
+    async with node.invoker.writes.writing("t1"):
         await unshare(storage, user)
     node.store.trouble, node.peer_store.trouble = own_trouble, "refuses"
     with CallStaleness(bound):
@@ -246,7 +246,7 @@ async def test_a_node_without_a_head_refuses_an_answer_older_than_its_write(
     user = node.user_of(PEER)
     await share(storage, user)
     assert await may_view(node, user) == [True]
-    async with node.invoker.writing("t1"):
+    async with node.invoker.writes.writing("t1"):
         await unshare(storage, user)
     await node.local.heads.read([])
     node.store.trouble = node.peer_store.trouble = "refuses"

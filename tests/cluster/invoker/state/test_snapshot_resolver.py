@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 from math import inf
+from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
@@ -14,6 +15,7 @@ from hypothesis import strategies as st
 
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
 from ringward.cluster.invoker.state.state import StateRequest, TokenUse
+from ringward.cluster.tenants import Residency, Tenants
 from ringward.cluster.tenants.heads.head_tracker import HeadTracker
 from ringward.cluster.tenants.heads.outage import PATIENCE_S
 from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost
@@ -75,7 +77,13 @@ class Replica:
 
 def resolver_of(store: Store, replica: Replica | None = None) -> SnapshotResolver:
     tracker = HeadTracker(store, mark=0, replica=replica, clock=asyncio.get_running_loop().time)
-    return SnapshotResolver(tracker, CATALOG, is_in_memory=lambda _: False)
+    return SnapshotResolver(tenants_of(tracker))
+
+
+def tenants_of(tracker: HeadTracker) -> Tenants:
+    """Tenants with heads, and nothing in memory."""
+    indexes = SimpleNamespace(residency=lambda _: Residency.NONE, before_gap=lambda _: None)
+    return Tenants(tracker, indexes, None, None, None, CATALOG, tracker.lease, None, None)
 
 
 def with_retry(resolver: SnapshotResolver, work, bound):
@@ -200,7 +208,7 @@ def test_while_the_writer_is_lost_the_known_head_is_used_within_the_bound(way: s
             assert age_s == loop.time()
             waited_s.append(loop.time() - began_s)
         assert waited_s == [PATIENCE_S if way == "hangs" else 0.0, 0.0, 0.0]
-        assert resolver.heads.outage.is_lost
+        assert resolver.tenants.is_writer_lost
         assert resolver.reused_in_outage == 3
 
     story(play)
@@ -299,7 +307,7 @@ def test_in_an_outage_exact_calls_and_calls_beyond_the_bound_fail() -> None:
         await asyncio.sleep(61)
         with pytest.raises(Unavailable, match="it has gone"):
             await asked(resolver, 0.0, 60.0)
-        assert resolver.heads.age_within(60.0) is None
+        assert resolver.tenants._heads.age_within(60.0) is None
 
     story(play)
 
@@ -320,7 +328,7 @@ def test_once_the_writer_is_back_answers_are_exact() -> None:
     async def play(store: Store) -> None:
         resolver = resolver_of(store, Replica(store))
         await asked(resolver, 0.0)
-        watching = asyncio.create_task(resolver.heads.watch_writer())
+        watching = asyncio.create_task(resolver.tenants._heads.watch_writer())
         store.is_lost = True
         await asked(resolver, 0.0, 60.0)
         await asyncio.sleep(20)
@@ -328,7 +336,7 @@ def test_once_the_writer_is_back_answers_are_exact() -> None:
         store.is_lost = False
         store.write()
         await asyncio.sleep(0.3)
-        assert not resolver.heads.outage.is_lost
+        assert not resolver.tenants.is_writer_lost
         assert await asked(resolver, 0.0, 60.0) == (Snapshot.at_commit(1), None)
         reads = store.reads
         await asyncio.sleep(60)
@@ -342,7 +350,7 @@ def test_a_writer_that_is_merely_slow_keeps_the_head_young() -> None:
     async def play(store: Store) -> None:
         resolver = resolver_of(store)
         await asked(resolver, 0.0)
-        watching = asyncio.create_task(resolver.heads.watch_writer())
+        watching = asyncio.create_task(resolver.tenants._heads.watch_writer())
         store.reads_s = 3 * PATIENCE_S
         for _ in range(5):
             assert (await asked(resolver, 0.0, 300.0))[1] < 12
@@ -358,10 +366,10 @@ def test_a_member_does_not_cut_off_each_read_of_a_slow_writer() -> None:
         resolver.has_peers, store.reads_s = True, 2 * PATIENCE_S
         await asked(resolver, 0.0)
         await resolver.refresh([TENANT], EXACT)
-        assert not resolver.heads.outage.is_lost
+        assert not resolver.tenants.is_writer_lost
         store.hangs = True
         await resolver.refresh([TENANT], EXACT)
-        assert resolver.heads.outage.is_lost
+        assert resolver.tenants.is_writer_lost
 
     story(play)
 
@@ -381,7 +389,7 @@ async def play_steps(store: Store, steps: list[Step]) -> None:
     """Whatever happens at once: a call that accepts N seconds misses nothing acknowledged before that."""
     replica = Replica(store)
     resolver = resolver_of(store, replica)
-    watching = asyncio.create_task(resolver.heads.watch_writer())
+    watching = asyncio.create_task(resolver.tenants._heads.watch_writer())
     was_lost = any(kind in ("lost", "hangs") for kind, *_ in steps)
 
     async def check(usual_s: float, outage_s: float) -> None:
@@ -446,7 +454,7 @@ def test_in_an_outage_an_advanced_token_gets_no_state_from_before_itself() -> No
     async def play(store: Store) -> None:
         replica = Replica(store)
         tracker = HeadTracker(store, mark=0, replica=replica, clock=asyncio.get_running_loop().time)
-        resolver = SnapshotResolver(tracker, CATALOG, is_in_memory=lambda _: False, advances_tokens=True)
+        resolver = SnapshotResolver(tenants_of(tracker), advances_tokens=True)
 
         async def answered_at(commit: int, bound_s: float = 60.0, **options) -> int:
             token = encode_snap_token(Snapshot.at_commit(commit))

@@ -131,14 +131,14 @@ async def test_no_other_tenant_pushes_out_an_idle_one_that_is_held(storage, pipe
             if has_schema:
                 await storage.schemas.write(name, SCHEMA)
             await pipeline.heads.read([name])
-    assert pipeline.indexes.is_complete(pipeline.heads.known("t1"))
+    assert pipeline.is_complete()
     assert len(pipeline.heads.tenants) <= 12
     assert (pipeline.heads.known("not held") is None, bool(logs)) == (has_schema, has_schema)
 
 
 async def test_a_head_from_before_an_own_write_is_not_accepted(storage, pipeline):
     await pipeline.can("ann")
-    async with pipeline.invoker.writing("t1"):
+    async with pipeline.invoker.writes.writing("t1"):
         await write(storage, deleted=[MEMBERSHIP])
     with CallStaleness(StalenessBound(60.0, 60.0)):
         with unreachable(storage), pytest.raises(Unavailable):
@@ -150,5 +150,5 @@ async def test_a_write_is_not_acknowledged_if_stale_answers_would_miss_it(storag
     with CallStaleness(StalenessBound(0.0, 60.0)):
         await pipeline.can("ann")
     with unreachable(storage), pytest.raises(OutcomeUnknown, match="was committed"):
-        async with pipeline.invoker.writing("t1"):
+        async with pipeline.invoker.writes.writing("t1"):
             await write(storage, deleted=[MEMBERSHIP])

@@ -6,11 +6,10 @@ from contextlib import asynccontextmanager
 import pytest
 
 from ringward.api.headers import CallStaleness
-from ringward.cluster.invoker import own_writes
 from ringward.cluster.invoker.state.state import StateRequest
 from ringward.cluster.task_group import kept_running
+from ringward.cluster.tenants import tenants
 from ringward.cluster.tenants.index import gaps
-from ringward.cluster.tenants.index.reader import IndexReader
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import OutcomeUnknown, Unavailable
 from ringward.storage.reads import EntitiesHolding
@@ -90,7 +89,7 @@ async def test_other_types_answer_and_follow_changes_while_the_rows_are_read(sto
         assert await pipeline.can("ann", "bob") == [False, True]
     assert await from_memory(pipeline, "bob", "eve") == [True, False]
     assert [await from_memory(pipeline, n, member=f"doc:d{n}#view") for n in (0, 1)] == [[False], [True]]
-    assert pipeline.indexes.loads == 1
+    assert pipeline.indexes.loader.loads == 1
 
 
 async def test_the_largest_type_of_a_gap_comes_last_and_a_retry_repeats_no_other(storage, pipeline, monkeypatch):
@@ -179,7 +178,7 @@ async def test_an_outage_in_a_gap_is_answered_from_the_state_before_it(storage, 
             assert await pipeline.can("ann", "bob") == [True, False]
             at = await pipeline.invoker.resolver.resolve(StateRequest("t1", bound=stale.bound))
         listing = EntitiesHolding("group", "member", "user", "", ["ann"])
-        reader = IndexReader(pipeline.store, pipeline.indexes, at)
+        reader = pipeline.tenants.reader(at)
         assert await reader.list_ids("t1", at.snapshot, [listing], beyond="", about=9) == [(["g"], None)]
 
         pipeline.skipped_s += IN_OUTAGE.outage_s
@@ -202,14 +201,14 @@ async def test_a_stale_answer_before_a_gap_shows_no_change_that_has_overtaken_it
             assert await pipeline.can("ann", "bob") == [True, False]
         at = await pipeline.invoker.resolver.resolve(StateRequest("t1", bound=IN_OUTAGE))
         listing = EntitiesHolding("group", "member", "user", "", ["bob"])
-        reader = IndexReader(pipeline.store, pipeline.indexes, at)
+        reader = pipeline.tenants.reader(at)
         assert await reader.list_ids("t1", at.snapshot, [listing], beyond="", about=9) == [([], None)]
         vars(pipeline.store).pop("read_head")
 
 
 async def test_a_stale_answer_misses_no_write_of_this_node(storage, pipeline):
     await pipeline.load()
-    async with pipeline.invoker.writing("t1"):
+    async with pipeline.invoker.writes.writing("t1"):
         await write(storage, *docs(100), deleted=[MEMBERSHIP])
     await pipeline.resolve()
     break_store(pipeline)
@@ -220,10 +219,10 @@ async def test_a_stale_answer_misses_no_write_of_this_node(storage, pipeline):
 @pytest.mark.parametrize("is_lost", [False, True])
 async def test_a_write_is_not_acknowledged_without_its_gap(storage, pipeline, monkeypatch, is_lost):
     async def write_much():
-        async with pipeline.invoker.writing("t1"):
+        async with pipeline.invoker.writes.writing("t1"):
             await write(storage, *docs(100), deleted=[MEMBERSHIP])
 
-    monkeypatch.setattr(own_writes, "_READ_BACK_S", 0.001)
+    monkeypatch.setattr(tenants, "_READ_BACK_S", 0.001)
     await pipeline.load()
     pipeline.heads.known("t1").serves_stale = True
     pipeline.store.calls.clear()
@@ -259,14 +258,14 @@ async def test_in_an_outage_a_read_waits_for_rows_that_are_fetched_but_not_appli
     monkeypatch.setattr(pipeline.indexes, "_catch_up", catch_up_later)
     await write(storage, *docs(100), BOB, deleted=[MEMBERSHIP])
     async with kept_running(pipeline.indexes.run):
-        await pipeline.invoker.read_back("t1")
+        await pipeline.invoker.tenants.read_back("t1")
         break_store(pipeline)
         pipeline.store.read = pipeline.store.read_versions = pipeline.store.list_ids = fail_and_apply
         with CallStaleness(IN_OUTAGE) as stale:
             if is_listed:
                 at = await pipeline.invoker.resolver.resolve(StateRequest("t1", bound=stale.bound))
                 listing = EntitiesHolding("group", "member", "user", "", ["bob"])
-                reader = IndexReader(pipeline.store, pipeline.indexes, at)
+                reader = pipeline.tenants.reader(at)
                 assert await reader.list_ids("t1", at.snapshot, [listing], beyond="", about=9) == [(["g"], None)]
             else:
                 assert await pipeline.can("ann", "bob") == [False, True]

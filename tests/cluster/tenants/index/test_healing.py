@@ -111,7 +111,7 @@ async def test_a_small_type_is_merged_less_often_while_the_budget_has_room(stora
         await write(storage, *rows_of("doc", range(first, first + 20)))
         assert await tight.load()
         assert await roomy.load()
-    assert 0 < 3 * roomy.indexes.merges < tight.indexes.merges
+    assert 0 < 3 * roomy.indexes.loader.merges < tight.indexes.loader.merges
 
 
 def breaking(scan, *, after):

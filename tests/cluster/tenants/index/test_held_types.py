@@ -7,7 +7,6 @@ from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants.index import estimates, loader
 from ringward.cluster.tenants.index.loader import NO_ROOM_S
 from ringward.cluster.tenants.index.packed import packer
-from ringward.cluster.tenants.index.reader import IndexReader
 from ringward.model.erasure import Erasure, SubjectMentions
 from ringward.model.errors import DeadlineExceeded
 from ringward.model.tuples import EntityRef, RelationTuple
@@ -61,7 +60,7 @@ async def test_only_the_type_that_does_not_fit_is_read_from_the_store(storage, w
 
 async def test_a_missing_type_is_unknown_in_both_directions(without_docs):
     at = await without_docs.resolve()
-    reader = IndexReader(without_docs.store, without_docs.indexes, at)
+    reader = without_docs.tenants.reader(at)
     assert [reader.records()(key) for key in ("doc:none", "group:none", "unused:1")] == [None, {}, {}]
     assert reader.holders()("doc", "viewer@group#member", "group:g", 9) is None
     assert list(reader.holders()("group", "member@user", "user:ann", 9)) == ["group:g"]
@@ -96,7 +95,7 @@ async def test_a_growing_tenant_loses_its_largest_type_once(storage):
     for number in range(40):
         await write(storage, *docs(50, f"d{number}-"))
         await pipeline.load()
-    assert (states(pipeline), pipeline.indexes.evictions) == ({"doc": "missing", "group": "held"}, 1)
+    assert (states(pipeline), pipeline.indexes.budget.evictions) == ({"doc": "missing", "group": "held"}, 1)
     pipeline.store.calls.clear()
     pipeline.skipped_s += MUCH_LATER_S
     await pipeline.load()
@@ -212,7 +211,7 @@ async def test_a_request_older_than_an_erasure_does_not_read_a_type_loaded_after
     await write(storage, *members(1))
     await storage.erase(Erasure("t1", SubjectMentions(EntityRef("user", "ann"))), deletion)
     assert "group" in (await pipeline.load()).packed
-    reader = IndexReader(pipeline.store, pipeline.indexes, at)
+    reader = pipeline.tenants.reader(at)
     assert reader.records()("group:g") is None
     assert reader.holders()("group", "member@user", "user:ann", 9) is None
 

@@ -33,7 +33,7 @@ async def room_for_two(storage):
 
 
 def loaded(pipeline):
-    return [name for name in "abc" if (tenant := pipeline.heads.known(name)) and pipeline.indexes.is_complete(tenant)]
+    return [name for name in "abc" if pipeline.is_complete(name)]
 
 
 async def test_the_first_check_starts_loading_and_writes_meanwhile_are_applied(storage, pipeline):
@@ -48,7 +48,7 @@ async def test_the_first_check_starts_loading_and_writes_meanwhile_are_applied(s
         await indexes.settled()
     assert indexes.tenants == {"loading": 0, "complete": 1, "partial": 0}
     assert (await pipeline.load()).records.record("group:g")["member@user"] == ("user:bob",)
-    assert (indexes.loads, indexes.relationships) == (1, 2)
+    assert (indexes.loader.loads, indexes.budget.relationships) == (1, 2)
 
 
 async def test_pending_changes_are_applied_in_order(storage, pipeline, monkeypatch):
@@ -60,7 +60,7 @@ async def test_pending_changes_are_applied_in_order(storage, pipeline, monkeypat
     await write(storage, deleted=["doc:1#viewer@user:bob"])
     assert await pipeline.load()
     assert await pipeline.can("bob") == [False]
-    assert (pipeline.indexes.loads, pipeline.indexes.relationships) == (1, ROWS_PER_TURN + 2)
+    assert (pipeline.indexes.loader.loads, pipeline.indexes.budget.relationships) == (1, ROWS_PER_TURN + 2)
 
 
 async def test_a_load_is_abandoned_if_its_backlog_exceeds_the_budget(storage):
@@ -72,19 +72,19 @@ async def test_a_load_is_abandoned_if_its_backlog_exceeds_the_budget(storage):
             for prefix in "abcdefgh":
                 await write(storage, *viewers(100, prefix))
                 assert await pipeline.can("ann") == [True]
-            assert pipeline.indexes.evictions == 1
+            assert pipeline.indexes.budget.evictions == 1
         await pipeline.indexes.settled()
-    assert (pipeline.indexes.loads, pipeline.indexes.relationships) == (0, 0)
+    assert (pipeline.indexes.loader.loads, pipeline.indexes.budget.relationships) == (0, 0)
 
 
 async def test_a_tenant_deleted_while_loading_leaves_nothing(storage, pipeline):
     async with kept_running(pipeline.indexes.run):
         async with pipeline.store.locks["scan_versions"]:
-            pipeline.indexes.find(*await pipeline.heads.read(["t1"]))
+            pipeline.indexes.want(*await pipeline.heads.read(["t1"]))
             await pipeline.store.called("scan_versions")
             await storage.tenants.delete("t1")
         await pipeline.indexes.settled()
-    assert (pipeline.indexes.loads, pipeline.indexes.size_bytes) == (0, 0)
+    assert (pipeline.indexes.loader.loads, pipeline.indexes.size_bytes) == (0, 0)
 
 
 async def test_tenants_in_use_are_not_evicted(room_for_two):
@@ -106,20 +106,20 @@ async def test_the_tenant_idle_for_longest_is_evicted(room_for_two):
     await room_for_two.can("ann", tenant="a")
     room_for_two.skipped_s += IDLE_S
     await room_for_two.load("c")
-    assert (loaded(room_for_two), room_for_two.indexes.evictions) == (["a", "c"], 1)
+    assert (loaded(room_for_two), room_for_two.indexes.budget.evictions) == (["a", "c"], 1)
 
 
 async def test_a_tenant_that_outgrows_the_budget_does_not_evict_one_in_use(storage, room_for_two):
     await write(storage, *viewers(100, "new"), tenant="a")
     assert await room_for_two.can(99, member="doc:new99#view", tenant="a") == [True]
-    assert (loaded(room_for_two), room_for_two.indexes.evictions) == (["b"], 1)
+    assert (loaded(room_for_two), room_for_two.indexes.budget.evictions) == (["b"], 1)
 
 
 async def test_a_tenant_that_is_too_large_keeps_hot_entities_within_the_budget(storage):
     await write(storage, *viewers(100))
     pipeline = Pipeline(storage, index_bytes=10_000)
     assert await pipeline.load() is None
-    assert pipeline.indexes.relationships == 1
+    assert pipeline.indexes.budget.relationships == 1
     for number in range(40):
         assert await pipeline.can(number, member=f"doc:d{number}#view") == [True]
         assert 0 < pipeline.indexes.size_bytes <= 10_000

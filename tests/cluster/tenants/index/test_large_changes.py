@@ -43,7 +43,11 @@ async def test_a_tenant_that_grows_is_packed_and_then_merged_without_the_store(s
     assert (await pipeline.load()).part_of("doc").index.changes.size_bytes == 0
     assert await pipeline.can("ann") + await pipeline.can("ann", snap_token=token) == [False, True]
     assert await pipeline.can(139, 1, member="doc:new139#view") == [True, False]
-    assert (pipeline.indexes.loads, pipeline.indexes.merges, pipeline.indexes.relationships) == (1, 2, 201)
+    assert (pipeline.indexes.loader.loads, pipeline.indexes.loader.merges, pipeline.indexes.budget.relationships) == (
+        1,
+        2,
+        201,
+    )
     assert set(pipeline.store.calls) == {"read_head"}
 
 
@@ -59,7 +63,7 @@ async def test_a_large_change_is_read_and_not_served_before_that(storage, pipeli
     assert await pipeline.load()
     assert await pipeline.can("ann", "bob", "eve") == [False, True, False]
     assert set(pipeline.store.calls) == {"read_head", "read_changes"}
-    assert (pipeline.indexes.loads, pipeline.indexes.relationships) == (1, rows + 2)
+    assert (pipeline.indexes.loader.loads, pipeline.indexes.budget.relationships) == (1, rows + 2)
 
 
 @pytest.mark.parametrize("wait_s", [0, PATIENCE_S])
@@ -94,7 +98,7 @@ async def test_a_gap_that_is_being_read_delays_no_other_tenant(storage, pipeline
     async with kept_running(pipeline.indexes.run):
         slow, other = await pipeline.heads.read(["t1", "t2"])
         await pipeline.indexes.gaps_of(other)[0].is_read.wait()
-        assert [pipeline.indexes.is_complete(each) for each in (slow, other)] == [False, True]
+        assert [pipeline.is_complete(each.name) for each in (slow, other)] == [False, True]
 
 
 @pytest.mark.parametrize("index_bytes", [0, 2**30])
@@ -131,16 +135,16 @@ async def test_a_gap_that_cannot_be_read_is_tried_again_after_the_outage(
         await pipeline.indexes.settled()
     pipeline.skipped_s += IDLE_S
     assert await pipeline.load()
-    assert (await pipeline.can("ann"), pipeline.indexes.loads) == ([False], loads)
+    assert (await pipeline.can("ann"), pipeline.indexes.loader.loads) == ([False], loads)
 
 
 async def test_a_large_write_is_in_memory_before_it_is_acknowledged_to_callers_of_stale_answers(storage, pipeline):
     await pipeline.load()
     (tenant := pipeline.heads.known("t1")).serves_stale = True
     async with kept_running(pipeline.indexes.run):
-        async with pipeline.invoker.writing("t1"):
+        async with pipeline.invoker.writes.writing("t1"):
             await write(storage, *viewers(200))
-        assert pipeline.indexes.is_complete(tenant)
+        assert pipeline.is_complete(tenant.name)
 
 
 async def test_only_what_pending_changes_touch_is_read_from_the_store(storage, pipeline):
@@ -163,7 +167,7 @@ async def test_a_load_survives_a_large_change(storage, pipeline):
             assert await pipeline.can("ann") == [False]
         await pipeline.indexes.settled()
     assert "member@user" not in (await pipeline.load()).records.record("group:g")
-    assert (pipeline.indexes.loads, pipeline.indexes.relationships) == (1, 101)
+    assert (pipeline.indexes.loader.loads, pipeline.indexes.budget.relationships) == (1, 101)
 
 
 @pytest.mark.parametrize("is_noticed_first", [False, True])
@@ -177,7 +181,7 @@ async def test_a_change_that_was_collected_drops_the_index(storage, pipeline, is
     await pipeline.load()
     pipeline.skipped_s += IDLE_S
     assert await pipeline.load()
-    assert (await pipeline.can("ann"), pipeline.indexes.loads) == ([False], 2)
+    assert (await pipeline.can("ann"), pipeline.indexes.loader.loads) == ([False], 2)
 
 
 async def test_a_merge_after_a_lost_garbage_collection_claims_no_collected_rows(storage, pipeline):
@@ -186,7 +190,7 @@ async def test_a_merge_after_a_lost_garbage_collection_claims_no_collected_rows(
     part.horizon = lost_horizon = (await pipeline.resolve()).snapshot
     await write(storage, *viewers(140, "new"))
     await pipeline.load()
-    assert (pipeline.indexes.merges, part.horizon) == (1, lost_horizon)
+    assert (pipeline.indexes.loader.merges, part.horizon) == (1, lost_horizon)
 
 
 async def test_a_failed_merge_leaves_the_index_in_use(storage, pipeline, monkeypatch):
@@ -200,7 +204,7 @@ async def test_a_failed_merge_leaves_the_index_in_use(storage, pipeline, monkeyp
     pipeline.skipped_s += IDLE_S
     await write(storage, "group:g#member@user:bob")
     await pipeline.load()
-    assert (await pipeline.can("ann", "bob"), pipeline.indexes.merges) == ([False, True], 1)
+    assert (await pipeline.can("ann", "bob"), pipeline.indexes.loader.merges) == ([False, True], 1)
 
 
 @pytest.mark.slow
@@ -227,7 +231,7 @@ async def test_entities_that_were_read_during_a_load_are_freed_after_it(storage,
     await write(storage, *viewers(250))
     for number in range(250):
         await pipeline.can("ann", member=f"doc:d{number}#view")
-    assert pipeline.indexes.hot.size_bytes > 0
+    assert pipeline.indexes.budget.hot.size_bytes > 0
     assert (await pipeline.load()).size_bytes == pipeline.indexes.size_bytes
 
 
@@ -237,7 +241,7 @@ async def test_packing_needs_room_for_its_peak(storage, monkeypatch):
     pipeline = Pipeline(storage, index_bytes=(await Pipeline(storage).load()).size_bytes * 9 // 8)
     with capture_logs() as logs:
         assert await pipeline.load() is None
-    assert ([entry["rows"] for entry in logs], pipeline.indexes.relationships) == ([302], 1)
+    assert ([entry["rows"] for entry in logs], pipeline.indexes.budget.relationships) == ([302], 1)
 
 
 @pytest.mark.slow
@@ -277,20 +281,22 @@ async def test_an_index_outlasts_a_restart_only_if_nothing_was_lost(meanwhile, l
         await write(store, deleted=[MEMBERSHIP])
         pipeline.skipped_s += IDLE_S
         assert await pipeline.load()
-        assert (pipeline.indexes.loads, await pipeline.can("ann", "bob")) == (loads, verdicts)
+        assert (pipeline.indexes.loader.loads, await pipeline.can("ann", "bob")) == (loads, verdicts)
 
 
 async def test_scans_and_the_packing_thread_ask_for_room(storage, pipeline, monkeypatch):
     threads = set()
     monkeypatch.setattr("ringward.model.room._MIN_THREAD_STEP_S", 0)
-    monkeypatch.setattr(pipeline.stack.room, "pauses_s", lambda *_, **__: threads.add(current_thread().name) or ())
+    monkeypatch.setattr(
+        pipeline.stack.tenants.room, "pauses_s", lambda *_, **__: threads.add(current_thread().name) or ()
+    )
     await write(storage, *viewers(300))
     await pipeline.load()
     assert threads == {current_thread().name, "index-packer"}
     threads.clear()
     await write(storage, *viewers(140, "new"))
     await pipeline.load()
-    assert (pipeline.indexes.merges, threads) == (1, {"index-packer"})
+    assert (pipeline.indexes.loader.merges, threads) == (1, {"index-packer"})
 
 
 @pytest.mark.parametrize("event", ["changes wait", "the part is freed"])

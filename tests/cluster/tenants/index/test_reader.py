@@ -5,7 +5,6 @@ from itertools import product
 import pytest
 
 from ringward.cluster.tenants.index import tenant_index, versioned_records
-from ringward.cluster.tenants.index.reader import IndexReader
 from ringward.model.attributes import Attribute
 from ringward.model.erasure import Erasure, SubjectMentions
 from ringward.model.errors import SnapshotExpired
@@ -90,7 +89,7 @@ async def test_reads_and_paged_listings_equal_those_of_the_store(storage, monkey
                 heads.append(encode_snap_token((await storage.head(tenant)).snapshot, storage.mark))
         for head in heads:
             at = await pipeline.resolve(tenant, head) if isinstance(head, str) else head
-            reader = IndexReader(pipeline.store, pipeline.indexes, at)
+            reader = pipeline.tenants.reader(at)
             found, stored = [await one.read(tenant, at.snapshot, READS) for one in (reader, storage)]
             assert list(map(plain, found)) == list(map(plain, stored)), seed
             for listing, about in (
@@ -115,4 +114,4 @@ async def test_a_request_older_than_an_erasure_does_not_read_an_index_loaded_aft
     await storage.erase(Erasure("t1", SubjectMentions(EntityRef("user", "a"))), deletion)
     assert await pipeline.load()
     with pytest.raises(SnapshotExpired):
-        await IndexReader(pipeline.store, pipeline.indexes, at).read("t1", at.snapshot, READS)
+        await pipeline.tenants.reader(at).read("t1", at.snapshot, READS)
