@@ -214,7 +214,13 @@ class SnapshotResolver:
             state, tenant = (resolved.state, resolved.tenant) if resolved else await self._choose(wanted, since)
             # The store reads this context variable to decide whether it may wait for the writer.
             set_writer_lost(state.is_writer_lost)
-            return await work(state, tenant)
+            try:
+                return await work(state, tenant)
+            except Unavailable:
+                # A call that accepts an older head reads none, so its retry would not learn of an outage either.
+                if wanted.bound.outage_s and state.age_s is not None:
+                    await tenants.refresh([], HeadNeed.FRESH_OR_KNOWN)
+                raise
 
         while True:
             try:

@@ -214,6 +214,15 @@ async def test_in_an_outage_any_holder_answers_for_a_tenant_that_the_node_lacks(
     assert await views(lacking, method, IN_OUTAGE)
 
 
+async def test_a_stale_call_finds_an_outage_that_only_the_holder_has_noticed(lacking, method):
+    """Its head is new enough, so the call itself reads none."""
+    await lacking.invoker.resolver.plan("t1", "")
+    await lose_writer(lacking)
+    await lacking.peer.heads.read_unless_lost([])
+    lacking.local.heads.outage.record_read(0.0)
+    assert await views(lacking, method, StalenessBound(usual_s=30, outage_s=300))
+
+
 async def test_a_holder_shows_the_last_write_before_an_outage(storage, lacking, method):
     async with lacking.invoker.writes.writing("t1"):
         await write(storage, deleted=[GRANT])
