@@ -37,7 +37,7 @@ from itertools import islice
 from math import inf
 from typing import NamedTuple
 
-from ringward.model.current_call import CurrentCall, Phase, current_call, set_call, time_left_s, waiting_for
+from ringward.model.current_call import CurrentCall, Phase, current_call, set_call, waiting_for
 from ringward.model.errors import AuthzError, DeadlineExceeded, ErrorCode, LimitExceeded, OutcomeUnknown, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.storage.atomic import is_broad, size_of
@@ -102,7 +102,7 @@ class QueuedWrite:
     rows: int
     stripes: Set[int] | None
     max_group_size: int
-    call: CurrentCall | None
+    call: CurrentCall
     outcome: asyncio.Future[AppliedChange] | None
     group: WriteGroup | None = None
     refusal: AuthzError | None = None
@@ -287,7 +287,7 @@ class WriteQueue:
         ensure_no_nul(change.writes)
         loop = asyncio.get_running_loop()
         now_s = time.monotonic()
-        left_s = time_left_s()
+        left_s = current_call().time_left_s()
         write = QueuedWrite(
             change,
             schema,
@@ -428,12 +428,12 @@ class _GroupCall(CurrentCall):
     """The ``CurrentCall`` of a group's task, which adds the group's waiting times to the call of each write."""
 
     def __init__(self, writes: Sequence[QueuedWrite]) -> None:
-        super().__init__(None, None)
+        super().__init__()
         self._writes = writes
 
     def wait_for(self, phase: Phase | None) -> Phase | None:
         for write in self._writes:
-            if write.call is not None and write.outcome is not None:
+            if write.outcome is not None:
                 write.call.wait_for(phase or "queue")
         before = self.phase
         self.phase = phase

@@ -31,7 +31,7 @@ from ringward.engine.decisions import ANY_ENTITY, MAX_ENTITIES, Decision
 from ringward.engine.lookup.paging import Window
 from ringward.engine.records import EntityKey
 from ringward.model.check import Question
-from ringward.model.current_call import wants_reasons
+from ringward.model.current_call import current_call
 from ringward.model.tuples import SubjectRef
 
 CacheKey = str
@@ -260,7 +260,11 @@ class AnswerCache:
         if entry is None:
             return None
         decision = entry.decision
-        if decision.levels > depth or not _holds(entry, at, subject) or (decision.reason is None and wants_reasons()):
+        if (
+            decision.levels > depth
+            or not _holds(entry, at, subject)
+            or (decision.reason is None and current_call().wants_reasons)
+        ):
             table.closed += 1
             return None
         table.given += 1

@@ -17,7 +17,7 @@ from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision
 from ringward.engine.records import EntityKey
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context
-from ringward.model.current_call import wants_reasons
+from ringward.model.current_call import current_call
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import SubjectRef
 from ringward.model.turns import give_way
@@ -83,7 +83,7 @@ class Evaluator:
         if request.context is not NO_CONTEXT:
             self.warn_of_ignored_facts(request.tenant, request.context, at)
         memory = self.memory(at, scope_for(request, at))
-        run = CheckRun(memory.reader, at.plan, at.snapshot, request, memory, wants_reasons=wants_reasons())
+        run = CheckRun(memory.reader, at.plan, at.snapshot, request, memory, wants_reasons=current_call().wants_reasons)
         decisions = run.start(at.max_steps)
         if decisions is None:
             return PendingResult(partial(self._finish, run, at))
@@ -149,6 +149,8 @@ def results_of(
     decisions: Sequence[Decision | AuthzError], at: ResolvedRequest, tally: Tally | None, cached: Sequence[bool] = ()
 ) -> CheckResults:
     """Build the results from one decision or error for each question."""
-    reasons = [one.reason if isinstance(one, Decision) else None for one in decisions] if wants_reasons() else ()
+    reasons = (
+        [one.reason if isinstance(one, Decision) else None for one in decisions] if current_call().wants_reasons else ()
+    )
     answers = tuple(map(answer_of, decisions))
     return CheckResults(answers, at.state, reasons, cached, tally, decisions)

@@ -41,7 +41,7 @@ from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
 from ringward.engine.decisions import Decision
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest, PermissionsRequest, Question
-from ringward.model.current_call import EXACT, StalenessBound, time_left_s, wants_reasons
+from ringward.model.current_call import EXACT, StalenessBound, current_call
 from ringward.model.turns import as_check, give_way
 from ringward.telemetry.spans import current_span, set_attribute
 
@@ -250,7 +250,7 @@ class Invoker:
         assert router is not None, "only a node in a ring has peers"
 
         async def answer_instead() -> CheckResults:
-            left_s = time_left_s()
+            left_s = current_call().time_left_s()
             # When a peer fails, all calls to it end at once. Yield, so that they don't block the event loop together.
             await give_way()
             results = await completed(here())
@@ -279,7 +279,7 @@ class Invoker:
         if at.tenant is None or at.state.uncertainty is not None:
             return self._keep(await evaluation, keys, cached, at)
         # The key has the snapshot, or a check that arrived after a write could join one that began before it.
-        key = (tuple(keys), depth, at.tenant, at.snapshot, wants_reasons(), at.state.is_writer_lost)
+        key = (tuple(keys), depth, at.tenant, at.snapshot, current_call().wants_reasons, at.state.is_writer_lost)
         if key in self._flights:
             set_attribute(CACHE, "joined")
         shared = await self._flights.join(key, evaluation.here)

@@ -11,7 +11,7 @@ from ringward.cluster.invoker.state.state import State
 from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision, Reason
 from ringward.model.check import CheckAnswer, CheckRequest
-from ringward.model.current_call import time_left_s
+from ringward.model.current_call import current_call
 from ringward.model.errors import AuthzError, InvalidRequest, NotFound
 
 T = TypeVar("T")
@@ -100,7 +100,7 @@ class PendingResult(Generic[T]):
 async def peer_answer(call: PeerCall[T]) -> T | None:
     """Send a call, and return its result; None if the peer gives no answer."""
     has_ended = asyncio.Event()
-    call.send(has_ended.set, time_left_s(), None)
+    call.send(has_ended.set, current_call().time_left_s(), None)
     try:
         await has_ended.wait()
     except BaseException:

@@ -27,7 +27,6 @@ from ringward.convert import VERDICTS, context_to_proto
 from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest
 from ringward.model.current_call import (
     current_call,
-    wants_reasons,
 )
 from ringward.model.errors import ErrorCode
 from ringward.model.expand import ExpandRequest
@@ -168,14 +167,12 @@ class _OutgoingCall(Ask, Generic[T]):
         self._span = span = span and span.child("peer.ask", SpanKind.CLIENT)
         self._peer: Peer | None = None
         self._refusal: asyncio.Handle | None = None
-        request_id = ""
-        if call is not None:
-            request_id = call.given_id
-            call.peer = self._address
-            call.wait_for("peer")
+        request_id = call.given_id
+        call.peer = self._address
+        call.wait_for("peer")
         # A plain check needs no options: its method is the default, 0.
-        if self._method or request_id or span or wants_reasons():
-            self.options = pb.AskOptions(method=self._method, request_id=request_id, wants_reasons=wants_reasons())
+        if self._method or request_id or span or call.wants_reasons:
+            self.options = pb.AskOptions(method=self._method, request_id=request_id, wants_reasons=call.wants_reasons)
             if span is not None:
                 self.options.traceparent = span.traceparent
                 self.options.tracestate = span.tracestate
@@ -210,8 +207,7 @@ class _OutgoingCall(Ask, Generic[T]):
         # Both refer back to this call. Break the cycles, so that it is freed without the garbage collector.
         self.on_end = _nothing
         self._refusal = None
-        if (call := current_call()) is not None:
-            call.wait_for(None)
+        current_call().wait_for(None)
         if self.details is not None and self.details.is_loading:
             self._forwarder.on_loading(self._asked.tenant)
         if not self.failure:

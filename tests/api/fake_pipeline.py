@@ -16,14 +16,14 @@ from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost, client_bounds
 from ringward.api.health import Health
 from ringward.api.limits.admission import AdmissionControl
-from ringward.api.observation.observation import CallHead, EdgeTransport, Ended, Observation
+from ringward.api.observation.observation import EdgeTransport, Ended, Observation
 from ringward.api.rpc.permission import check_request_of
 from ringward.api.services import Services
 from ringward.api.settings import LimitSettings
 from ringward.cluster.invoker.results import CheckResults, PendingResult
 from ringward.cluster.invoker.state.state import State
 from ringward.model.check import CheckAnswer, CheckRequest, Verdict
-from ringward.model.current_call import time_left_s
+from ringward.model.current_call import CallHeaders, current_call
 from ringward.model.errors import NotFound
 from ringward.model.room import Room
 from ringward.model.snapshot import Snapshot
@@ -115,7 +115,7 @@ class FakePipeline:
         self.replayed += [request.tenant for request in requests]
 
     async def _later(self, results: CheckResults, *, hangs: bool) -> CheckResults:
-        self.pending.append(time_left_s())
+        self.pending.append(current_call().time_left_s())
         try:
             await (asyncio.Event().wait() if hangs else asyncio.sleep(0))
         finally:
@@ -133,7 +133,7 @@ class Onlooker:
     def of(self, _transport: EdgeTransport, _rpc: str) -> Onlooker:
         return self
 
-    def began(self, _call: CallHead) -> Ended:
+    def began(self, _call: CallHeaders) -> Ended:
         self.begun += 1
         call_number.set(self.begun)
         return lambda code, _error, _taken_s: self.codes.append(code)
@@ -142,7 +142,7 @@ class Onlooker:
 class Counter(Onlooker):
     """Needs nothing of a call, so that calls with the same request can be answered as one."""
 
-    def began(self, _call: CallHead) -> Ended:
+    def began(self, _call: CallHeaders) -> Ended:
         return self.began_together(1)
 
     def began_together(self, calls: int) -> Ended:

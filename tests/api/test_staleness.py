@@ -10,16 +10,17 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 
-from ringward.api.headers import MAX_STALENESS, CallStaleness, note_state, staleness_bound_of, staleness_headers
+from ringward.api.headers import MAX_STALENESS, note_state, read_headers
 from ringward.api.settings import RestSettings
 from ringward.cluster.invoker.state.state import State
-from ringward.model.current_call import StalenessBound
+from ringward.model.current_call import CurrentCall, StalenessBound, current_call
 from ringward.model.errors import InvalidRequest
 from ringward.node.node import Node, open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import Client, check_request, explanation
+from tests.support.current_call import in_call, with_headers
 from tests.support.patience import PATIENCE_S
 from tests.support.rest import client_of
 
@@ -28,14 +29,10 @@ ANN = "doc:1#view@user:ann"
 DEFAULT = StalenessBound(1.0, 60.0)
 
 
-class Headers:
-    """Of a call."""
-
-    def __init__(self, **headers: str) -> None:
-        self._headers = {name.replace("_", "-"): value for name, value in headers.items()}
-
-    def header(self, name: str) -> str | None:
-        return self._headers.get(name)
+def bound_of(**headers):
+    call = CurrentCall(with_headers(**headers))
+    read_headers(call, DEFAULT)
+    return call.bound
 
 
 # --- the header ---
@@ -45,11 +42,11 @@ class Headers:
     ("text", "seconds"), [("5", 5.0), ("0.5", 0.5), ("5s", 5.0), (" 2.25s ", 2.25), ("0", 0.0), ("0s", 0.0)]
 )
 def test_header_sets_the_normal_and_the_outage_bound(text: str, seconds: float) -> None:
-    assert staleness_bound_of(Headers(ringward_max_staleness=text), DEFAULT) == (seconds, seconds)
+    assert bound_of(ringward_max_staleness=text) == (seconds, seconds)
 
 
 def test_default_applies_without_the_header() -> None:
-    assert staleness_bound_of(Headers(), DEFAULT) == DEFAULT
+    assert bound_of() == DEFAULT
 
 
 @pytest.mark.parametrize(
@@ -57,18 +54,18 @@ def test_default_applies_without_the_header() -> None:
 )
 def test_invalid_seconds_are_rejected_and_quoted(text: str) -> None:
     with pytest.raises(InvalidRequest) as refusal:
-        staleness_bound_of(Headers(ringward_max_staleness=text), DEFAULT)
+        bound_of(ringward_max_staleness=text)
     assert str(refusal.value).startswith(f"{MAX_STALENESS}: expected seconds, as in 5, 0.5 or 5s, got {text[:100]!r}")
     assert len(str(refusal.value)) < 200
 
 
 def test_age_is_rounded_up() -> None:
-    assert staleness_headers() == ()
-    with CallStaleness(DEFAULT):
-        assert staleness_headers() == ()
+    assert current_call().response_headers == ()
+    with in_call(bound=DEFAULT):
+        assert current_call().response_headers == ()
         note_state(State(None, None, "", age_s=0.0101))
         note_state(State(None, None, "", age_s=0.0001))
-        assert staleness_headers() == (("ringward-staleness", "0.011"),)
+        assert current_call().response_headers == (("ringward-staleness", "0.011"),)
 
 
 # --- a node ---

@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 
 import ringward.api.streams
 from ringward.api.grpc_host import SharedSerializer
-from ringward.api.headers import CallStaleness, note_state
+from ringward.api.headers import note_state
 from ringward.api.services import Rpc, StreamEndpoint
 from ringward.api.streams import Responses, StreamOpened, StreamStalled, send_all
 from ringward.cluster.invoker.state.state import State
@@ -19,6 +19,7 @@ from ringward.model.current_call import EXACT
 from ringward.model.errors import InvalidRequest, LimitExceeded
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
+from tests.support.current_call import in_call
 
 SOON_S = 0.01
 MESSAGES = [pb.WatchResponse(changes=base.DataChanges(snap_token=text)) for text in "abc"]
@@ -113,7 +114,7 @@ async def test_a_stream_that_is_answered_at_an_older_head_opens_with_its_age(fou
             yield message
 
     client = Client()
-    with CallStaleness(EXACT):
+    with in_call(bound=EXACT):
         async with aclosing(answer()) as responses:
             await send_all(responses, client)
     assert client.heard == ["open {'ringward-staleness': '1.500'}", *"ab"[:found]]

@@ -1,105 +1,81 @@
-"""Request ids come from the client if they are safe to log, and are otherwise generated lazily.
-
-What is left of a call's time is known wherever the call leads, and nowhere else.
-"""
-
-from __future__ import annotations
+"""A call has a request id and a deadline, and background work has no call."""
 
 import asyncio
-from collections.abc import Mapping
+import subprocess
+import sys
 
 import pytest
 
-from ringward.model.current_call import MAX_CHARACTERS, CurrentCall, RequestIds, time_left_s, time_limited
+from ringward.model.caller import ALL_ROLES, ANONYMOUS, Caller
+from ringward.model.current_call import MAX_CHARACTERS, CurrentCall, current_call, waiting_for
+from tests.support.current_call import in_call, with_headers
 
 
-class FakeHead:
-    """The head of a call with some headers."""
-
-    def __init__(self, headers: Mapping[str, str]) -> None:
-        self._headers = headers
-
-    def header(self, name: str) -> str | None:
-        return self._headers.get(name)
+def call_with_id(given):
+    return CurrentCall(with_headers(x_request_id=given))
 
 
-def served(headers: Mapping[str, str]) -> tuple[CurrentCall, list[str]]:
-    made: list[str] = []
-
-    def makes() -> str:
-        made.append(f"own-{len(made)}")
-        return made[-1]
-
-    return CurrentCall(FakeHead(headers), makes), made
-
-
-def test_a_given_id_is_taken() -> None:
-    call, made = served({"x-request-id": "abc 1"})
+def test_a_given_id_is_taken():
+    call = call_with_id("abc 1")
     assert call.request_id == call.given_id == "abc 1"
-    assert not made
 
 
-def test_an_id_is_generated_lazily_and_is_stable() -> None:
-    call, made = served({})
-    assert not made
-    assert (call.request_id, call.request_id) == ("own-0", "own-0")
-    assert call.given_id == ""
+@pytest.mark.parametrize("given", [None, "", "x" * (MAX_CHARACTERS + 1), "a\nb", "a\x1b[31m", "é"])
+def test_a_missing_or_unsafe_id_is_replaced_by_a_stable_one(given):
+    call = call_with_id(given)
+    generated = call.request_id
+    assert generated not in ("", given)
+    assert (call.given_id, call.request_id) == ("", generated)
 
 
-@pytest.mark.parametrize("given", ["", "x" * (MAX_CHARACTERS + 1), "a\nb", "a\x1b[31m", "é"])
-def test_an_unsafe_request_id_is_replaced(given: str) -> None:
-    call, _ = served({"x-request-id": given})
-    assert call.given_id == ""
-    assert call.request_id == "own-0"
+def test_the_longest_id_is_taken_whole():
+    assert call_with_id("x" * MAX_CHARACTERS).request_id == "x" * MAX_CHARACTERS
 
 
-def test_the_longest_id_is_taken_whole() -> None:
-    assert served({"x-request-id": "x" * MAX_CHARACTERS})[0].request_id == "x" * MAX_CHARACTERS
+def test_a_peer_call_keeps_its_request_id_and_generates_none():
+    assert CurrentCall(request_id="r1").request_id == "r1"
+    assert CurrentCall().request_id == ""
 
 
-def test_a_peer_call_keeps_its_request_id_and_generates_none() -> None:
-    assert CurrentCall.from_peer("r1", "", "").request_id == "r1"
-    assert CurrentCall.from_peer("", "", "").request_id == ""
-    assert CurrentCall.from_peer("", "tp", "ts").traceparent == "tp"
+def test_ids_differ_within_a_process_and_among_processes():
+    code = "from ringward.model.current_call import CurrentCall; print(CurrentCall({}).request_id)"
+    others = {subprocess.check_output([sys.executable, "-c", code]) for _ in range(2)}
+    assert len({*others, *(call_with_id(None).request_id for _ in range(100))}) == 102
 
 
-def test_ids_differ_within_a_process_and_among_processes() -> None:
-    one, other = RequestIds(), RequestIds()
-    assert len({*(one() for _ in range(100)), *(other() for _ in range(100))}) == 200
+async def test_there_is_no_deadline_by_default():
+    assert CurrentCall().time_left_s() is None
 
 
-async def test_there_is_no_deadline_by_default() -> None:
-    assert time_left_s() is None
-    with time_limited(None):
-        assert time_left_s() is None
+async def test_remaining_time_decreases_to_zero_and_never_below():
+    call = CurrentCall()
+    call.set_deadline(100.0)
+    assert 0 < call.time_left_s() <= 100
+    call.set_deadline(-1.0)
+    assert call.time_left_s() == 0.0
 
 
-async def test_remaining_time_decreases_to_zero_and_never_below() -> None:
-    with time_limited(100.0):
-        left_s = time_left_s()
-        assert left_s is not None
-        assert 0 < left_s <= 100
-    with time_limited(-1.0):
-        assert time_left_s() == 0.0
+async def test_the_tasks_of_a_call_share_it():
+    async def answer():
+        current_call().set_header("a", "2")
+
+    with in_call() as call:
+        call.set_header("a", "1")
+        call.set_header("b", "1")
+        await asyncio.create_task(answer())
+    assert dict(call.response_headers) == {"a": "2", "b": "1"}
+    assert len(call.response_headers) == 2
 
 
-async def test_a_deadline_applies_to_child_tasks_and_ends_with_its_context() -> None:
-    async def left() -> float | None:
-        return time_left_s()
-
-    with time_limited(100.0):
-        async with asyncio.TaskGroup() as group:
-            inner = group.create_task(left())
-    assert inner.result() is not None
-    assert time_left_s() is None
+def test_background_work_leaves_nothing_for_other_work():
+    current_call().tenant = "t1"
+    current_call().set_header("a", "1")
+    with waiting_for("head"):
+        pass
+    assert (current_call().tenant, current_call().response_headers, current_call().waits_s()) == ("", (), {})
 
 
-async def test_the_innermost_deadline_applies() -> None:
-    with time_limited(100.0):
-        with time_limited(1.0):
-            left_s = time_left_s()
-            assert left_s is not None
-            assert left_s <= 1
-        left_s = time_left_s()
-        assert left_s is not None
-        assert left_s > 1
+def test_a_caller_outside_of_a_call_is_refused_and_not_dropped():
+    with pytest.raises(RuntimeError):
+        current_call().caller = Caller("reader", roles=ALL_ROLES)
+    assert current_call().caller is ANONYMOUS

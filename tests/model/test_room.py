@@ -52,9 +52,9 @@ def test_without_checks_there_is_all_the_room_and_one_check_does_not_take_it():
     checks = Checks()
     checks.run(1, wait_s=0.05)
     checks.now += 2
-    assert (checks.tenants.room.has_checks, checks.tenants.room.share) == (False, 1)
-    checks.tenants.room.note_wait(0.05)
-    assert (checks.tenants.room.has_checks, checks.tenants.room.share) == (True, 1)
+    assert (checks.room.has_checks, checks.room.share) == (False, 1)
+    checks.room.note_wait(0.05)
+    assert (checks.room.has_checks, checks.room.share) == (True, 1)
 
 
 def test_a_job_begins_slowly_beside_steady_checks():
@@ -145,7 +145,7 @@ def test_a_node_is_busy_from_a_second_of_slow_checks_until_a_while_after_them():
     states = []
     for seconds, wait_s in ((0.5, 0.05), (1, 0.05), (60, 0.05), (BUSY_S - 1, 0.001), (2, 0.001)):
         checks.run(seconds, wait_s=wait_s)
-        states.append(checks.tenants.room.is_busy)
+        states.append(checks.room.is_busy)
     assert states == [False, True, True, True, False]
 
 
@@ -164,11 +164,11 @@ def test_a_node_that_is_quick_only_while_it_is_busy_does_not_flap():
     checks = Checks()
     states = []
     while checks.now < 600:
-        states.append(checks.tenants.room.is_busy)
-        checks.run(0.1, wait_s=0.001 if checks.tenants.room.is_busy else 0.05, has_job=False)
+        states.append(checks.room.is_busy)
+        checks.run(0.1, wait_s=0.001 if checks.room.is_busy else 0.05, has_job=False)
     stays_s = [round(len([*group]) / 10, -1) for is_busy, group in groupby(states) if is_busy]
     assert stays_s[:-1] == [10, 20, 40, 80, 160, 160]
     checks.now += 2 * MAX_BUSY_S
     checks.run(2, wait_s=0.05)
     checks.now += BUSY_S
-    assert not checks.tenants.room.is_busy
+    assert not checks.room.is_busy

@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from ringward.model import turns
-from ringward.model.current_call import CurrentCall, note_origin, set_call
+from ringward.model.current_call import CurrentCall, current_call, set_call
 from ringward.model.turns import as_check, give_way
 from ringward.schema.compiler import compile_schema
 
@@ -72,8 +72,8 @@ async def test_tenants_take_turns_however_many_tasks_they_have(monkeypatch, kind
     done = []
 
     async def call(tenant):
-        set_call(CurrentCall(None, None))
-        note_origin(tenant, "")
+        set_call(CurrentCall())
+        current_call().tenant = tenant
         with kind(tenant):
             await work(tenant, 3, done)
 

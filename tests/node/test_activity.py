@@ -20,12 +20,12 @@ from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSett
 from ringward.proto.base.v1.service_pb2 import PermissionBulkCheckRequest
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.node.reporting import SCHEMA, described, opened
 from tests.support.client import check_request
 from tests.support.eventually import eventually
 from tests.support.leaping_loop import leaping
 from tests.support.patience import NEVER_S
 from tests.support.processes import free_ports
+from tests.support.reporting import SCHEMA, described, opened
 
 
 async def work_of(client):

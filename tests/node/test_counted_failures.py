@@ -11,10 +11,10 @@ import pytest
 from ringward.bench.node_metrics import read_metric
 from ringward.model import turns
 from ringward.telemetry import call_outcomes
-from tests.node.reporting import opened
 from tests.support.eventually import eventually
 from tests.support.needs import require_native
 from tests.support.patience import PATIENCE_S
+from tests.support.reporting import opened
 
 CHECK = "base.v1.Permission/Check"
 

@@ -12,8 +12,8 @@ from ringward.node.maintenance import opened_lease
 from ringward.node.settings import DatabaseEngine, DatabaseSettings
 from ringward.storage.lease import change_lease
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.node.reporting import SCHEMA, described, opened
 from tests.support.patience import NEVER_S
+from tests.support.reporting import SCHEMA, described, opened
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("endless_step")]
 

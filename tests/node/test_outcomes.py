@@ -18,10 +18,10 @@ from ringward.node.settings import GrpcTransport
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
 from ringward.telemetry import call_outcomes
-from tests.node.reporting import SCHEMA, described, opened
 from tests.support.client import check_request
 from tests.support.eventually import eventually
 from tests.support.patience import NEVER_S
+from tests.support.reporting import SCHEMA, described, opened
 
 pytestmark = pytest.mark.usefixtures("endless_step")
 

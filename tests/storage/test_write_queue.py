@@ -11,7 +11,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.model.current_call import time_limited
 from ringward.model.errors import DeadlineExceeded, LimitExceeded, OutcomeUnknown, Unavailable
 from ringward.model.tuples import RelationTuple
 from ringward.storage import write_queue
@@ -21,6 +20,7 @@ from ringward.storage.reads import TupleFilter
 from ringward.storage.stripes import band_of
 from ringward.storage.write_queue import QueueLimits, WriteQueue
 from ringward.storage.write_set import WriteSet
+from tests.support.current_call import in_call
 from tests.support.leaping_loop import leaping
 from tests.support.store_model import State
 
@@ -125,7 +125,7 @@ async def test_large_writes_of_different_bands_run_side_by_side():
 
 
 def leaving_write(store, how):
-    with time_limited(1000 if how == "deadline" else None):
+    with in_call(left_s=1000 if how == "deadline" else None):
         return store.write("a", **({"not_after": 1000} if how == "not_after" else {}))
 
 
@@ -222,7 +222,7 @@ async def test_a_write_that_waits_too_long_is_never_begun():
 async def test_writes_close_to_their_deadlines_come_last(clock):
     store = Store(max_group_size=2)
     for name, left_s in zip("abcd", (None, 1000, 2000, None), strict=True):
-        with time_limited(left_s):
+        with in_call(left_s=left_s):
             store.write(name)
         await store.step(0)
     clock.now = 900
@@ -249,7 +249,7 @@ async def successes(monkeypatch, limits_of, *, rate, timeout_s, limits, stall_s=
     async def write(number):
         await asyncio.sleep(number / rate)
         how, limit_s = (*limits_of(number), timeout_s)[:2]
-        with suppress(TimeoutError, DeadlineExceeded), time_limited(limit_s if how == "deadline" else None):
+        with suppress(TimeoutError, DeadlineExceeded), in_call(left_s=limit_s if how == "deadline" else None):
             async with asyncio.timeout(None if how == "not_after" else limit_s):
                 await queue.apply(
                     "t1", change_of(str(number)), not_after=now() + limit_s if how == "not_after" else inf

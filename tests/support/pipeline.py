@@ -8,14 +8,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from ringward.api.headers import staleness_bound
 from ringward.api.rpc.reads import read_rows, state_request
 from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants import Residency
+from ringward.cluster.tenants.index import loaded_tenant
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict
+from ringward.model.current_call import current_call
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.node.check_stack import CheckStack
@@ -122,10 +123,10 @@ class Pipeline:
 
     async def at(self, asked):
         """The state at which a request is answered."""
-        return await self.invoker.resolver.resolve(state_request(asked, staleness_bound()))
+        return await self.invoker.resolver.resolve(state_request(asked, current_call().bound))
 
     async def can(self, *users, **options):
-        results = await self.invoker.check(request(*users, **options), staleness_bound())
+        results = await self.invoker.check(request(*users, **options), current_call().bound)
         return [answer.verdict() is Verdict.ALLOWED for answer in results.answers]
 
 
@@ -163,3 +164,9 @@ async def storage():
 @pytest.fixture
 def pipeline(storage):
     return Pipeline(storage)
+
+
+@pytest.fixture(autouse=True)
+def only_rows_take_memory(monkeypatch):
+    """The tests that import this have budgets of a few rows."""
+    monkeypatch.setattr(loaded_tenant, "TENANT_BYTES", 0)

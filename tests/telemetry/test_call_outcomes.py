@@ -26,7 +26,7 @@ GIVEN_UP = pytest.mark.parametrize("error", [None, errors.DeadlineExceeded("too 
 
 
 def outcome(rpc, error, taken_s=0.001, *, waits_s=(), **more):
-    context, call = Context(), CurrentCall(None, None)
+    context, call = Context(), CurrentCall()
     context.run(set_call, call)
     for phase, waited_s in dict(waits_s).items():
         call.add_wait(phase, waited_s)
@@ -119,7 +119,7 @@ def test_a_watch_fails_by_its_store_but_not_by_a_shutdown():
 
 def test_the_cause_says_what_a_call_waited_for_and_quotes_no_bug():
     def causes():
-        log, call = OutcomeLog(), CurrentCall(None, None)
+        log, call = OutcomeLog(), CurrentCall()
         set_call(call)
         call.add_wait("lock", 2.9)
         log.add(WRITE, "CANCELLED", None, 3.0)

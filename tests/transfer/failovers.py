@@ -14,9 +14,9 @@ from ringward.local.ports import free_port
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.retries import RetryingCaller
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
+from tests.support.filled_nodes import on_postgres, serving
 from tests.support.postgres import migrate, postgres_server, replica_of
 from tests.support.programs import RINGWARD
-from tests.transfer.nodes import on_postgres, serving
 
 WRITE = "/base.v1.Data/Write"
 

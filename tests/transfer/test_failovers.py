@@ -16,11 +16,11 @@ from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.state import client_for
 from tests.support.eventually import wait_until
 from tests.support.extended import if_extended, if_slow
+from tests.support.filled_nodes import NEW, OLD, command, create, rows_of, serving, write_bundle
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until, started
 from tests.support.releases import program_of
 from tests.transfer.failovers import WRITE, PromotedStandby, RestoredFile, after_calls, interrupt
-from tests.transfer.nodes import NEW, OLD, command, create, rows_of, serving, write_bundle
 from tests.transfer.paced_calls import READ, STARTS_AGAIN, answered_calls
 
 ROWS = tuple(f"doc:{number}#banned@user:ann" for number in range(10))

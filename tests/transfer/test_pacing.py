@@ -12,10 +12,10 @@ from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.batch_queue import BatchQueue, RowChunk
 from ringward.transfer.source import Row, plain_relationship
 from tests.support.commands import SCHEMA
+from tests.support.filled_nodes import command, serving
 from tests.support.patience import NEVER_S
 from tests.support.programs import RINGWARD
 from tests.transfer.failovers import WRITE
-from tests.transfer.nodes import command, serving
 from tests.transfer.paced_calls import GIVING_WAY, READ, answered_calls, marked_methods, write_sizes
 
 ROWS = [f"document:{number}#owner@user:ann" for number in range(250)]

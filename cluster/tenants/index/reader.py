@@ -26,7 +26,7 @@ from ringward.cluster.tenants.index.part import Part
 from ringward.cluster.tenants.index.tenant_index import IndexedListing, NewerKeys, Smallest, TenantIndex
 from ringward.engine.decisions import holders_key
 from ringward.engine.records import EntityKey, Peek, PeekHolders, Record, facts_from_record
-from ringward.model.current_call import time_left_s
+from ringward.model.current_call import current_call
 from ringward.model.errors import Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
@@ -127,7 +127,9 @@ class IndexReader:
         uncertainty = self._at.uncertainty
         while tenant and uncertainty:
             now = self._indexes.now()
-            wait_s = clock_wait_s(uncertainty, tenant.reading, second=second, now=now, left_s=time_left_s())
+            wait_s = clock_wait_s(
+                uncertainty, tenant.reading, second=second, now=now, left_s=current_call().time_left_s()
+            )
             if not wait_s:
                 return
             # Timers may fire early, and a new head read may shorten the wait.

@@ -19,7 +19,7 @@ from google.rpc.error_details_pb2 import ErrorInfo, RequestInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
-from ringward.api.observation.observation import CallRecord
+from ringward.api.observation.observation import ObservedCall
 from ringward.model.current_call import current_call
 from ringward.model.errors import (
     AuthzError,
@@ -203,7 +203,7 @@ def details_of(refusal: LimitRefusal) -> bytes:
     return _refusal_status(refusal)[1]
 
 
-def fail_call(rpc: str, call: ServerCall, record: CallRecord, error: Exception) -> None:
+def fail_call(rpc: str, call: ServerCall, record: ObservedCall, error: Exception) -> None:
     """End a gRPC call with the status of an error.
 
     A bug is logged, and its traceback is not sent to the client.
@@ -247,8 +247,8 @@ def _header_bytes(message: str, details: bytes) -> int:
 
 def _request_info() -> list[PackedAny]:
     """Return the current request id as a RequestInfo detail, if there is one."""
-    call = current_call()
-    return [_packed(RequestInfo(request_id=call.request_id))] if call and call.request_id else []
+    request_id = current_call().request_id
+    return [_packed(RequestInfo(request_id=request_id))] if request_id else []
 
 
 def _packed(message: Message) -> PackedAny:

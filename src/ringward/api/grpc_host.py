@@ -22,14 +22,6 @@ from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.checks.grpc_checks import GrpcChecks
 from ringward.api.context import REFLECTION_SERVICES, ApiContext
 from ringward.api.errors import fail_call
-from ringward.api.headers import (
-    CallStaleness,
-    reason_headers,
-    staleness_bound_of,
-    staleness_headers,
-    want_reason,
-    write_headers,
-)
 from ringward.api.ignored_input import warn_of_headers
 from ringward.api.limits.admission import Admission, AdmissionControl, CallOrigin, tenant_in
 from ringward.api.limits.request_memory import Reservation
@@ -39,7 +31,6 @@ from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
 from ringward.api.tls import ListenerTls
-from ringward.model.current_call import EXACT, note_queue_wait, note_timeout, time_limited
 from ringward.transport.calls import (
     SMALL_MESSAGE_BYTES,
     Handle,
@@ -210,9 +201,9 @@ class GrpcHost:
             # The node is late, so the caller may have stopped waiting long ago.
             waited_s = min(call.waited_s(), timeout_s)
             record = observe(call)
-            note_timeout(timeout_s)
+            record.timeout_s = timeout_s
             record.began_s -= waited_s
-            note_queue_wait(waited_s)
+            record.add_wait("queue", waited_s)
             record.end("CANCELLED")
 
         return lambda call: Context().run(record_wait, call)
@@ -235,22 +226,13 @@ class UnaryHandler:
                 raw = call.take_message() or b""
                 record.began_s -= call.waited_s()
                 async with _admitted(self._rpc, self._admission, call, raw):
-                    want_reason(call)
                     # Only for writes: listing the metadata would slow down checks and lookups.
                     if self._writes:
                         warn_of_headers(call.metadata())
-                    bound = staleness_bound_of(call, self._admission.staleness)
-                    with time_limited(call.time_left_s()), Reservation(self._admission.memory) as reservation:
+                    with Reservation(self._admission.memory) as reservation:
                         await _reserve(raw, reservation)
-                        # Most calls are exact, and skip the cost of the context manager.
-                        if bound == EXACT:
-                            response = await self._answer(raw)
-                            metadata = staleness_headers()
-                        else:
-                            with CallStaleness(bound):
-                                response = await self._answer(raw)
-                                metadata = staleness_headers()
-                call.reply(response.SerializeToString(), (*metadata, *write_headers(), *reason_headers(call)))
+                        response = await self._answer(raw)
+                call.reply(response.SerializeToString(), record.response_headers)
             except Exception as error:
                 fail_call(self._rpc, call, record, error)
 
@@ -276,8 +258,7 @@ def _streaming(endpoint: StreamEndpoint, admission: AdmissionControl) -> Handle:
     async def handle(call: ServerCall) -> None:
         raw = call.take_message() or b""
         async with _admitted(endpoint.rpc.name, admission, call, raw):
-            bound = staleness_bound_of(call, admission.staleness)
-            with CallStaleness(bound), Reservation(admission.memory) as reservation:
+            with Reservation(admission.memory) as reservation:
                 await _reserve(raw, reservation)
                 request = endpoint.rpc.parse(raw)
                 del raw  # a stream may last for days

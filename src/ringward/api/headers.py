@@ -1,7 +1,10 @@
-"""Reads the staleness, reason and background headers of a call, and writes those of its response.
+"""Reads the headers of a call into its ``CurrentCall``, and writes those of its response.
 
 They say how old an answer may be, how old it is, what decided a check, and whether a call gives way to checks. The same
 names serve gRPC metadata and HTTP headers.
+
+A new request header is read in ``read_headers``, and listed in ``REQUEST_HEADERS``. A new response header needs only
+``CurrentCall.set_header``: every transport sends what that has collected.
 """
 
 from __future__ import annotations
@@ -9,19 +12,15 @@ from __future__ import annotations
 import json
 import math
 import re
-from contextvars import ContextVar
 from functools import lru_cache
-from typing import Self
 
 from ringward.api.ignored_input import warn_ignored
-from ringward.api.observation.observation import CallHead
 from ringward.cluster.invoker.state.state import State
 from ringward.engine.decisions import Reason
-from ringward.model.caller import Role, current_caller
-from ringward.model.current_call import EXACT, StalenessBound, current_call, set_wants_reasons
+from ringward.model.caller import Role
+from ringward.model.current_call import CurrentCall, StalenessBound, current_call
 from ringward.model.errors import InvalidRequest
 from ringward.model.history import CHANGE_REASON
-from ringward.transport.calls import Metadata
 
 MAX_STALENESS = "ringward-max-staleness"
 """In a request: seconds, as in ``5``, ``0.5`` or ``5s``; 0 asks for an exact answer whatever the default is."""
@@ -47,76 +46,64 @@ REASON = "ringward-reason"
 In the answer: a JSON list of texts.
 """
 
+REQUEST_HEADERS = (MAX_STALENESS, REASON)
+"""The headers that ``read_headers`` reads. Calls are replayed together only if they agree in these."""
+
 _SECONDS = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,9})?)s?", re.ASCII)
 _MAX_QUOTED = 100
 _MAX_CHARACTERS = 4_000  # of a reason: clients take 8 KiB of metadata in all
 
 
-def staleness_bound_of(call: CallHead, default: StalenessBound) -> StalenessBound:
-    """Return the staleness bound in a call's header, or else the default.
+def read_headers(call: CurrentCall, default_bound: StalenessBound, *, is_stream: bool = False) -> None:
+    """Set the attributes of an authenticated call that come from its headers.
 
-    A bound from the header applies in an outage too.
+    A bound from the header applies in an outage too. A stream has no reason, and ignores that header.
 
-    Raises InvalidRequest for a header that is not a number of seconds.
+    Raises InvalidRequest for a bad value, and PermissionDenied if a reason is asked for without the role insight.
     """
-    text = call.header(MAX_STALENESS)
-    return default if text is None else _parse(text.strip())
+    assert call.headers is not None, "only a client's call has headers"
+    header = call.headers.header
+    if (text := header(REASON)) and not is_stream:
+        hint = f"send true to learn what decided a check; the reason for a write belongs in {CHANGE_REASON}"
+        if _is_true(text, name=REASON, hint=hint):
+            call.caller.require_role(Role.INSIGHT, f"the header {REASON}")
+            call.asks_for_reason = call.wants_reasons = True
+    text = header(MAX_STALENESS)
+    call.bound = default_bound if text is None else _parse_bound(text.strip())
 
 
-class CallStaleness:
-    """A context that passes a call's bound from its transport to its handler, and the age of the answer back."""
-
-    __slots__ = ("_token", "age_s", "bound")
-
-    def __init__(self, bound: StalenessBound) -> None:
-        self.bound = bound
-        self.age_s: float | None = None
-
-    def __enter__(self) -> Self:
-        self._token = _staleness.set(self)
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        _staleness.reset(self._token)
-
-
-_staleness: ContextVar[CallStaleness | None] = ContextVar("staleness", default=None)
-_is_token_replaced: ContextVar[bool] = ContextVar("is_token_replaced", default=False)
-_locks_stripes: ContextVar[bool] = ContextVar("locks_stripes", default=False)
-_batch_size: ContextVar[int] = ContextVar("batch_size", default=0)
-
-
-def staleness_bound() -> StalenessBound:
-    """Return the staleness bound of the current call."""
-    current = _staleness.get()
-    return EXACT if current is None else current.bound
+def is_background() -> bool:
+    """Return whether the current call is marked as background work, which no check or lookup is."""
+    headers = current_call().headers
+    text = headers.header(BACKGROUND) if headers else None
+    return text is not None and _is_true(text, name=BACKGROUND, hint="send true to let the call give way to checks")
 
 
 def note_state(state: State) -> None:
-    """Record the state at which the current call was answered, for ``staleness_headers``.
+    """Have the response to the current call report a stale answer or a replaced snap token, if either applies.
 
     Of several states, the oldest counts.
     """
     if state.age_s is not None:
-        current = _staleness.get()
-        if current is not None:
-            current.age_s = max(current.age_s or 0.0, state.age_s)
+        call = current_call()
+        call.age_s = age_s = max(call.age_s or 0.0, state.age_s)
+        call.set_header(STALENESS, f"{math.ceil(age_s * 1000) / 1000:.3f}")
     if state.is_token_replaced:
-        _is_token_replaced.set(True)
+        current_call().set_header(SNAP_TOKEN, "replaced")
 
 
-def note_stripe_locks() -> None:
-    """Have the answer to the current call say that the store locks stripes."""
-    _locks_stripes.set(True)
+def note_reason(reason: Reason | None) -> None:
+    """Have the response to the current call say what decided its check, if that is known and the call asks for it.
 
-
-def is_background() -> bool:
-    """Return whether the current call is marked as background work."""
+    The header's value is a JSON list of texts, in ASCII. The last texts are dropped if it would be too long.
+    """
     call = current_call()
-    text = call.headers.header(BACKGROUND) if call and call.headers else None
-    if text is None:
-        return False
-    return _is_true(text, name=BACKGROUND, hint="send true to let the call give way to checks")
+    if reason is None or not call.asks_for_reason:
+        return
+    facts = list(reason)
+    while len(text := json.dumps(facts)) > _MAX_CHARACTERS:
+        facts.pop()
+    call.set_header(REASON, text)
 
 
 def _is_true(text: str, *, name: str, hint: str) -> bool:
@@ -127,73 +114,10 @@ def _is_true(text: str, *, name: str, hint: str) -> bool:
     return value == "true"
 
 
-def note_batch_size(items: int) -> None:
-    """Have the answer to the current call say that it gave way, and how large the next write may be."""
-    _batch_size.set(items)
-
-
-def write_headers() -> Metadata:
-    """Return the headers that tell a client how to send bulk writes."""
-    headers = ((WRITE_LOCKS, "stripes"),) if _locks_stripes.get() else ()
-    items = _batch_size.get()
-    return (*headers, (BATCH_SIZE, str(items))) if items else headers
-
-
-def staleness_headers(state: State | None = None) -> Metadata:
-    """Return the headers that report a stale answer or a replaced snap token, if either applies.
-
-    Args:
-        state: The state of the answer; by default the one that ``note_state`` has recorded.
-    """
-    source = state or _staleness.get()
-    age_s = None if source is None else source.age_s
-    headers = () if age_s is None else ((STALENESS, f"{math.ceil(age_s * 1000) / 1000:.3f}"),)
-    is_replaced = state.is_token_replaced if state else _is_token_replaced.get()
-    return (*headers, (SNAP_TOKEN, "replaced")) if is_replaced else headers
-
-
 @lru_cache(1_000)
-def _parse(text: str) -> StalenessBound:
+def _parse_bound(text: str) -> StalenessBound:
     found = _SECONDS.fullmatch(text)
     if found is None:
         raise InvalidRequest(f"{MAX_STALENESS}: expected seconds, as in 5, 0.5 or 5s, got {text[:_MAX_QUOTED]!r}")
     seconds = float(found[1])
     return StalenessBound(seconds, seconds)
-
-
-_noted_reason: ContextVar[Reason | None] = ContextVar("told_reason", default=None)
-
-note_reason = _noted_reason.set
-"""Record what decided the check of the current call; None if that is not known."""
-
-
-def asks_for_reason(call: CallHead) -> bool:
-    """Return whether a call asks for the reason of its answer."""
-    if not (text := call.header(REASON)):
-        return False
-    hint = f"send true to learn what decided a check; the reason for a write belongs in {CHANGE_REASON}"
-    return _is_true(text, name=REASON, hint=hint)
-
-
-def want_reason(call: CallHead) -> None:
-    """Turn on reasons for the current call, if it asks for them.
-
-    Raises PermissionDenied if the caller lacks the role insight.
-    """
-    if asks_for_reason(call):
-        current_caller().require_role(Role.INSIGHT, f"the header {REASON}")
-        set_wants_reasons(True)
-
-
-def reason_headers(call: CallHead) -> Metadata:
-    """Return the header with the reason, if the call asks for it.
-
-    Its value is a JSON list of texts, in ASCII. The last texts are dropped if it would be too long.
-    """
-    reason = _noted_reason.get()
-    if reason is None or not asks_for_reason(call):
-        return ()
-    facts = list(reason)
-    while len(text := json.dumps(facts)) > _MAX_CHARACTERS:
-        facts.pop()
-    return ((REASON, text),)

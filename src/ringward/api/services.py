@@ -26,8 +26,7 @@ from ringward.api.observation.traces import describe
 from ringward.api.streams import Responses, ResponseStream, send_all
 from ringward.api.validation import check_fields
 from ringward.cluster.tenants import CommitWait
-from ringward.model.caller import current_caller
-from ringward.model.current_call import note_origin
+from ringward.model.current_call import current_call
 from ringward.model.errors import AuthzError, Conflict, FailedPrecondition, InvalidRequest, NotFound, SnapshotExpired
 from ringward.proto.served import SERVICE_FILES
 from ringward.telemetry.spans import current_span
@@ -232,10 +231,10 @@ def _accept(request: ParsedRequest) -> Any:
     """
     if (span := current_span()) is not None:
         describe(span, request.argument)
-    caller = current_caller()
-    note_origin(request.tenant or "", caller.name)
+    call = current_call()
+    call.tenant = request.tenant or ""
     if request.tenant is not None:
-        caller.require_tenant(request.tenant)
+        call.caller.require_tenant(request.tenant)
     return request.argument
 
 

@@ -17,11 +17,9 @@ from typing import Protocol
 
 from google.protobuf.message import Message
 
-from ringward.api.headers import staleness_headers
 from ringward.api.limits.send_budget import LargeResponse
-from ringward.model.caller import current_caller
+from ringward.model.current_call import current_call
 from ringward.model.errors import LimitExceeded, Unauthenticated
-from ringward.telemetry.call_outcomes import set_outcome_of_leaving
 from ringward.transport.calls import Metadata
 
 STALL_TIMEOUT_S = 30.0
@@ -61,7 +59,7 @@ async def send_all(responses: Responses, stream: ResponseStream) -> None:
     Raises what the handler raises, LimitExceeded if the client stalls, and Unauthenticated instead of sending a
     response if the caller's key or token is no longer valid.
     """
-    caller = current_caller()
+    caller = current_call().caller
     stall_timeout_s = STALL_TIMEOUT_S
     is_open = False
     async for response in responses:
@@ -71,7 +69,7 @@ async def send_all(responses: Responses, stream: ResponseStream) -> None:
             await responses.athrow(error)  # the handler may add where to resume
             raise
         if not is_open:
-            set_outcome_of_leaving("ok")  # a client may stop reading a stream whenever it has enough
+            current_call().outcome_of_leaving = "ok"  # a client may stop reading a stream whenever it has enough
         if isinstance(response, StreamOpened):
             stall_timeout_s = response.stall_timeout_s
             is_open = True
@@ -106,5 +104,5 @@ async def _is_taken(stream: ResponseStream, response: Message | LargeResponse, w
 
 async def _open_with_staleness(stream: ResponseStream) -> None:
     """Open the stream with the age of its snapshot, if that is known before the first response."""
-    if metadata := staleness_headers():
+    if metadata := current_call().response_headers:
         await stream.open(metadata)

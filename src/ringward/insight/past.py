@@ -23,8 +23,8 @@ from ringward.engine.check.check import check
 from ringward.insight.explain.explainer import Explainer
 from ringward.insight.moments import Moment, Moments
 from ringward.insight.service import explain_request_of, explanation_to_proto
-from ringward.model.caller import current_caller
 from ringward.model.check import CheckAnswer, CheckRequest
+from ringward.model.current_call import current_call
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.snapshot import decode_snap_token, is_of_permify
 from ringward.proto.base.v1 import service_pb2 as base
@@ -93,7 +93,7 @@ class PastService:
         field = request.WhichOneof("question")
         assert field is not None, "the request was validated"
         kind = self._kinds[field]
-        authorize(current_caller(), kind.rpc)
+        authorize(current_call().caller, kind.rpc)
         question = _valid_question(request, field)
 
         async def answer(moment: Moment, at: ResolvedRequest) -> pb.PastResponse:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from bisect import bisect_left
 from collections.abc import Callable, Iterable
-from contextvars import ContextVar
 from enum import StrEnum
 from typing import NoReturn
 
@@ -151,11 +150,3 @@ class Caller:
 
 ANONYMOUS = Caller("", roles=ALL_ROLES)
 """Every caller of a node without authentication, and calls made inside the process."""
-
-_caller: ContextVar[Caller] = ContextVar("caller", default=ANONYMOUS)
-
-current_caller: Callable[[], Caller] = _caller.get
-"""The caller of the call that is being served."""
-
-set_caller = _caller.set
-"""Set the caller for the rest of this context, which must belong to one call."""

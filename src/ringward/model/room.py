@@ -145,7 +145,7 @@ class Room:
         token = _job.set(_PacedJob(self, min_share, timeout))
         # Waits are recorded only for a call, and ``idle_s`` needs those of the job.
         outer_call = current_call()
-        set_call(CurrentCall(None, None))
+        set_call(CurrentCall())
         try:
             yield
         finally:
@@ -199,8 +199,7 @@ async def paced_step() -> AsyncIterator[None]:
 
 def idle_s() -> float:
     """Return how long the current call or job has waited while neither the node nor the database worked for it."""
-    call = current_call()
-    waits_s = call.waits_s() if call else {}
+    waits_s = current_call().waits_s()
     return waits_s.get("queue", 0.0) + waits_s.get("lock", 0.0)
 
 

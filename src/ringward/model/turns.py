@@ -78,8 +78,7 @@ async def give_way() -> None:
     if (tenant := _check_tenant.get()) is not None:
         await _slices.of_this_loop().checks.wait(tenant)
     elif (now_s := perf_counter()) >= _slices.ends_at_s:
-        call = current_call()
-        await _slices.of_this_loop().long_work.wait(call.tenant if call else "")
+        await _slices.of_this_loop().long_work.wait(current_call().tenant)
         # Run for a quarter of the pause, within bounds, so that long work gets a fifth of the time.
         paused_s = inf if _is_quiet() else perf_counter() - max(now_s, _slices.ends_at_s)
         _slices.ends_at_s = perf_counter() + min(max(SLICE_S, paused_s / 4), SLICE_S * _QUIET_SLICES)

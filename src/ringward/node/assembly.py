@@ -16,7 +16,7 @@ from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health, NodeStatus
 from ringward.api.limits.admission import AdmissionControl
 from ringward.api.limits.cluster_limit import ClusterLimit
-from ringward.api.observation.observation import CallIds, CallObserver, Observation
+from ringward.api.observation.observation import CallObserver, Observation
 from ringward.api.observation.slow_calls import SlowCalls
 from ringward.api.observation.traces import CallTraces
 from ringward.api.rest.host import RestHost
@@ -241,7 +241,7 @@ def _observation(
     settings: NodeSettings, services: Services, tracer: Tracer | None, measured: Measurements | None
 ) -> Observation:
     """Return the observers of calls, with metrics last so that they find the call's span."""
-    observers: list[CallObserver] = [CallIds()]
+    observers: list[CallObserver] = []
     if tracer is not None:
         observers.append(CallTraces(tracer))
     if settings.slow_call_s:

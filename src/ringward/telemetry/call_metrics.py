@@ -93,12 +93,12 @@ class RpcCalls:
 
     def _ended(self, code: str, error: Exception | None, taken_s: float) -> None:
         self.durations_s.observe(taken_s)
-        call = current_call()
+        tenant = current_call().tenant
         if code != _OK:
-            self._count_error(call.tenant if call else "", code, error, taken_s)
-        elif call is not None and call.tenant:
+            self._count_error(tenant, code, error, taken_s)
+        elif tenant:
             # Every check passes here, so this avoids a call of TenantCounts.add.
-            counts = self._tenants.counts_of(call.tenant)
+            counts = self._tenants.counts_of(tenant)
             counts.calls += 1
             if self._is_timed:
                 counts.time_s += taken_s

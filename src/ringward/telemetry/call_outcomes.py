@@ -10,7 +10,6 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable
-from contextvars import ContextVar
 from typing import Literal, NamedTuple
 
 from ringward.model import errors
@@ -96,14 +95,6 @@ _WAITED_FOR = {
 }
 _MAX_CAUSE_CHARACTERS = 400
 
-_outcome_of_leaving: ContextVar[CallOutcome | None] = ContextVar("outcome_of_leaving", default=None)
-
-set_outcome_of_leaving = _outcome_of_leaving.set
-"""Set the outcome of the current call in case its caller gives up; None to decide by the call's times.
-
-The duration says nothing while the caller sets the pace, by sending a body or by reading a stream.
-"""
-
 
 def kind_of(rpc: str) -> CallKind | None:
     """Return the kind of an RPC, or None for health and reflection.
@@ -137,7 +128,7 @@ def outcome_of(
         return "invalid"
     if _is_given_up(code, error):
         has_failed = (do_commits_hang and rpc in _WRITE_RPCS) or _was_patient(rpc, taken_s)
-        return _outcome_of_leaving.get() or ("failed" if has_failed else "invalid")
+        return current_call().outcome_of_leaving or ("failed" if has_failed else "invalid")
     # The node ends such a stream when it stops, or when the stream is too old. Errors of the store have a code.
     if rpc in OPEN_ENDED_RPCS and isinstance(error, errors.Unavailable) and error.code is None:
         return "ok"
@@ -200,19 +191,18 @@ def _is_given_up(code: str, error: Exception | None) -> bool:
 def _was_patient(rpc: str, taken_s: float) -> bool:
     """Return whether the caller of the current call gave the service enough time before it gave up."""
     call = current_call()
-    waits_s = dict(call.waits_s()) if call else {}
+    waits_s = dict(call.waits_s())
     intended_s = sum(waits_s.pop(phase, 0.0) for phase in INTENDED_PHASES)
     if taken_s - intended_s >= MIN_DURATION_S:
         return rpc not in _LONG_RPCS
     # A busy node notices a deadline late, when the caller has long stopped waiting.
-    waited_s = min(sum(waits_s.values()), call.timeout_s) if call else 0.0
+    waited_s = min(sum(waits_s.values()), call.timeout_s)
     return kind_of(rpc) in ("check", "write") and waited_s >= MIN_WAIT_S
 
 
 def _cause_of(code: str, error: Exception | None, taken_s: float) -> str:
     if _is_given_up(code, error):
-        call = current_call()
-        waits_s = call.waits_s() if call else {}
+        waits_s = current_call().waits_s()
         longest = max(waits_s, key=waits_s.__getitem__, default=None)
         is_known = longest is not None and waits_s[longest] >= taken_s / 2
         place = f", while the call waited for {_WAITED_FOR[longest]}" if longest and is_known else ""

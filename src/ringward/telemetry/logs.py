@@ -104,9 +104,8 @@ def configure_logs(
 
 def add_call_ids(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
     """Add the current call's request id to an event, and its trace and span ids if it is traced."""
-    call = current_call()
-    if call is not None and call.request_id:
-        event["request_id"] = call.request_id
+    if request_id := current_call().request_id:
+        event["request_id"] = request_id
     if (span := current_span()) is not None:
         event["trace_id"] = span.trace_id
         event["span_id"] = span.span_id

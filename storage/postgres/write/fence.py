@@ -15,7 +15,7 @@ from typing import TypeVar
 
 import asyncpg
 
-from ringward.model.current_call import time_left_s, waiting_for
+from ringward.model.current_call import current_call, waiting_for
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.storage.postgres.pool.pools import Pool
 
@@ -55,7 +55,7 @@ class FenceRetrier:
                 # No other lock of a write's work has a timeout.
                 if not isinstance(error.__cause__, asyncpg.LockNotAvailableError):
                     raise
-                of_call_s = time_left_s()
+                of_call_s = current_call().time_left_s()
                 left_s = min(inf if of_call_s is None else of_call_s, not_after - time.time()) - _MIN_LEFT_S
                 if not await self._wait_for_holders(min(left_s, give_up_at - time.monotonic())):
                     raise

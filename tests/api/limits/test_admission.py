@@ -21,6 +21,9 @@ from ringward.node.node import open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import Client, retry_delay_s
+from tests.support.current_call import client_call
+
+__all__ = ("client_call",)
 
 KEY = "a-key-for-the-admission"
 CHECK = "/base.v1.Permission/Check"
@@ -28,7 +31,7 @@ STREAM = "/base.v1.Permission/LookupEntityStream"
 LIMITS = LimitSettings(calls_per_s=3, calls_at_once=2, streams_at_once=1)
 AUTH = PresharedSettings((KEY,))
 
-pytestmark = pytest.mark.both_transports
+pytestmark = [pytest.mark.both_transports, pytest.mark.usefixtures("client_call")]
 
 
 @pytest.fixture

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from ringward.api.headers import BACKGROUND, BATCH_SIZE, write_headers
+from ringward.api.headers import BACKGROUND, BATCH_SIZE
 from ringward.api.limits.background import MAX_TURN_S, MAX_WAIT_S, MIN_ITEMS_PER_S, BackgroundCalls
 from ringward.api.services import Services
 from ringward.api.settings import LimitSettings
-from ringward.model.current_call import CurrentCall, set_call, time_limited, waiting_for
+from ringward.model.current_call import CurrentCall, current_call, set_call, waiting_for
 from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1.service_pb2 import DataWriteRequest
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
@@ -38,11 +38,11 @@ class Node:
                 raise InvalidRequest("refused")
 
         services = Services.of({"Data": SimpleNamespace(write=write)}, self.commit_wait, self.calls)
-        set_call(CurrentCall(SimpleNamespace(header={BACKGROUND: mark}.get), None))
-        with time_limited(timeout_s):
-            await services.endpoints["/base.v1.Data/Write"].handler(request or DataWriteRequest(tuples=[{}] * items))
+        set_call(CurrentCall(SimpleNamespace(header={BACKGROUND: mark}.get)))
+        current_call().set_deadline(timeout_s)
+        await services.endpoints["/base.v1.Data/Write"].handler(request or DataWriteRequest(tuples=[{}] * items))
         seen.ended_at = self.room.now()
-        seen.headers = dict(write_headers())
+        seen.headers = dict(current_call().response_headers)
         return seen
 
 

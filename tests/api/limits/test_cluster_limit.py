@@ -36,10 +36,14 @@ from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.api.fake_tokens import Tokens, kept
 from tests.support.client import Client
+from tests.support.current_call import client_call
 from tests.support.eventually import wait_until
 from tests.support.leaping_loop import leaping
 from tests.support.patience import PATIENCE_S
 from tests.support.redis import OwnRedis, redis_cluster, redis_server
+
+__all__ = ("client_call",)
+pytestmark = pytest.mark.usefixtures("client_call")
 
 RPC = "/base.v1.Permission/Check"
 KEY = "ringward:{ringward}:rate-limit"

@@ -75,7 +75,7 @@ class Simulation:
             self.queues[tenant].append((call, self.control.enter(key, at_s)))
 
     def _serve(self, call, flow):
-        at_s, deadline_s, self.call = call[0], call[0] + call[2], CurrentCall(None, None)
+        at_s, deadline_s, self.call = call[0], call[0] + call[2], CurrentCall()
         self.call.add_wait("queue", self.now_s - at_s)
         if self.now_s > deadline_s:
             code = "late"

@@ -20,15 +20,17 @@ from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health
 from ringward.api.limits.admission import AdmissionControl
-from ringward.api.observation.observation import CallHead, EdgeTransport, Ended, Observation, RpcObserver
+from ringward.api.observation.observation import EdgeTransport, Ended, Observation, RpcObserver
 from ringward.api.services import Endpoint, Rpc, Services, StreamEndpoint, UnaryEndpoint
 from ringward.api.settings import LimitSettings
 from ringward.api.streams import Responses
+from ringward.model.current_call import CallHeaders
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, StorageFailed, Unauthenticated
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.node.transports import Transports
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.api import ON_BOTH
+from tests.support.current_call import client_call
 from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
 from tests.support.rest import Rest, served, watch_by
@@ -66,7 +68,7 @@ class _OfRpc:
     def __init__(self, onlooker: Onlooker, transport: EdgeTransport, rpc: str) -> None:
         self._onlooker, self._transport, self._rpc = onlooker, transport, rpc
 
-    def began(self, call: CallHead) -> Ended:
+    def began(self, call: CallHeaders) -> Ended:
         self._onlooker.begun += 1
         self._onlooker.headers.append(call.header("x-told"))
         within.set(f"call {self._onlooker.begun}")
@@ -297,9 +299,12 @@ class Ordered:
     def of(self, _transport: EdgeTransport, _rpc: str) -> RpcObserver:
         return self
 
-    def began(self, _call: CallHead) -> Ended:
+    def began(self, _call: CallHeaders) -> Ended:
         self._notes.append(f"{self._name} began")
         return lambda code, _error, _taken_s: self._notes.append(f"{self._name} {code}")
+
+
+__all__ = ("client_call",)  # these tests set the current call, and it restores that
 
 
 class NoHead:
@@ -307,6 +312,7 @@ class NoHead:
         return None
 
 
+@pytest.mark.usefixtures("client_call")
 def test_observers_end_in_reverse_order() -> None:
     notes: list[str] = []
     observed = Observation(Ordered("outer", notes), Ordered("inner", notes)).of(EdgeTransport.GRPC, LIST)
@@ -315,6 +321,7 @@ def test_observers_end_in_reverse_order() -> None:
     assert notes == ["outer began", "inner began", "done", "inner OK", "outer OK"]
 
 
+@pytest.mark.usefixtures("client_call")
 def test_recorded_status_survives_a_later_exception() -> None:
     notes: list[str] = []
     observed = Observation(Ordered("it", notes)).of(EdgeTransport.GRPC, LIST)

@@ -8,7 +8,8 @@ from structlog.testing import capture_logs
 from ringward.api.observation.observation import EdgeTransport
 from ringward.api.observation.slow_calls import LINES_PER_WINDOW, WINDOW_S, SlowCalls
 from ringward.model import current_call
-from ringward.model.current_call import CurrentCall, note_origin, set_call, waiting_for
+from ringward.model.caller import ALL_ROLES, Caller
+from ringward.model.current_call import CurrentCall, set_call, waiting_for
 
 WRITE, WATCH = "/base.v1.Data/Write", "/base.v1.Watch/Watch"
 
@@ -20,8 +21,9 @@ def test_log_line_has_the_caller_and_phase_timings(monkeypatch):
 
     def call():
         nonlocal now_s
-        set_call(CurrentCall(None, None))
-        note_origin("acme", "hr-sync")
+        set_call(CurrentCall())
+        current_call.current_call().tenant = "acme"
+        current_call.current_call().caller = Caller("hr-sync", roles=ALL_ROLES)
         current_call.current_call().peer = "b:5000"
         with waiting_for("head"), waiting_for("store"):
             now_s += 0.25
@@ -62,7 +64,7 @@ def test_lines_are_limited_and_the_next_one_counts_the_rest():
 
 def test_the_wait_for_the_read_lease_is_named_and_makes_no_call_slow():
     def call(taken_s):
-        set_call(CurrentCall(None, None))
+        set_call(CurrentCall())
         current_call.current_call().add_wait("lease", 1.1)
         SlowCalls(1.0, ()).of(EdgeTransport.GRPC, WRITE).began(None)("OK", None, taken_s)
 

@@ -156,7 +156,9 @@ async def test_internal_error_is_logged_and_hidden_from_the_client() -> None:
     with capture_logs() as logs:
         async with served(check_by(fail)) as rest:
             answer = await rest.post(CHECK, CAN)
-    assert (answer.status, answer.body) == (500, {"code": 13, "message": "internal error", "details": []})
+    (detail,) = answer.body.pop("details")
+    assert (answer.status, answer.body) == (500, {"code": 13, "message": "internal error"})
+    assert detail["@type"].endswith("RequestInfo")
     assert [entry["method"] for entry in logs if entry["event"] == "call failed"] == ["/base.v1.Permission/Check"]
 
 

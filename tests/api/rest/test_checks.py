@@ -102,6 +102,7 @@ async def test_rest_and_grpc_share_a_batch_and_its_task() -> None:
 async def test_a_call_gets_the_same_response_with_and_without_a_task(
     kind: str, header: bytes, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    header += b"x-request-id: r1\r\n"  # the error of a bug names the call
     async with connected() as client:
         without = await client.ask(post(kind, header))
         monkeypatch.setattr(client.admission, "known_caller", lambda _call: None)

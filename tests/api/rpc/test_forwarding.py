@@ -10,7 +10,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from ringward.api.checks.batched_call import BatchedCall
-from ringward.api.headers import SNAP_TOKEN, CallStaleness, staleness_headers
+from ringward.api.headers import SNAP_TOKEN
 from ringward.api.rpc import permission
 from ringward.api.rpc.pages import cursor_of
 from ringward.api.rpc.permission import LookupService, PermissionService
@@ -26,7 +26,6 @@ from ringward.model.current_call import (
     StalenessBound,
     current_call,
     set_call,
-    set_wants_reasons,
 )
 from ringward.model.errors import NotFound, OutsideSchema
 from ringward.model.expand import ExpandRequest
@@ -35,6 +34,7 @@ from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.current_call import in_call
 from tests.support.eventually import wait_until
 from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, question, request, write
 from tests.support.two_stacks import ME, PEER, TwoStacks
@@ -83,6 +83,7 @@ class Check(BatchedCall):
     def __init__(self, handler, asked, message=None):
         self._context, self._request, self._began_s, self._message = contextvars.Context(), asked, 0.0, message
         self.outcome = None
+        self._call = CurrentCall()
         self._open(handler)
         self._batch = handler.batches.join(self, ("t1",), StalenessBound())
 
@@ -142,7 +143,8 @@ async def test_cancelling_a_call_stops_it_at_the_owner(node):
 
 
 async def test_contexts_and_reasons_are_forwarded(node):
-    set_wants_reasons(True)
+    set_call(CurrentCall())
+    current_call().wants_reasons = True
     asked = CheckRequest("t1", (question("doc:9#open@user:ann"), question("doc:8#view@user:ann")), 20, context=CONTEXT)
     forwarded, again = await node.invoker.check(asked), await node.invoker.check(asked)
     assert is_idle(node)
@@ -179,7 +181,7 @@ async def test_invalid_peer_response_is_ignored(node, monkeypatch, response):
 async def test_the_age_of_a_stale_answer_comes_back(node):
     await node.peer.heads.read(["t1"])
     node.now_s += 3
-    with CallStaleness(StalenessBound(5.0)) as staleness:
+    with in_call(bound=StalenessBound(5.0)) as staleness:
         await node.permission.expand(ExpandRequest("t1", DOC, "view"))
     assert staleness.age_s == pytest.approx(3, abs=0.01)
 
@@ -192,7 +194,7 @@ async def test_a_bug_of_the_owner_is_logged_there_with_the_request_id(node, monk
         raise ZeroDivisionError("secret")
 
     monkeypatch.setattr(node.peer.evaluator, "evaluate", fail)
-    set_call(CurrentCall(type("Headers", (), {"header": lambda *_: "r1"})(), None))
+    set_call(CurrentCall(type("Headers", (), {"header": lambda *_: "r1"})()))
     with capture_logs() as logs:
         assert (await node.invoker.check(request("ann"))).answers[0].outcome is Verdict.ALLOWED
     assert (seen, node.sent[0][0].failure) == (["r1"], "ZeroDivisionError")
@@ -293,8 +295,9 @@ async def test_stream_is_fetched_in_parts_and_continues_locally_if_the_peer_fail
 
 async def test_read_reports_a_token_that_was_replaced(node, storage):
     foreign = encode_snap_token(Snapshot.at_commit(1), storage.mark + 1)
+    set_call(CurrentCall())
     await node.permission.expand(ExpandRequest("t1", DOC, "view", snap_token=foreign))
-    assert (staleness_headers(), is_idle(node)) == (((SNAP_TOKEN, "replaced"),), True)
+    assert (current_call().response_headers, is_idle(node)) == (((SNAP_TOKEN, "replaced"),), True)
 
 
 async def test_a_bad_read_fails_as_on_one_node(node):
@@ -306,7 +309,7 @@ async def test_an_overloaded_owner_evaluates_nothing_and_is_then_avoided(node, m
     monkeypatch.setattr(node.calls.check.batches, "backlog_s", lambda _flow: 1.0)
     monkeypatch.setattr(node.connection, "_clock", lambda: 0.0)
     node.avoids_slow_peer = True
-    set_call(CurrentCall(None, None))
+    set_call(CurrentCall())
     with capture_logs() as logs:
         results = [await node.invoker.check(request(user)) for user in ("ann", "eve", "bob", "zoe")]
     assert [each.answers[0].outcome for each in results] == [Verdict.ALLOWED, Verdict.DENIED] * 2

@@ -6,7 +6,7 @@ from structlog.testing import capture_logs
 from ringward.api.rest.calls import parse_request
 from ringward.api.rpc.lease import LeaseService
 from ringward.api.services import Rpc
-from ringward.model.caller import ALL_ROLES, Caller, set_caller
+from ringward.model.caller import ALL_ROLES, Caller
 from ringward.model.errors import FailedPrecondition, InvalidRequest
 from ringward.node.maintenance import opened_lease
 from ringward.node.settings import DatabaseEngine, DatabaseSettings
@@ -14,6 +14,7 @@ from ringward.proto.ringward.v1 import lease_pb2 as pb
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, DescribeClusterResponse
 from ringward.storage.lease import NO_LEASE
 from ringward.storage.postgres.settings import PostgresSettings
+from tests.support.current_call import in_call
 
 SET = Rpc.of(pb.DESCRIPTOR.services_by_name["Lease"].methods_by_name["Set"])
 
@@ -69,7 +70,6 @@ async def test_a_request_without_a_valid_value_changes_nothing(store):
 
 
 async def test_a_change_is_logged_with_its_caller(store):
-    set_caller(Caller("operator", roles=ALL_ROLES))
-    with capture_logs() as events:
+    with in_call(caller=Caller("operator", roles=ALL_ROLES)), capture_logs() as events:
         await service(store).set(pb.SetLeaseRequest(lease_ms=50))
     assert {"event": "changed the read lease", "lease_ms": 50, "caller": "operator", "log_level": "info"} in events

@@ -7,7 +7,6 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker.results import completed
 from ringward.cluster.invoker.state.state import PeerTerms, StateRequest
 from ringward.cluster.peers.breaker import BreakerSettings
@@ -25,6 +24,7 @@ from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.current_call import in_call
 from tests.support.patience import NEVER_S
 from tests.support.pipeline import Pipeline, request, write
 from tests.support.two_stacks import ME, PEER, TwoStacks
@@ -83,7 +83,7 @@ async def views(node, method, bound=EXACT, **changes):
         getattr(node.permission, method, None) or getattr(node.lookup, method),
         replace(template, **changes),
     )
-    with CallStaleness(bound):
+    with in_call(bound=bound):
         return bool(allows(await handler(PageOf(asked, 5) if template in (ENTITIES, SUBJECTS) else asked)))
 
 

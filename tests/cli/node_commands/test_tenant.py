@@ -7,9 +7,9 @@ import pytest
 
 from ringward.node_access import pages
 from tests.support.commands import Run
+from tests.support.filled_nodes import serving
 from tests.support.programs import node
 from tests.support.releases import program_of
-from tests.transfer.nodes import serving
 
 
 def test_tenants_are_created_listed_and_deleted(run: Run, address: str) -> None:

@@ -9,12 +9,13 @@ from ringward.api.rpc.reads import state_request
 from ringward.cluster.tenants import Residency
 from ringward.cluster.tenants.index import read_ahead
 from ringward.model.conditions import ID
-from ringward.model.current_call import EXACT, time_limited
+from ringward.model.current_call import EXACT
 from ringward.model.errors import Unavailable
 from ringward.model.lookup import FilterRequest
 from ringward.model.tuples import SubjectRef
 from tests.cluster.invoker.failing_database import BOUND, SCHEMA, FollowingNode, failing_database, period
 from tests.cluster.invoker.leased_cluster import now
+from tests.support.current_call import in_call
 from tests.support.leaping_loop import leaping
 
 ANN, BAN = "doc:1#viewer@user:ann", "doc:1#banned@user:ann"
@@ -83,7 +84,7 @@ async def test_only_a_call_that_reads_an_uncertain_end_waits(database):
         await until(29)
         assert await at_once(node.can(1, 7))
         assert (await at_once(node.docs("7")))[0] == ["1"]
-        with time_limited(1), pytest.raises(Unavailable, match="starts or ends about now"):
+        with in_call(left_s=1), pytest.raises(Unavailable, match="starts or ends about now"):
             await node.can(1, "ann")
         assert now() < 29.1
         assert not await node.can(1, "ann")

@@ -420,13 +420,13 @@ async def test_a_leaving_node_refuses_new_callers() -> None:
 
 
 async def test_stream_tasks_do_not_inherit_the_request_context() -> None:
-    heard: list[CurrentCall | None] = []
+    heard: list[str] = []
 
     async def ask_for_a_call(peers: Peers, address: str) -> None:
-        set_call(CurrentCall.from_peer("r1", "", ""))
+        set_call(CurrentCall(request_id="r1"))
         await ask(peers, address)
 
-    async with serving(FakeOwn()) as there, asking(on_leave=lambda _: heard.append(current_call())) as peers:
+    async with serving(FakeOwn()) as there, asking(on_leave=lambda _: heard.append(current_call().request_id)) as peers:
         async with asyncio.TaskGroup() as group:
             group.create_task(ask_for_a_call(peers, there.address))
         there.service.announce_leave()
@@ -435,7 +435,7 @@ async def test_stream_tasks_do_not_inherit_the_request_context() -> None:
             return bool(heard)
 
         await eventually(is_heard)
-        assert heard == [None]
+        assert heard == [""]
 
 
 async def test_a_stopping_node_finishes_calls_and_is_not_redialed() -> None:

@@ -1,5 +1,5 @@
-"""The fixtures of the invoker's tests, since these ask through its pipeline too."""
+"""A store in which ann may view a document through a group, and a pipeline over it."""
 
-from tests.cluster.invoker.conftest import only_rows_take_memory, pipeline, storage
+from tests.support.pipeline import only_rows_take_memory, pipeline, storage
 
 __all__ = ("only_rows_take_memory", "pipeline", "storage")

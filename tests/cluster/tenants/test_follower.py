@@ -6,7 +6,6 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from ringward.api.headers import CallStaleness
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants import follower
 from ringward.cluster.tenants.heads import outage
@@ -15,6 +14,7 @@ from ringward.model.current_call import StalenessBound
 from ringward.model.errors import Unavailable
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from tests.support.current_call import in_call
 from tests.support.eventually import wait_until
 from tests.support.patience import NEVER_S
 from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, Pipeline, write
@@ -65,7 +65,7 @@ def writer_lost(node):
 
 
 async def viewed_in_outage(node, user="ann"):
-    with writer_lost(node), CallStaleness(BOUND):
+    with writer_lost(node), in_call(bound=BOUND):
         return [name for name in NAMES if await node.can(user, tenant=name) == [True]]
 
 

@@ -8,8 +8,8 @@ from unittest.mock import patch
 from ringward.api.services import StreamEndpoint
 from ringward.cluster.tenants.heads.transitions import Transitions
 from ringward.convert import time_to_proto
-from ringward.model.caller import ALL_ROLES, Caller, set_caller
-from ringward.model.current_call import REQUEST_ID, CurrentCall, RequestIds, set_call
+from ringward.model.caller import ALL_ROLES, Caller
+from ringward.model.current_call import REQUEST_ID, CurrentCall, set_call
 from ringward.model.history import SCHEDULE_AUTHOR, HistoryFilter
 from ringward.model.periods import ALWAYS
 from ringward.node.node import open_services
@@ -48,7 +48,6 @@ class ClockedNode:
         self.uri = clock.uri
         self._clock = clock
         self._endpoints = {name.rpartition(".")[2]: endpoint for name, endpoint in services.endpoints.items()}
-        self._request_ids = RequestIds()
 
     @property
     def now(self):
@@ -62,8 +61,9 @@ class ClockedNode:
         return await asyncio.create_task(self._call(self._endpoints[method], request, actor))
 
     async def _call(self, endpoint, request, actor):
-        set_caller(Caller(actor.caller, roles=ALL_ROLES))
-        set_call(CurrentCall(_RequestIdHeader(actor.request_id), self._request_ids))
+        call = CurrentCall(_RequestIdHeader(actor.request_id))
+        call.caller = Caller(actor.caller, roles=ALL_ROLES)
+        set_call(call)
         if not isinstance(endpoint, StreamEndpoint):
             return await endpoint.answer(request)
         stream = _CollectedStream()

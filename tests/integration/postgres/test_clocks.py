@@ -19,12 +19,12 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.integration.postgres.load import ensure_kept, load_on, some_done
 from tests.integration.postgres.serving import SCHEMA, is_serving, revoke, serving, until_serving
-from tests.node.faults.findings import shows
-from tests.node.reporting import opened
 from tests.support.client import TENANT, Client
 from tests.support.faketime import SetClock, set_clock
+from tests.support.findings import shows
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server, replica_of, switch_over
+from tests.support.reporting import opened
 from tests.support.running_node import running_node
 from tests.support.server_name import ServerName
 

@@ -10,7 +10,6 @@ import asyncpg
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker.results import completed
 from ringward.cluster.invoker.state.state import PeerTerms, TokenUse
 from ringward.cluster.task_group import kept_running
@@ -33,6 +32,7 @@ from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.write.locks import lock_statement, locks_on_tenant
 from ringward.storage.reads import TupleFilter
 from tests.integration.timed.grants import ANN, BAN, BEN, SCHEMA, grant, period
+from tests.support.current_call import in_call
 from tests.support.eventually import wait_until
 from tests.support.naive import NaiveEvaluator
 from tests.support.patience import PATIENCE_S
@@ -139,7 +139,7 @@ async def test_tokens_of_other_tenants_keep_their_meaning(store, clock, node):
 
 async def test_a_stale_head_serves_only_until_the_next_end(store, clock, node):
     await grant(store, ANN, end=1000)
-    with CallStaleness(StalenessBound(5000, 0)):
+    with in_call(bound=StalenessBound(5000, 0)):
         assert await node.can("ann") == [True]
         await grant(store, BEN)
         assert await node.can("ann", "ben") == [True, False]
@@ -160,7 +160,7 @@ async def test_an_owner_answers_at_the_time_of_the_called_node(store, node):
 
 async def test_an_outage_past_an_end_is_unavailable(store, node):
     await grant(store, ANN, end=1000)
-    with CallStaleness(StalenessBound(0, 5000)):
+    with in_call(bound=StalenessBound(0, 5000)):
         assert await node.can("ann") == [True]
         lose_writer(node)
         assert await node.can("ann") == [True]

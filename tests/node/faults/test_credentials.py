@@ -13,12 +13,12 @@ from ringward.api.auth import key_ring
 from ringward.api.settings import InsightSettings, KeyFileSettings, PresharedSettings
 from ringward.api.tls import ListenerTls
 from ringward.node.faults.credentials import certificate_findings
-from tests.node.faults.findings import exported, shows
-from tests.node.reporting import SCHEMA, described, opened
 from tests.support.certificates import Files, issue
 from tests.support.client import Client
 from tests.support.eventually import eventually
+from tests.support.findings import exported, shows
 from tests.support.issuer import EC, KEYS, SigningKey, oidc, running_issuer
+from tests.support.reporting import SCHEMA, described, opened
 
 pytestmark = pytest.mark.usefixtures("endless_step")
 

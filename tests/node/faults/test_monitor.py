@@ -21,13 +21,13 @@ from ringward.storage.sqlite.store import SqliteStorage
 from ringward.telemetry.destinations import Destination, ExporterValues, Signal
 from ringward.telemetry.export_queue import ExportFailed
 from ringward.telemetry.settings import MeterSettings, TelemetrySettings
-from tests.node.faults.findings import exported, shows
-from tests.node.reporting import SCHEMA, opened
 from tests.support.collector import Collector, values_of
 from tests.support.eventually import eventually, wait_until
+from tests.support.findings import exported, shows
 from tests.support.patience import NEVER_S
 from tests.support.processes import free_port
 from tests.support.redis import redis_server
+from tests.support.reporting import SCHEMA, opened
 
 QUESTION = "doc:1#viewer@user:ann"
 

@@ -13,11 +13,11 @@ from ringward.proto.base.v1.service_pb2 import BundleReadRequest
 from ringward.storage.postgres.pool import pools
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.telemetry import call_outcomes
-from tests.node.reporting import SCHEMA, described, opened
 from tests.support.eventually import eventually
 from tests.support.passwords import MountedSecret, ask_for_passwords, set_password
 from tests.support.patience import NEVER_S
 from tests.support.postgres import migrate, postgres_server
+from tests.support.reporting import SCHEMA, described, opened
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("endless_step")]
 

@@ -18,11 +18,11 @@ from ringward.node.settings import DatabaseEngine, DatabaseSettings, GrpcTranspo
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.telemetry.call_metrics import RpcCalls
-from tests.node.reporting import SCHEMA, described, opened
 from tests.support.client import Client
 from tests.support.eventually import eventually
 from tests.support.needs import if_native
 from tests.support.postgres import migrate, postgres_server
+from tests.support.reporting import SCHEMA, described, opened
 
 TRANSPORTS = [if_native(GrpcTransport.AUTO), pytest.param(GrpcTransport.GRPCIO, marks=pytest.mark.slow)]
 QUESTION = "doc:a#viewer@user:ann"

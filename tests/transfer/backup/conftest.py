@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from ringward.node_access.connection import NodeClient
+from tests.support.filled_nodes import clear, on_postgres, serving
 from tests.support.postgres import Databases
-from tests.transfer.nodes import clear, on_postgres, serving
 
 
 @pytest.fixture(scope="module")

@@ -27,10 +27,10 @@ from ringward.transfer.backup.state import client_for
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.writing import BatchWriter
 from tests.support.commands import Run
+from tests.support.filled_nodes import NEW, OLD, ROWS, command, create, delete, fill, rows_of, serving, write_bundle
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import started
 from tests.support.releases import program_of
-from tests.transfer.nodes import NEW, OLD, ROWS, command, create, delete, fill, rows_of, serving, write_bundle
 
 TIME = datetime(2020, 1, 1, tzinfo=UTC)
 

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from ringward.local.postgres_server import postgres_server, programs_folder
+from tests.support.filled_nodes import command, fill, on_postgres, serving
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT
-from tests.transfer.nodes import command, fill, on_postgres, serving
 
 
 @pytest.mark.extended  # starts the program many times

@@ -20,11 +20,11 @@ from ringward.transfer import change_copier, schema_copier
 from ringward.transfer.backup.catalog import read_versions, restore_versions, write_version
 from ringward.transfer.writing import write_items
 from tests.support.extended import if_extended
+from tests.support.filled_nodes import NEW, OLD, command, create, delete, fill, rows_of, serving, write_bundle
 from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify
 from tests.support.programs import read_until, started
 from tests.support.releases import program_of
-from tests.transfer.nodes import NEW, OLD, command, create, delete, fill, rows_of, serving, write_bundle
 
 pytestmark = pytest.mark.slow
 

@@ -23,7 +23,7 @@ from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.refusals import if_schema_exists
 from ringward.transfer.writing import write_items
-from tests.transfer.nodes import clear, command, create, write_bundle
+from tests.support.filled_nodes import clear, command, create, write_bundle
 
 REGISTRABLE = ("t1", "acme", "Acme", "a@b.c:d+e")
 TENANTS = (*REGISTRABLE, "*", "..", "x" * 128)

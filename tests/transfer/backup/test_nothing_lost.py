@@ -8,8 +8,8 @@ import pytest
 import ringward_client as sdk
 from ringward.transfer.backup.catalog import read_versions, write_version
 from tests.support.extended import if_slow
+from tests.support.filled_nodes import NEW, OLD, clear, command, rows_of
 from tests.support.patience import PATIENCE_S
-from tests.transfer.nodes import NEW, OLD, clear, command, rows_of
 
 ANN = "doc:1#viewer@user:ann"
 HEADER = "entity,relation,subject"

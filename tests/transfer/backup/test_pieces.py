@@ -11,10 +11,10 @@ import pytest
 from ringward.node_access.connection import NodeClient
 from ringward.transfer.backup.catalog import write_version
 from tests.support.commands import Run
+from tests.support.filled_nodes import command, rows_of, write_bundle
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import started
 from tests.support.releases import RELEASES, program_of
-from tests.transfer.nodes import command, rows_of, write_bundle
 
 SCHEMA = """
 entity user {}

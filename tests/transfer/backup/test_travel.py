@@ -21,10 +21,10 @@ from ringward.node_access.pages import current_snap_token, read_items
 from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.change_copier import ChangeCopier
+from tests.support.filled_nodes import command, rows_of
 from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify
 from tests.support.programs import read_until, started
-from tests.transfer.nodes import command, rows_of
 
 SCHEMA = """
 entity user {}

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from ringward.transfer import importing
+from tests.support.filled_nodes import command, rows_of
 from tests.support.patience import PATIENCE_S
 from tests.support.permify import DEFINITIONS, PermifyStore
 from tests.support.programs import read_until, started
 from tests.transfer.failovers import WRITE, LaggingPair, PromotedStandby, after_calls
-from tests.transfer.nodes import command, rows_of
 
 pytestmark = pytest.mark.extended
 

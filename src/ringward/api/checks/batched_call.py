@@ -26,17 +26,23 @@ from time import perf_counter
 
 from ringward.api.checks.batches import Batch
 from ringward.api.checks.check_handler import CheckHandler
-from ringward.api.headers import reason_headers, staleness_bound_of, staleness_headers, want_reason
+from ringward.api.headers import (
+    note_state,
+    read_headers,
+)
 from ringward.api.limits.admission import AdmissionControl, usable_tenant
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED, Flow, FlowKey, flow_key
 from ringward.api.limits.time_limits import known_timeout_s
-from ringward.api.observation.observation import CallHead, CallRecord, GroupRecord, RpcRecords
+from ringward.api.observation.observation import GroupRecord, ObservedCall, RpcRecords
 from ringward.api.observation.traces import describe
 from ringward.cluster.invoker.results import Checked, CheckResults, PeerCall, PendingResult
 from ringward.cluster.invoker.state.state import PeerTerms
-from ringward.model.caller import Caller, Role, set_caller
+from ringward.model.caller import Caller, Role
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import EXACT, note_origin, note_queue_wait, note_timeout, time_limited
+from ringward.model.current_call import (
+    CallHeaders,
+    CurrentCall,
+)
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, Unavailable
 from ringward.telemetry.spans import current_span
 from ringward.transport.calls import Metadata
@@ -76,7 +82,7 @@ class BatchedCall(ABC):
     __slots__ = (
         "_batch",
         "_began_s",
-        "_bound",
+        "_call",
         "_context",
         "_handler",
         "_is_open",
@@ -87,6 +93,7 @@ class BatchedCall(ABC):
     )
 
     _began_s: float
+    _call: CurrentCall
     _context: Context
     _request: CheckRequest
 
@@ -140,7 +147,6 @@ class BatchedCall(ABC):
         """Initialize the state of a call that has not joined a batch yet."""
         self._handler = handler
         self._is_open = True
-        self._bound = EXACT
         self._terms: PeerTerms | None = None
         self._batch: Batch | None = None
         self._sent: PeerCall[CheckResults] | None = None
@@ -161,12 +167,12 @@ class BatchedCall(ABC):
 
     def _note_wait(self) -> None:
         assert self._batch is not None
-        self._context.run(self._batch.note_wait, self._began_s)
+        self._batch.note_wait(self._call, self._began_s)
 
     def _submit(self, arrived: float | None) -> None:
         """Submit the request, then reply, forward it to its owner, or start a task for its I/O."""
         try:
-            results = self._handler.submit(self._request, arrived, self._bound, self._terms)
+            results = self._handler.submit(self._request, arrived, self._call.bound, self._terms)
             if isinstance(results, PendingResult) and results.peer is not None:
                 # Reuse the client's bytes if the owner takes the same message type: that saves serializing the request.
                 message = self._received_message() if self._handler.can_forward_unchanged(self._request) else None
@@ -201,8 +207,8 @@ class BatchedCall(ABC):
 
     async def _reply_later(self, pending: Awaitable[CheckResults]) -> None:
         try:
-            with time_limited(self._time_left_s()):
-                results = await pending
+            self._call.set_deadline(self._time_left_s())
+            results = await pending
             # _stop cancels this task one loop iteration late, so the results can arrive after the call has ended.
             if self._is_open:
                 self._reply(results, None)
@@ -222,14 +228,15 @@ class ClientCheck(BatchedCall):
     A subclass connects it to its transport. While it is open, the call holds a slot in ``AdmissionControl.calls``.
     """
 
-    __slots__ = ("_caller", "_deadline_s", "_entered", "_head", "_record", "_route")
+    __slots__ = ("_deadline_s", "_entered", "_route")
 
+    _call: ObservedCall
     _entered: Flow | None
 
     def begin(
         self,
         route: CheckRoute,
-        head: CallHead,
+        head: CallHeaders,
         caller: Caller,
         tenant: str,
         waited_s: float = 0.0,
@@ -244,22 +251,19 @@ class ClientCheck(BatchedCall):
             group: The record of a group with which the call was observed, but not admitted.
         """
         self._route = route
-        self._head = head
-        self._caller = caller
         # The call opens only once it is admitted: until then cancel() and _fail() have no slot to release.
         self._is_open = False
         self._context = Context()
-        self._context.run(self._begin, tenant, waited_s, group)
+        self._context.run(self._begin, head, caller, tenant, waited_s, group)
 
     def begin_from_group(
-        self, route: CheckRoute, head: CallHead, *, caller: Caller, group: GroupRecord, batch: Batch
+        self, route: CheckRoute, head: CallHeaders, *, caller: Caller, group: GroupRecord, batch: Batch
     ) -> None:
         """Continue a valid call that was observed and admitted with a group, in the batch of that group."""
         self._route = route
-        self._head = head
-        self._caller = caller
         self._context = Context()
-        self._record = self._context.run(route.records.split, group, head)
+        self._call = self._context.run(group.of_one, head)
+        self._call.caller = caller
         self._began_s = group.began_s
         self._open(route.handler)
         self._entered = None
@@ -283,7 +287,7 @@ class ClientCheck(BatchedCall):
         if not self._is_open:
             return
         self._stop()
-        self._context.run(note_timeout, known_timeout_s(self._head.header("grpc-timeout")))
+        self._call.timeout_s = known_timeout_s(self._call.headers.header("grpc-timeout"))
         # Overload control counts a call with a deadline of 0 as abandoned; see OverloadControl.leave.
         self._deadline_s = 0.0
         if error is None:
@@ -307,7 +311,7 @@ class ClientCheck(BatchedCall):
         """Send a response, given as serialized protobuf."""
 
     @abstractmethod
-    def _send_error(self, error: Exception, record: CallRecord) -> None:
+    def _send_error(self, error: Exception, record: ObservedCall) -> None:
         """Send the status of an error, and note it in the record."""
 
     @abstractmethod
@@ -331,37 +335,40 @@ class ClientCheck(BatchedCall):
             route = self._route
             left_s = self._time_left_s()
             key = flow_key(self._request.tenant, route.rpc, left_s)
-            self._entered = route.admission.overload.enter(key, self._record.began_s)
+            self._entered = route.admission.overload.enter(key, self._call.began_s)
             self._deadline_s = inf if left_s is None else perf_counter() + left_s
         return self._entered
 
     def _is_dropped(self) -> bool:
         flow = self._enter()
-        if is_dropped := self._route.admission.overload.drops(flow, self._record.began_s, self._deadline_s):
+        if is_dropped := self._route.admission.overload.drops(flow, self._call.began_s, self._deadline_s):
             # A dropped call counts as abandoned, like a cancelled one.
             self._deadline_s = 0.0
         return is_dropped
 
-    def _begin(self, tenant: str, waited_s: float, group: GroupRecord | None) -> None:
+    def _begin(
+        self, head: CallHeaders, caller: Caller, tenant: str, waited_s: float, group: GroupRecord | None
+    ) -> None:
         route = self._route
-        self._record = route.records.begin(self._head) if group is None else route.records.split(group, self._head)
-        self._began_s = self._record.began_s
+        self._call = route.records.begin(head) if group is None else group.of_one(head)
+        self._call.caller = caller
+        self._began_s = self._call.began_s
         if waited_s >= NOTED_WAIT_S:
-            # The record covers the wait in the transport too. _began_s does not, or the batch would count it again.
-            self._record.began_s -= waited_s
-            note_queue_wait(waited_s)
+            # The call's time includes the wait in the transport. _began_s does not, or the batch would count it again.
+            self._call.began_s -= waited_s
+            self._call.add_wait("queue", waited_s)
             route.admission.overload.note_busy()
         try:
-            token = route.admission.admit(route.rpc, self._caller, tenant)
+            token = route.admission.admit(route.rpc, caller, tenant)
         except AuthzError as error:
             if isinstance(error, LimitExceeded):
                 # The limits are fair only if they know the tenants, which are read only while the node is busy.
                 route.admission.overload.note_busy()
             self._note_named_tenant()
             # Not _fail(): the call never took a slot, so it must not release one.
-            self._send_error(error, self._record)
+            self._send_error(error, self._call)
             self._release()
-            self._record.end("")
+            self._call.end("")
             return
         # Open first: the steps below can fail, and _fail() releases the slot only of an open call.
         self._open(route.handler)
@@ -403,7 +410,7 @@ class ClientCheck(BatchedCall):
             # Counting every check in its flow is measurably slow, so an idle node counts only those that wait.
             if route.admission.overload.is_busy:
                 self._enter()
-            self._batch = route.handler.batches.join(self, (self._request.tenant,), self._bound)
+            self._batch = route.handler.batches.join(self, (self._request.tenant,), self._call.bound)
 
     def _refuse(self, error: Exception) -> None:
         """Fail a call whose request is unread or invalid, unless it has ended."""
@@ -413,25 +420,22 @@ class ClientCheck(BatchedCall):
 
     def _note_named_tenant(self) -> None:
         """Attribute a call that ends before it is accepted to its tenant, if its caller may use that."""
-        if tenant := usable_tenant(self._caller, self._named_tenant()):
-            note_origin(tenant, self._caller.name)
+        self._call.tenant = usable_tenant(self._call.caller, self._named_tenant()) or self._call.tenant
 
     def _prepare(self) -> None:
         """Read the headers and the request of an admitted call."""
-        set_caller(self._caller)
-        want_reason(self._head)
-        self._bound = staleness_bound_of(self._head, self._route.admission.staleness)
+        call = self._call
+        read_headers(call, self._route.admission.staleness)
         self._request = self._read()
-        note_origin(self._request.tenant, self._caller.name)
-        self._caller.require_tenant(self._request.tenant)
+        call.tenant = self._request.tenant
+        call.caller.require_tenant(call.tenant)
         if (span := current_span()) is not None:
             describe(span, self._request)
 
     def _reply(self, results: CheckResults, arrived: float | None) -> None:
         response = self._handler.encode(results)
-        headers = staleness_headers(results.state)
-        if results.reasons:
-            headers = (*headers, *reason_headers(self._head))
+        note_state(results.state)
+        headers = self._call.response_headers
         # A replay sends only the bytes, so a response with headers cannot be replayed. Nor can one that took I/O
         # (arrived is None): the tenant's revision may have changed since its state was chosen.
         if arrived is not None and not headers and results.cached and all(results.cached):
@@ -441,7 +445,7 @@ class ClientCheck(BatchedCall):
 
     def _fail(self, error: Exception) -> None:
         if self._is_open:
-            self._send_error(error, self._record)
+            self._send_error(error, self._call)
             self._end("")
 
     def _end(self, code: str) -> None:
@@ -457,6 +461,6 @@ class ClientCheck(BatchedCall):
             # The call never waited. An increment is cheaper than adding its zero wait to the histogram now.
             admission.overload.unentered += 1
         else:
-            admission.overload.leave(self._entered, self._record.began_s, self._deadline_s)
+            admission.overload.leave(self._entered, self._call.began_s, self._deadline_s)
         self._release()
-        self._record.end(code)
+        self._call.end(code)

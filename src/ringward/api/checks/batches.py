@@ -27,10 +27,9 @@ from typing import Generic, Protocol, TypeVar
 
 import structlog
 
-from ringward.api.headers import staleness_bound
 from ringward.api.limits.overload import NOTED_WAIT_S, FlowKey, flow_key
 from ringward.model import turns
-from ringward.model.current_call import StalenessBound, current_call, time_left_s
+from ringward.model.current_call import CurrentCall, StalenessBound, current_call
 from ringward.model.room import Room
 from ringward.model.turns import as_check, give_way, note_checks
 from ringward.telemetry.spans import Span, current_span, set_span
@@ -93,16 +92,14 @@ class Batch:
         self.read_until_s = self._arrived = inf
         self._reader: asyncio.Task[None] | None = None
 
-    def note_wait(self, since_s: float) -> None:
-        """Add the time in this batch to the current call's waits, split into head read and queue.
+    def note_wait(self, call: CurrentCall, since_s: float) -> None:
+        """Add the time in this batch to a call's waits, split into head read and queue.
 
         Args:
             since_s: When the call joined, by ``perf_counter``.
         """
         now_s = perf_counter()
-        if now_s - since_s < NOTED_WAIT_S:
-            return
-        if (call := current_call()) is not None:
+        if now_s - since_s >= NOTED_WAIT_S:
             head_s = max(0.0, min(now_s, self.read_until_s) - since_s)
             call.add_wait("head", head_s)
             call.add_wait("queue", now_s - since_s - head_s)
@@ -191,14 +188,15 @@ class CheckBatches:
             work: Called after the head read with ``arrived``; see ``BatchEntry.run``.
         """
         # The RPC is left empty, so that Check and BulkCheck share a backlog.
-        entry = _WaitingTask(flow_key(tenant, "", time_left_s()), work)
+        call = current_call()
+        entry = _WaitingTask(flow_key(tenant, "", call.time_left_s()), work)
         since_s = perf_counter()
-        batch = self.join(entry, (tenant,), staleness_bound())
+        batch = self.join(entry, (tenant,), call.bound)
         try:
             return await entry.result
         finally:
             batch.discard(entry)
-            batch.note_wait(since_s)
+            batch.note_wait(call, since_s)
 
     def backlog_s(self, entry: BatchEntry) -> float:
         """Return how long the oldest call in the backlog of an entry's flow has waited, or 0 if there is none."""

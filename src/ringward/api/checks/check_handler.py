@@ -11,14 +11,13 @@ from google.protobuf.message import Message
 
 from ringward.api.checks.batches import CheckBatches
 from ringward.api.errors import explanation_of, reason_of, shorten, status_of
-from ringward.api.headers import note_reason, note_state, staleness_bound
-from ringward.api.observation.observation import CallHead
+from ringward.api.headers import note_reason, note_state
 from ringward.cluster.invoker.results import Checked, CheckResults, PendingResult, completed
 from ringward.cluster.invoker.state.state import PeerTerms
 from ringward.convert import RESULTS
 from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest, Verdict
-from ringward.model.current_call import StalenessBound, set_wants_reasons
+from ringward.model.current_call import CallHeaders, StalenessBound, current_call
 from ringward.model.errors import AuthzError
 from ringward.proto.base.v1.service_pb2 import (
     PermissionBulkCheckResponse,
@@ -77,7 +76,7 @@ class CheckRecorder(Protocol):
         """Record a request if that needs no waiting, and return whether it was recorded."""
 
     def record_cached(
-        self, request: CheckRequest, results: CheckResults, *, call: CallHead, caller: Caller, began_s: float
+        self, request: CheckRequest, results: CheckResults, *, call: CallHeaders, caller: Caller, began_s: float
     ) -> bool:
         """Record a Check whose response is replayed, like ``try_record``."""
 
@@ -126,10 +125,7 @@ class CheckHandler:
             began_s: When the call began, by ``perf_counter``.
             arrived: Given if the call has already waited in a batch; see ``BatchEntry.run``.
         """
-        if self.recorder is not None:
-            # submit() sets this too, but the batch runs it in a copy of this context.
-            set_wants_reasons(True)
-        submit = partial(self.submit, request, bound=staleness_bound())
+        submit = partial(self.submit, request, bound=current_call().bound)
         outcome = await self.batches.run(request.tenant, submit) if arrived is None else submit(arrived)
         results = await completed(self.recorded(request, outcome, began_s))
         note_state(results.state)
@@ -144,7 +140,7 @@ class CheckHandler:
         """
         if self.recorder is None:
             return self.pipeline.submit(request, arrived, bound, terms)
-        set_wants_reasons(True)
+        current_call().wants_reasons = True
         try:
             return self.pipeline.submit(request, arrived, bound, terms)
         except AuthzError as error:

@@ -12,6 +12,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
 from contextlib import nullcontext
 from contextvars import Context
+from copy import copy
 from time import perf_counter
 from typing import TYPE_CHECKING
 
@@ -21,16 +22,18 @@ from ringward.api.auth.roles import authorize
 from ringward.api.checks.batched_call import CheckRoute, ClientCheck
 from ringward.api.checks.check_handler import CheckRecorder
 from ringward.api.errors import details_of, fail_call
-from ringward.api.headers import MAX_STALENESS, REASON, asks_for_reason, staleness_bound_of
+from ringward.api.headers import (
+    REQUEST_HEADERS,
+    read_headers,
+)
 from ringward.api.limits.admission import flow_of, tenant_in
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED
 from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
-from ringward.api.observation.observation import CallRecord, CallsByTenant, GroupRecord
+from ringward.api.observation.observation import CallsByTenant, GroupRecord, ObservedCall
 from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS, ParsedRequest
 from ringward.cluster.invoker.results import CheckResults
-from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import CurrentCall, StalenessBound, note_origin, set_call
+from ringward.model.current_call import CurrentCall, StalenessBound, set_call
 from ringward.model.errors import InvalidRequest, LimitExceeded, PermissionDenied
 from ringward.transport.calls import Metadata
 from ringward.transport.native_calls import NativeCall
@@ -39,7 +42,7 @@ if TYPE_CHECKING:
     from ringward import _native as native
     from ringward.transport.native import NativeTransport
 
-_GROUP_HEADERS = ("authorization", MAX_STALENESS, REASON)  # equal for all calls of a group
+_GROUP_HEADERS = ("authorization", *REQUEST_HEADERS)  # equal for all calls of a group
 
 
 class GrpcChecks:
@@ -102,21 +105,35 @@ class GrpcChecks:
 
     def _begin_group(self, parts: Sequence[native.KnownCalls]) -> None:
         """Admit repeated calls with equal headers as a group, or else handle them one by one."""
+        call = self._call_of_group(parts)
+        if call is None:
+            self._handle_each(parts)
+            return
+        parts = self._handle_traced(parts)
+        for group in [parts] if len(parts) == 1 else self._by_lane(parts, call.bound):
+            self._admit_group(group, call)
+
+    def _call_of_group(self, parts: Sequence[native.KnownCalls]) -> CurrentCall | None:
+        """Return the call that stands for all of a group; None if each must get an error or a header of its own.
+
+        Responses are cached by request alone, so the caller of a replay must be checked like any other.
+        """
         admission = self.route.admission
-        calls = parts[0]
+        caller = admission.known_caller(parts[0])
+        if caller is None:
+            return None
+        call = CurrentCall(parts[0])
+        call.caller = caller
         try:
-            bound = staleness_bound_of(calls, admission.staleness)
-        except InvalidRequest:
-            bound = None  # raised again for each call
-        # A reason travels in a header, which a replayed response lacks.
-        if bound is not None and not asks_for_reason(calls):
-            caller = admission.known_caller(calls)
-            if caller and self._is_authorized(caller, parts):
-                parts = self._handle_traced(parts)
-                for group in [parts] if len(parts) == 1 else self._by_lane(parts, bound):
-                    self._admit_group(group, bound=bound, caller=caller)
-                return
-        self._handle_each(parts)
+            read_headers(call, admission.staleness)
+            authorize(caller, self.route.rpc)
+            for calls in parts:
+                caller.require_tenant(calls.tenant)
+        except (InvalidRequest, PermissionDenied):
+            return None
+        # Other headers differ from call to call, and are not there to read.
+        call.headers = None
+        return None if call.asks_for_reason else call
 
     def _handle_traced(self, parts: Sequence[native.KnownCalls]) -> Sequence[native.KnownCalls]:
         """Handle the sampled calls one by one, and return the parts that have other calls."""
@@ -132,11 +149,11 @@ class GrpcChecks:
                     self.handle(call, message)
         return [calls for calls in parts if len(calls)]
 
-    def _admit_group(self, parts: Sequence[native.KnownCalls], *, bound: StalenessBound, caller: Caller) -> None:
+    def _admit_group(self, parts: Sequence[native.KnownCalls], call: CurrentCall) -> None:
         route = self.route
         count = sum(map(len, parts))
         try:
-            tokens = route.admission.admit(route.rpc, caller, group=count)
+            tokens = route.admission.admit(route.rpc, call.caller, group=count)
         except LimitExceeded:
             sampler = route.records.sampler
             with sampler.decided(None) if sampler else nullcontext():
@@ -144,11 +161,9 @@ class GrpcChecks:
             return
         record = route.records.begin_together(count)
         if tokens is None:
-            self.transport.groups.add(_ReplayedCalls(self, parts, bound=bound, caller=caller, record=record))
+            self.transport.groups.add(_ReplayedCalls(self, parts, call=call, record=record))
         else:
-            self.transport.groups.add(
-                _CallsAwaitingTokens(self, parts, tokens=tokens, bound=bound, caller=caller, record=record)
-            )
+            self.transport.groups.add(_CallsAwaitingTokens(self, parts, tokens=tokens, call=call, record=record))
 
     def _handle_each(self, parts: Sequence[native.KnownCalls]) -> None:
         for part in parts:
@@ -161,19 +176,6 @@ class GrpcChecks:
         for calls in parts:
             lanes.setdefault(self.route.handler.batches.lane_of(calls.tenant, bound), []).append(calls)
         return lanes.values()
-
-    def _is_authorized(self, caller: Caller, parts: Sequence[native.KnownCalls]) -> bool:
-        """Return whether the caller has the role for this RPC, and may use the tenants of all parts.
-
-        Responses are cached by request alone, so the caller of a replay must be checked like any other.
-        """
-        try:
-            authorize(caller, self.route.rpc)
-            for calls in parts:
-                caller.require_tenant(calls.tenant)
-        except PermissionDenied:
-            return False
-        return True
 
 
 class _GrpcCheck(ClientCheck):
@@ -206,7 +208,7 @@ class _GrpcCheck(ClientCheck):
         else:
             self._checks.transport.reply_soon(self.native, response)
 
-    def _send_error(self, error: Exception, record: CallRecord) -> None:
+    def _send_error(self, error: Exception, record: ObservedCall) -> None:
         fail_call(self._route.rpc, NativeCall(self.native, None), record, error)
 
     def _release(self) -> None:
@@ -236,16 +238,15 @@ class _CallsAwaitingTokens:
         parts: Sequence[native.KnownCalls],
         *,
         tokens: Awaitable[None],
-        bound: StalenessBound,
-        caller: Caller,
+        call: CurrentCall,
         record: GroupRecord,
     ) -> None:
         self.parts = parts
         self._checks = checks
-        self._caller = caller
+        self._call = call
         self._record = record
         # None once the group has ended.
-        self._task: asyncio.Task[None] | None = asyncio.create_task(self._wait(tokens, bound))
+        self._task: asyncio.Task[None] | None = asyncio.create_task(self._wait(tokens))
 
     def split(self) -> None:
         """Undo the group's admission, and admit its calls one by one; see ``CallGroup``."""
@@ -261,9 +262,9 @@ class _CallsAwaitingTokens:
         for calls in self.parts:
             for call, message in calls.take():
                 check = _GrpcCheck(self._checks, call, message)
-                check.begin(route, call, self._caller, calls.tenant, group=self._record)
+                check.begin(route, call, self._call.caller, calls.tenant, group=self._record)
 
-    async def _wait(self, tokens: Awaitable[None], bound: StalenessBound) -> None:
+    async def _wait(self, tokens: Awaitable[None]) -> None:
         try:
             await tokens
         except LimitExceeded:
@@ -271,7 +272,7 @@ class _CallsAwaitingTokens:
         # The tokens can also arrive between a split and the cancellation of this task.
         if self._task is not None:
             self._end()
-            group = _ReplayedCalls(self._checks, self.parts, bound=bound, caller=self._caller, record=self._record)
+            group = _ReplayedCalls(self._checks, self.parts, call=self._call, record=self._record)
             self._checks.transport.groups.add(group)
 
     def _end(self) -> None:
@@ -288,7 +289,7 @@ class _ReplayedCalls:
         parts: The calls, in one part for each tenant.
     """
 
-    __slots__ = ("_batch", "_caller", "_checks", "_record", "parts")
+    __slots__ = ("_batch", "_call", "_checks", "_record", "parts")
 
     flow = None
 
@@ -297,15 +298,14 @@ class _ReplayedCalls:
         checks: GrpcChecks,
         parts: Sequence[native.KnownCalls],
         *,
-        bound: StalenessBound,
-        caller: Caller,
+        call: CurrentCall,
         record: GroupRecord,
     ) -> None:
-        self._caller = caller
+        self._call = call
         self._checks = checks
         self.parts = parts
         self._record = record
-        self._batch = checks.route.handler.batches.join(self, [calls.tenant for calls in parts], bound)
+        self._batch = checks.route.handler.batches.join(self, [calls.tenant for calls in parts], call.bound)
         # Only the first entry of a batch starts the hold, which lasts until the batch runs.
         if len(self._batch.entries) == 1:
             asyncio.get_running_loop().call_soon(self._hold_others)
@@ -325,7 +325,9 @@ class _ReplayedCalls:
         for calls in self.parts:
             for call, message in calls.take():
                 check = _GrpcCheck(checks, call, message)
-                check.begin_from_group(checks.route, call, caller=self._caller, group=self._record, batch=self._batch)
+                check.begin_from_group(
+                    checks.route, call, caller=self._call.caller, group=self._record, batch=self._batch
+                )
         self._batch.discard(self)
         checks.transport.groups.discard(self)
 
@@ -367,7 +369,7 @@ class _ReplayedCalls:
             return []
         requests = []
         for (request, results), call in calls.reply_to_each(revision):
-            recorder.record_cached(request, results, call=call, caller=self._caller, began_s=self._record.began_s)
+            recorder.record_cached(request, results, call=call, caller=self._call.caller, began_s=self._record.began_s)
             requests.append(request)
         return requests
 
@@ -376,7 +378,8 @@ class _ReplayedCalls:
 
         The first of them stands for all in the log of slow calls.
         """
-        set_call(CurrentCall(None, None))
-        note_origin(requests[0].tenant, self._caller.name)
-        self._batch.note_wait(self._record.began_s)
+        call = copy(self._call)  # the group's call may also stand for groups in other batches
+        call.tenant = requests[0].tenant
+        set_call(call)
+        self._batch.note_wait(call, self._record.began_s)
         self._record.answered(len(requests), by_tenant)

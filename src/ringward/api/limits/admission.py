@@ -22,13 +22,18 @@ from google.protobuf.wrappers_pb2 import StringValue
 
 from ringward.api.auth.authenticator import Authenticator, NoAuthentication
 from ringward.api.auth.roles import REQUIREMENTS, authorize
+from ringward.api.headers import read_headers
 from ringward.api.limits.cluster_limit import ClusterLimit
 from ringward.api.limits.overload import OVERLOADED, Flow, FlowKey, OverloadControl, flow_key
 from ringward.api.limits.request_memory import RequestBudget
-from ringward.api.observation.observation import CallHead
 from ringward.api.settings import LimitSettings
-from ringward.model.caller import Caller, Role, set_caller
-from ringward.model.current_call import EXACT, StalenessBound, note_origin, note_queue_wait, note_timeout
+from ringward.model.caller import Caller, Role
+from ringward.model.current_call import (
+    EXACT,
+    CallHeaders,
+    StalenessBound,
+    current_call,
+)
 from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.proto.served import SERVICE_FILES
 
@@ -121,10 +126,10 @@ class AdmissionControl:
         return f"<AdmissionControl {self.authenticator} {self.bucket} {self.calls} {self.streams}>"
 
     def admitted(self, call: CallOrigin) -> Admission:
-        """Return a context manager that admits the call, and holds its slot until it exits.
+        """Return a context manager that admits the current call, and holds its slot until it exits.
 
-        Entering it raises Unauthenticated, PermissionDenied or LimitExceeded, or Unavailable if the caller cannot be
-        authenticated right now.
+        Entering it sets the call's caller and deadline, and reads its headers. That raises Unauthenticated,
+        PermissionDenied, InvalidRequest or LimitExceeded, or Unavailable if the caller cannot be authenticated now.
         """
         return Admission(call, self)
 
@@ -169,7 +174,7 @@ class AdmissionControl:
             slots.release(calls)
             raise
 
-    def known_caller(self, call: CallHead) -> Caller | None:
+    def known_caller(self, call: CallHeaders) -> Caller | None:
         """Return the caller if authentication needs no waiting, else None."""
         return self._anonymous or self.authenticator.known(call.header("authorization"))
 
@@ -197,13 +202,19 @@ class Admission:
             raise
         # Ahead of admit(), so that a caller without the role is not told to retry by overload control.
         authorize(caller, rpc)
-        set_caller(caller)
-        note_queue_wait(waited_s)
+        call = current_call()
+        call.caller = caller
+        call.set_deadline(left_s)
+        if waited_s:
+            call.add_wait("queue", waited_s)
         flow = flow_of(rpc, caller, tenant, left_s)
         flow_tenant = flow[0]
         if rpc in _RPCS_WITH_TENANT:
             # So that a call which is refused or invalid counts for its tenant too.
-            note_origin(flow_tenant, caller.name)
+            call.tenant = flow_tenant
+        # Tools send the headers of an RPC to reflection too, where they mean nothing.
+        if not rpc.startswith("/grpc."):
+            read_headers(call, control.staleness, is_stream=self._concurrency_limit is control.streams)
         if rpc in _SHED_RPCS and control.overload.refuses(flow):
             raise OVERLOADED.error
         token = control.admit(rpc, caller, flow_tenant)
@@ -221,7 +232,7 @@ class Admission:
     ) -> None:
         self._concurrency_limit.release()
         if error is not None:
-            note_timeout(self._deadline_s - self._began_s)
+            current_call().timeout_s = self._deadline_s - self._began_s
         if self._flow is not None:
             is_given_up = isinstance(error, asyncio.CancelledError)
             self._control.overload.leave(self._flow, self._began_s, 0.0 if is_given_up else self._deadline_s)

@@ -20,9 +20,9 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from ringward.api.headers import is_background, note_batch_size
+from ringward.api.headers import BATCH_SIZE, is_background
 from ringward.api.settings import LimitSettings
-from ringward.model.current_call import time_left_s, waiting_for
+from ringward.model.current_call import current_call, waiting_for
 from ringward.model.room import Room, idle_s
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
 from ringward.storage.versions import MAX_CHANGED_ROWS
@@ -71,7 +71,7 @@ class BackgroundCalls:
         async def handle(request: Any) -> Message:
             if not is_background() or not self._room.has_checks:
                 return await handler(request)
-            note_batch_size(self.batch_size)
+            current_call().set_header(BATCH_SIZE, str(self.batch_size))
             if not await self._wait_for_turn(request.ByteSize() if writes else 0, _max_wait_s(request)):
                 return await handler(request)
             return await self._run_turn(handler, request, items=_count_items(request) if writes else 0)
@@ -135,7 +135,7 @@ class _BackgroundTurn:
 
 
 def _max_wait_s(request: object) -> float:
-    left_s = time_left_s()
+    left_s = current_call().time_left_s()
     if left_s is None:
         left_s = inf
     if isinstance(request, ApplyRequest) and request.HasField("not_after"):

@@ -309,9 +309,8 @@ class OverloadControl:
             del self._flows[flow.key]
 
     def _observe(self, flow: Flow, now_s: float, *, took_s: float, left_s: float) -> None:
-        call = current_call()
         # Waits for the database and for peers do not count, since refusing calls would not shorten them.
-        waited_s = call.waits_s().get("queue", 0.0) if call and took_s >= NOTED_WAIT_S else 0.0
+        waited_s = current_call().waits_s().get("queue", 0.0) if took_s >= NOTED_WAIT_S else 0.0
         self._waits_s.observe(waited_s)
         if flow.limit is None or now_s > flow.limit.until_s:
             if waited_s < NOTED_WAIT_S:

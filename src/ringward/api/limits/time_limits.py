@@ -9,7 +9,6 @@ from contextlib import asynccontextmanager
 from math import inf
 from typing import Protocol
 
-from ringward.model.current_call import time_limited
 from ringward.model.errors import AuthzError, DeadlineExceeded, InvalidRequest, Unavailable
 
 _TIMEOUT = re.compile(r"([0-9]{1,8})([HMSmun])")
@@ -102,8 +101,7 @@ class TimeLimits:
         self.running.add(limit)
         try:
             async with limit.timeout:
-                with time_limited(timeout_s):
-                    yield limit
+                yield limit
         except TimeoutError as error:
             if not limit.timeout.expired():
                 # This TimeoutError comes from the block itself, not from the call's deadline.

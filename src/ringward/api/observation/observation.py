@@ -17,7 +17,7 @@ from typing import Protocol, Self, cast, runtime_checkable
 
 from grpc import StatusCode
 
-from ringward.model.current_call import CurrentCall, RequestIds, set_call
+from ringward.model.current_call import CallHeaders, CurrentCall, set_call
 from ringward.model.errors import drop_tracebacks
 from ringward.telemetry.sampling import Sampled
 
@@ -38,21 +38,13 @@ class EdgeTransport(Enum):
     HTTP = "http"
 
 
-class CallHead(Protocol):
-    """What is known of a call when it begins."""
-
-    def header(self, name: str) -> str | None:
-        """Return a header or a metadata value, by its name in lower case."""
-
-
 class RpcObserver(Protocol):
     """Observes the calls of one RPC on one transport.
 
-    Its methods must not raise, and each call waits for them. An observer whose ``began`` only sets context variables
-    declares that with ``only_sets_context = True``.
+    Its methods must not raise, and each call waits for them.
     """
 
-    def began(self, call: CallHead) -> Ended | None:
+    def began(self, call: CallHeaders) -> Ended | None:
         """Observe the start of a call, before any processing, and return a callback for its end, if one is needed.
 
         Context variables that this sets hold for all work on the call. The callback runs in that context too.
@@ -94,26 +86,6 @@ class CallObserver(Protocol):
         """
 
 
-class CallIds:
-    """Makes the request id available to all work on a call.
-
-    Implements ``CallObserver`` and ``RpcObserver``.
-    """
-
-    only_sets_context = True
-
-    def __init__(self) -> None:
-        self._request_ids = RequestIds()
-
-    def of(self, transport: EdgeTransport, rpc: str) -> CallIds:  # noqa: ARG002 - a port
-        """See ``CallObserver``."""
-        return self
-
-    def began(self, call: CallHead) -> None:
-        """Set the current call in the context; nothing needs undoing at its end."""
-        set_call(CurrentCall(call, self._request_ids))
-
-
 class Observation:
     """All observers of a node, the outermost first: the first to see a call's start is the last to see its end."""
 
@@ -123,9 +95,9 @@ class Observation:
     def __repr__(self) -> str:
         return f"<Observation by {len(self._observers)}>"
 
-    def of(self, transport: EdgeTransport, rpc: str) -> Callable[[CallHead], CallRecord]:
+    def of(self, transport: EdgeTransport, rpc: str) -> Callable[[CallHeaders], ObservedCall]:
         """Return a function that starts the record of a call to this RPC."""
-        return partial(CallRecord, tuple(observer.of(transport, rpc).began for observer in self._observers))
+        return partial(ObservedCall, tuple(observer.of(transport, rpc).began for observer in self._observers))
 
     def records_of(self, transport: EdgeTransport, rpc: str) -> RpcRecords:
         """Return the record factory of an RPC whose calls may also begin in groups."""
@@ -141,17 +113,13 @@ class RpcRecords:
     """
 
     def __init__(self, observers: Sequence[RpcObserver]) -> None:
-        self.begin = partial(CallRecord, tuple(observer.began for observer in observers))
-        # Observers that only set context variables take no part in groups; split() runs them for a call that leaves
-        # one.
-        self._only_context = tuple(each.began for each in observers if getattr(each, "only_sets_context", False))
-        others = [each for each in observers if each.began not in self._only_context]
-        self._group_observers = cast("Sequence[GroupObserver]", others)
-        self.may_begin_together = all(hasattr(each, "began_together") for each in others)
+        self.begin = partial(ObservedCall, tuple(observer.began for observer in observers))
+        self._group_observers = cast("Sequence[GroupObserver]", observers)
+        self.may_begin_together = all(hasattr(each, "began_together") for each in observers)
         """False if an observer has to see each call."""
-        self.sampler = next((each for each in others if isinstance(each, CallSampler)), None)
+        self.sampler = next((each for each in observers if isinstance(each, CallSampler)), None)
         # All refused calls are reported in one context, since a new one for each would be costly.
-        self._refused_call = CurrentCall(None, None)
+        self._refused_call = CurrentCall()
         self._refused_context = Context()
         self._refused_context.run(set_call, self._refused_call)
 
@@ -168,12 +136,6 @@ class RpcRecords:
         for observer in self._group_observers if self.may_begin_together else ():
             if ended := observer.began_together(1):
                 self._refused_context.run(ended, "RESOURCE_EXHAUSTED", None, 0.0)
-
-    def split(self, group: GroupRecord, call: CallHead) -> CallRecord:
-        """Return the record of a call that leaves its group and continues in the current context."""
-        for begin in self._only_context:
-            begin(call)
-        return group.of_one(call)
 
 
 class GroupRecord:
@@ -196,30 +158,32 @@ class GroupRecord:
         for observer in self._observers:
             observer.answered_together(calls, taken_s, by_tenant)
 
-    def of_one(self, call: CallHead) -> CallRecord:
+    def of_one(self, call: CallHeaders) -> ObservedCall:
         """Return the record of a call that continues alone."""
         # The observers have already seen this call begin, so only hand their callbacks to the new record.
         begins = [lambda _call, ended=ended: ended for ended in self._endings]
-        return CallRecord(begins, call, self.began_s)
+        return ObservedCall(begins, call, self.began_s)
 
 
-class CallRecord:
-    """The record of one call: a context manager that notifies the observers of its start and its end.
+class ObservedCall(CurrentCall):
+    """The call of a client, which becomes the current call, and notifies the observers of its start and its end.
 
-    It is a class rather than a generator, and chains tuples rather than filling a list: each of those costs 0.5 µs.
+    As a context manager, it ends with its block. It chains tuples rather than filling a list, which costs 0.5 µs.
 
     Attributes:
-        began_s: When the call began, by ``perf_counter``; by default when the record was created.
+        began_s: When the call began, by ``perf_counter``; by default when this object was created.
     """
 
-    __slots__ = ("_code", "_error", "_observers_left", "began_s")
+    headers: CallHeaders
+    _code = ""
+    _error: Exception | None = None
 
     def __init__(
-        self, begins: Sequence[Callable[[CallHead], Ended | None]], call: CallHead, began_s: float | None = None
+        self, begins: Sequence[Callable[[CallHeaders], Ended | None]], call: CallHeaders, began_s: float | None = None
     ) -> None:
+        self.headers = call
         self.began_s = perf_counter() if began_s is None else began_s
-        self._code = ""
-        self._error: Exception | None = None
+        set_call(self)
         observers_left: _ObserversLeft | None = None
         for begin in begins:
             if (ended := begin(call)) is not None:

@@ -8,8 +8,8 @@ from time import monotonic
 
 import structlog
 
-from ringward.api.observation.observation import CallHead, CallsByTenant, EdgeTransport, Ended
-from ringward.model.current_call import INTENDED_PHASES, current_call
+from ringward.api.observation.observation import CallsByTenant, EdgeTransport, Ended
+from ringward.model.current_call import INTENDED_PHASES, CallHeaders, current_call
 
 log = structlog.get_logger(__name__)
 
@@ -49,7 +49,7 @@ class _SlowCallsOfRpc:
         self._lines = self._skipped = 0
         self._on_end: Ended = self._ended
 
-    def began(self, _call: CallHead) -> Ended:
+    def began(self, _call: CallHeaders) -> Ended:
         return self._on_end
 
     def began_together(self, _calls: int) -> Ended:
@@ -63,8 +63,7 @@ class _SlowCallsOfRpc:
     def _ended(self, code: str, _error: Exception | None, taken_s: float) -> None:
         if taken_s < self._slow_s:
             return
-        call = current_call()
-        waits_s = call.waits_s() if call else {}
+        waits_s = current_call().waits_s()
         intended_s = sum(waits_s.get(phase, 0.0) for phase in INTENDED_PHASES)
         if taken_s - intended_s >= self._slow_s:
             self._log(code, taken_s)
@@ -77,15 +76,15 @@ class _SlowCallsOfRpc:
             self._skipped += 1
             return
         call = current_call()
-        waits_s = call.waits_s() if call else {}
+        waits_s = call.waits_s()
         times_s = [("took", taken_s), *waits_s.items(), ("engine", taken_s - sum(waits_s.values()))]
         log.warning(
             "a call was slow",
             **self._fields,
-            tenant=call.tenant if call else "",
-            caller=call.caller if call else "",
+            tenant=call.tenant,
+            caller=call.caller.name,
             code=code,
-            **({"peer": call.peer} if call and call.peer else {}),
+            **({"peer": call.peer} if call.peer else {}),
             **{f"{name}_ms": round(each_s * 1000) for name, each_s in times_s if each_s >= 0.0005},
             skipped=self._skipped,
         )

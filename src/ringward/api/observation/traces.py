@@ -12,9 +12,9 @@ from typing import Protocol
 
 from grpc import StatusCode
 
-from ringward.api.observation.observation import CallHead, CallsByTenant, EdgeTransport, Ended
+from ringward.api.observation.observation import CallsByTenant, EdgeTransport, Ended
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import CurrentCall, current_call
+from ringward.model.current_call import CallHeaders, current_call
 from ringward.model.lookup import PageOf
 from ringward.telemetry.sampling import Sampled, Sampling
 from ringward.telemetry.spans import Span, error_text, set_span
@@ -60,7 +60,7 @@ class RpcTraces:
             "ringward.transport": transport.value,
         }
 
-    def began(self, call: CallHead) -> Ended | None:
+    def began(self, call: CallHeaders) -> Ended | None:
         """See ``RpcObserver``."""
         sampled = self._decide(call.header("traceparent"))
         return None if sampled is None else self._traced(call, sampled)
@@ -84,12 +84,12 @@ class RpcTraces:
     def answered_together(self, _calls: int, _taken_s: float, _by_tenant: CallsByTenant) -> None:
         """See ``GroupObserver``."""
 
-    def _traced(self, call: CallHead, sampled: Sampled) -> Ended:
+    def _traced(self, call: CallHeaders, sampled: Sampled) -> Ended:
         tracestate = (call.header("tracestate") or "") if sampled.parent else ""
         span = self._traces.begin(self._name, sampled, tracestate=tracestate)
         for name, value in self._attributes.items():
             span.set_attribute(name, value)
-        if given := _given_id(current_call()):
+        if given := current_call().given_id:
             span.set_attribute("ringward.request_id", given)
         set_span(span)
         return partial(_ended, span)
@@ -104,10 +104,6 @@ def _ended(span: Span, code: str, error: Exception | None, _taken_s: float) -> N
         span.set_error(code if error is None else f"{code}: {error_text(error)}")
     set_span(None)
     span.end()
-
-
-def _given_id(call: CurrentCall | None) -> str:
-    return call.given_id if call else ""
 
 
 def describe(span: Span, request: object) -> None:

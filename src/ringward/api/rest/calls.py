@@ -17,14 +17,6 @@ from google.protobuf.message import Message
 from grpc import StatusCode
 
 from ringward.api.errors import code_of
-from ringward.api.headers import (
-    CallStaleness,
-    reason_headers,
-    staleness_bound_of,
-    staleness_headers,
-    want_reason,
-    write_headers,
-)
 from ringward.api.ignored_input import warn_ignored
 from ringward.api.limits.admission import AdmissionControl, CallOrigin
 from ringward.api.limits.request_memory import Reservation
@@ -62,17 +54,17 @@ class HttpCall(ABC):
         """Answer one request."""
         with self._observed(exchange.request) as record:
             try:
-                body, headers = await self._answer(exchange)
+                body = await self._answer(exchange)
             except ClientLeft:
                 record.failed(StatusCode.CANCELLED)
             except Exception as error:  # also bugs, which ErrorResponse.of logs
                 exchange.refuse(error, self._name, record)
             else:
-                exchange.respond(body, headers=headers)
+                exchange.respond(body, headers=record.response_headers)
 
     @abstractmethod
-    async def _answer(self, exchange: Exchange) -> tuple[bytes, Metadata]:
-        """Return the body and the headers of the response."""
+    async def _answer(self, exchange: Exchange) -> bytes:
+        """Return the body of the response."""
 
 
 class UnaryCall(HttpCall):
@@ -85,12 +77,10 @@ class UnaryCall(HttpCall):
         self._endpoint = endpoint
         self._binding = binding
 
-    async def _answer(self, exchange: Exchange) -> tuple[bytes, Metadata]:
+    async def _answer(self, exchange: Exchange) -> bytes:
         async with self._context.opened(exchange, self._endpoint.rpc, self._binding) as request:
-            want_reason(exchange.request)
             response = await self._endpoint.answer(request)
-            headers = (*staleness_headers(), *write_headers(), *reason_headers(exchange.request))
-            return await converted_off_loop(to_json, response, size_bytes=response.ByteSize()), headers
+            return await converted_off_loop(to_json, response, size_bytes=response.ByteSize())
 
 
 class StreamCall:
@@ -174,7 +164,6 @@ class HttpCallContext:
         """
         call = CallOrigin(name, exchange.request.header("authorization"), exchange.tenant, exchange.timeout_s())
         async with self.limits.limited(call.left_s) as limit, self.admission.admitted(call):
-            staleness = CallStaleness(staleness_bound_of(exchange.request, self.admission.staleness))
             with Reservation(self.admission.memory) as reservation:
                 body = await exchange.read_body(self.max_message_bytes, reservation) if has_body else b""
                 await reservation.wait_to_parse()
@@ -189,8 +178,7 @@ class HttpCallContext:
                     raise ClientLeft("before it was answered")
                 exchange.request.on_disconnect = lambda: limit.cancel(ClientLeft("before it was answered"))
                 try:
-                    with staleness:
-                        yield request
+                    yield request
                 finally:
                     exchange.request.on_disconnect = None
 

@@ -16,12 +16,11 @@ from ringward.api.errors import LimitRefusal, code_of, refusal_of, rich_status, 
 from ringward.api.ignored_input import warn_ignored
 from ringward.api.limits.request_memory import Reservation
 from ringward.api.limits.time_limits import parse_timeout
-from ringward.api.observation.observation import CallRecord
+from ringward.api.observation.observation import ObservedCall
 from ringward.api.rest.json_form import print_json, to_object
 from ringward.api.rest.request import HttpRequest, encode_headers
-from ringward.model.current_call import MAX_CHARACTERS, REQUEST_ID, usable_id
+from ringward.model.current_call import MAX_CHARACTERS, REQUEST_ID, current_call, usable_id
 from ringward.model.errors import AuthzError, DeadlineExceeded, LimitExceeded, StorageFailed, Unauthenticated
-from ringward.telemetry.call_outcomes import set_outcome_of_leaving
 
 RPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc", "Cache-Control": "no-store"}
 BODY_TIMEOUT_S = 30.0
@@ -72,13 +71,13 @@ class Exchange:
             raise body_too_large(max_bytes)
         if self.request.is_complete:
             return await self._read_pieces(max_bytes, reservation)
-        set_outcome_of_leaving("invalid")  # a slow sender is no failure of the node
+        current_call().outcome_of_leaving = "invalid"  # a slow sender is no failure of the node
         try:
             async with asyncio.timeout(BODY_TIMEOUT_S):
                 body = await self._read_pieces(max_bytes, reservation)
         except TimeoutError as error:
             raise DeadlineExceeded(f"the body did not arrive within {BODY_TIMEOUT_S:.0f} s") from error
-        set_outcome_of_leaving(None)
+        current_call().outcome_of_leaving = None
         return body
 
     async def _read_pieces(self, max_bytes: int, reservation: Reservation) -> bytes:
@@ -94,7 +93,7 @@ class Exchange:
         """Send a whole response."""
         self.request.respond(http_status, self._encoded(headers), body)
 
-    def refuse(self, error: Exception, rpc: str, record: CallRecord) -> None:
+    def refuse(self, error: Exception, rpc: str, record: ObservedCall) -> None:
         """Send the response for an error, and note it in the record."""
         if limited := refusal_of(error):
             record.failed(StatusCode.RESOURCE_EXHAUSTED, error)

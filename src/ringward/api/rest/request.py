@@ -50,7 +50,7 @@ class RequestConnection(Protocol):
 
 
 class HttpRequest:
-    """A request whose head has arrived; implements ``CallHead``.
+    """A request whose head has arrived; implements ``CallHeaders``.
 
     Its methods take response headers as ``encode_headers`` returns them. Writing to a closed connection does nothing.
 

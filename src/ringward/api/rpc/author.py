@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from ringward.model.caller import current_caller
 from ringward.model.current_call import current_call
 from ringward.model.history import CHANGE_REASON, UNKNOWN_AUTHOR, Author, decode_reason
 
@@ -13,9 +12,9 @@ def current_author() -> Author:
     Raises as ``decode_reason``.
     """
     call = current_call()
-    if call is None or call.headers is None:
+    if call.headers is None:
         return UNKNOWN_AUTHOR
     # The name may come from a token's claim, which can hold NULs and lone surrogates.
-    caller = current_caller().name.replace("\0", "?").encode(errors="replace").decode()
+    caller = call.caller.name.replace("\0", "?").encode(errors="replace").decode()
     reason = call.headers.header(CHANGE_REASON)
     return Author(caller, call.request_id, decode_reason(reason) if reason else "")

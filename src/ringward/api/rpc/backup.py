@@ -14,7 +14,8 @@ from ringward.api.rpc.pages import copying, fill_page, page_request, permitted_t
 from ringward.api.rpc.tenancy import tenant_to_proto
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.convert import time_from_proto, time_to_proto
-from ringward.model.caller import Role, current_caller
+from ringward.model.caller import Role
+from ringward.model.current_call import current_call
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.snapshot import encode_snap_token
 from ringward.proto.ringward.v1 import backup_pb2 as pb
@@ -75,7 +76,7 @@ class BackupService:
         times = [_creation_time(each.created_at).replace(microsecond=0) for each in request.versions]
         for text in dict.fromkeys(each.schema for each in request.versions):
             await self._invoker.tenants.catalog.compile_new(text)
-        is_dated_now = Role.ADMIN not in current_caller().roles
+        is_dated_now = Role.ADMIN not in current_call().caller.roles
         if is_dated_now:
             times = [datetime.now(UTC)] * len(times)
         records = [

@@ -22,7 +22,7 @@ from ringward.api.atomic_change import (
     precondition_from_proto,
 )
 from ringward.api.bundle_changes import changes_of, count_changes, mistyped_results
-from ringward.api.headers import note_stripe_locks
+from ringward.api.headers import WRITE_LOCKS
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.bundle import find_bundle, warn_of_lists
 from ringward.api.rpc.pages import copying, fill_page, page_request
@@ -41,6 +41,7 @@ from ringward.convert import (
     tuple_from_proto,
 )
 from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.current_call import current_call
 from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.snapshot import Snapshot, encode_snap_token
@@ -266,7 +267,7 @@ class DataService:
         # Small writes are spared the cost of the header.
         written = sum(len(each.tuples_written) + len(each.attributes_written) for each in change.writes)
         if self._storage.locks_stripes and written > _MAX_SMALL_WRITE:
-            note_stripe_locks()
+            current_call().set_header(WRITE_LOCKS, "stripes")
         return ApplyResponse(snap_token=encode_snap_token(snapshot, self._storage.mark), deleted=deleted)
 
     async def _timed_changeset(self, request: ApplyRequest | AddRequest) -> tuple[Changeset, Sequence[Relationship]]:

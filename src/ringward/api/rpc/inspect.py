@@ -15,8 +15,8 @@ from ringward.api.settings import DecisionSink
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.peers.admin import ClusterAdmin
 from ringward.convert import entity_from_proto, subject_from_proto
-from ringward.model.caller import current_caller
 from ringward.model.check import Question
+from ringward.model.current_call import current_call
 from ringward.model.errors import InvalidSchema
 from ringward.model.identifiers import has_id_characters
 from ringward.model.snapshot import Snapshot
@@ -59,7 +59,7 @@ class InspectService:
 
         Only the caller's tenants are named.
         """
-        response = await self._describe(current_caller().tenants.patterns, request.tenant_search)
+        response = await self._describe(current_call().caller.tenants.patterns, request.tenant_search)
         response.decision_sink = self._decision_sink
         return response
 

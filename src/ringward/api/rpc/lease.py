@@ -7,8 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import structlog
 
 from ringward.cluster.tenants import CommitWait
-from ringward.model.caller import current_caller
-from ringward.model.current_call import waiting_for
+from ringward.model.current_call import current_call, waiting_for
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest
 from ringward.proto.ringward.v1 import lease_pb2 as pb
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, DescribeClusterResponse
@@ -67,10 +66,10 @@ class LeaseService:
             if not (await self._store.read()).wait_ms:
                 _require_reachable(nodes)
         # Log first, since a call that is interrupted may have changed the lease too.
-        log.info("changing the read lease", lease_ms=lease_ms, caller=current_caller().name)
+        log.info("changing the read lease", lease_ms=lease_ms, caller=current_call().caller.name)
         with waiting_for("lease"):
             stored = await change_lease(self._store, lease_ms)
-        log.info("changed the read lease", lease_ms=lease_ms, caller=current_caller().name)
+        log.info("changed the read lease", lease_ms=lease_ms, caller=current_call().caller.name)
         return pb.SetLeaseResponse(lease=lease_to_proto(stored), warnings=[_UNSEEN_NODES] if lease_ms else [])
 
     async def wait(self, _request: pb.WaitLeaseRequest) -> pb.WaitLeaseResponse:

@@ -17,7 +17,7 @@ from google.protobuf.internal.containers import RepeatedCompositeFieldContainer 
 from google.protobuf.message import Message
 
 from ringward.cluster.invoker.lookups import Lookup
-from ringward.model.caller import current_caller
+from ringward.model.current_call import current_call
 from ringward.model.turns import in_turns
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
@@ -49,7 +49,7 @@ async def permitted_tenants(
 
     Reading skips to the next permitted id. Clients can decode a token, so it too names only a permitted tenant.
     """
-    scope = current_caller().tenants
+    scope = current_call().caller.tenants
     if scope.is_all:
         return await read(page)
     found: list[T] = []

@@ -36,9 +36,7 @@ from ringward.cluster.tenants import ClockUncertain
 from ringward.model.current_call import (
     EXACT,
     CurrentCall,
-    note_origin,
     set_call,
-    set_wants_reasons,
 )
 from ringward.model.errors import AuthzError, LimitExceeded, Unavailable, drop_tracebacks
 from ringward.model.lookup import PageOf
@@ -125,7 +123,7 @@ class PeerCalls:
 class _IncomingCall(BatchedCall):
     """A call that a peer has forwarded; implements ``ForwardedCall``."""
 
-    __slots__ = ("_calls", "_id", "_send", "_span", "_tenant")
+    __slots__ = ("_calls", "_id", "_send", "_span")
 
     def __init__(self, calls: PeerCalls, call_id: int, send: Reply) -> None:
         self._calls = calls
@@ -150,24 +148,27 @@ class _IncomingCall(BatchedCall):
     def _begin(self, raw: bytes, options: pb.AskOptions | None, raw_terms: bytes, must_wait: bool) -> None:
         calls = self._calls
         method = pb.METHOD_CHECK
+        self._call = CurrentCall(request_id=options.request_id if options else "")
+        set_call(self._call)
         if options is not None:
             method = options.method
-            self._apply(options)
+            self._call.wants_reasons = options.wants_reasons
+            self._span = calls.span_of(options)
+            set_span(self._span)
             if method == pb.METHOD_READ_BACK:
                 self._task = asyncio.get_running_loop().create_task(self._read_back(raw))
                 return
         try:
             self._terms = terms = decode_terms(raw_terms)
-            self._bound = terms.bound
+            self._call.bound = terms.bound
             handler = calls.methods[method][1]
             request = calls.read(method, raw)
         except Exception:  # a method of a later release, or a context that is nested too deeply for a message
             self._end(b"", pb.AnswerDetails(refusal="it cannot read the request"))
             return
-        self._tenant = tenant = (request.of if isinstance(request, PageOf) else request).tenant
+        self._call.tenant = tenant = (request.of if isinstance(request, PageOf) else request).tenant
         calls.count_received(tenant)
         if not isinstance(handler, CheckHandler):
-            note_origin(tenant, "")
             self._task = asyncio.get_running_loop().create_task(self._answer_read(handler, request))
             return
         self._handler = handler
@@ -187,16 +188,9 @@ class _IncomingCall(BatchedCall):
         # the head, it has sent no version, and its staleness bound applies.
         self._batch = handler.batches.join(self, (tenant,), EXACT if terms.schema_version else terms.bound)
 
-    def _apply(self, options: pb.AskOptions) -> None:
-        """Make the options those of the current call."""
-        set_call(CurrentCall.from_peer(options.request_id, options.traceparent, options.tracestate))
-        self._span = self._calls.span_of(options)
-        set_span(self._span)
-        set_wants_reasons(options.wants_reasons)
-
     async def _answer_read(self, handler: ReadHandler[Any, Message], request: object) -> None:
         try:
-            response, state = await handler.answer(request, self._bound, self._terms)
+            response, state = await handler.answer(request, self._call.bound, self._terms)
             self._end(response.SerializeToString(), self._details_of(state))
         except Exception as error:
             self._fail(error)
@@ -235,7 +229,7 @@ class _IncomingCall(BatchedCall):
 
         It needs them if this node has chosen the state, if this node is loading the tenant, or to log the reasons.
         """
-        is_loading = self._calls.tenants.is_loading(self._tenant)
+        is_loading = self._calls.tenants.is_loading(self._call.tenant)
         if self._terms and self._terms.schema_version and not (has_reasons or is_loading):
             return None
         return pb.AnswerDetails(

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from ringward.api.checks.batches import CheckBatches
 from ringward.api.checks.check_handler import BulkCheckHandler, CheckHandler, CheckRecorder, DecideHandler
-from ringward.api.headers import note_state, staleness_bound
+from ringward.api.headers import note_state
 from ringward.api.ignored_input import warn_ignored
 from ringward.api.rpc.pages import MAX_ITEMS, MAX_RESPONSE_BYTES, cursor_of, page_of, tokens_of
 from ringward.api.rpc.reads import ReadHandler, state_request
@@ -33,7 +33,7 @@ from ringward.convert import (
 from ringward.engine.lookup.filters import ADVICE
 from ringward.model.check import CheckRequest, PermissionsRequest, Question
 from ringward.model.conditions import Condition
-from ringward.model.current_call import set_wants_reasons
+from ringward.model.current_call import current_call
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, SnapshotExpired
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
@@ -264,7 +264,7 @@ class PermissionService:
             note_state(at.state)
             return first, found
 
-        first, rest = await self._invoker.resolver.answer_lookup(state_request(wanted, staleness_bound()), begin)
+        first, rest = await self._invoker.resolver.answer_lookup(state_request(wanted, current_call().bound), begin)
         async with aclosing(rest):
             if first is not None:
                 yield PermissionLookupEntityStreamResponse(entity_id=first[0], continuous_token=first[1])
@@ -300,7 +300,7 @@ class PermissionService:
         return PermissionLookupSubjectResponse(subject_ids=page.ids, continuous_token=page.next_token)
 
     async def _permissions(self, request: PermissionsRequest) -> AnsweredChecks:
-        wanted = state_request(request, staleness_bound())
+        wanted = state_request(request, current_call().bound)
 
         async def decided(at: ResolvedRequest) -> AnsweredChecks:
             checks, results = await self._invoker.permissions(request, wanted, at)
@@ -317,7 +317,7 @@ class PermissionService:
         """Run ``_permissions``, and write the outcome to the decision log if there is one."""
         if self._recorder is None:
             return await self._permissions(request)
-        set_wants_reasons(True)
+        current_call().wants_reasons = True
         began_s = perf_counter()
         try:
             checks, results = await self._permissions(request)

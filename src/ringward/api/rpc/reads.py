@@ -9,7 +9,7 @@ from typing import Any, Generic, TypeVar
 
 from google.protobuf.message import Message
 
-from ringward.api.headers import note_state, staleness_bound
+from ringward.api.headers import note_state
 from ringward.api.rpc.pages import PageCursor
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import PeerCall, ReadResult
@@ -19,7 +19,7 @@ from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.cluster.peers.forwarding import Forwarder, common_fields, fields_of
-from ringward.model.current_call import StalenessBound
+from ringward.model.current_call import StalenessBound, current_call
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
 from ringward.model.snapshot import Snapshot
@@ -56,23 +56,23 @@ class ReadHandler(Generic[R, M]):
 
         Raises AuthzError.
         """
-        return await self.invoker.rerouting(staleness_bound(), lambda: self.ask(self.route(request), request))
+        return await self.invoker.rerouting(current_call().bound, lambda: self.ask(self.route(request), request))
 
     def route(self, request: R) -> Route | None:
         """Choose and record the route of a call; return None if this node answers it."""
         router = self.invoker.router
         if router is None:
             return None
-        route = router.route(request.of if isinstance(request, PageOf) else request, staleness_bound())
+        route = router.route(request.of if isinstance(request, PageOf) else request, current_call().bound)
         router.record(route)
         return route if route.peers else None
 
     async def ask(self, route: Route | None, request: R) -> M:
         """Answer the call of a client through the peers of a route, if one is given."""
         if route is None or self.forwarder is None:
-            response, state = await self.answer(request, staleness_bound())
+            response, state = await self.answer(request, current_call().bound)
         else:
-            response, state = await self._forward(self.forwarder, route, request, staleness_bound())
+            response, state = await self._forward(self.forwarder, route, request, current_call().bound)
         note_state(state)
         return response
 
@@ -143,7 +143,7 @@ async def read_rows(
         note_state(state)
         return result
 
-    return await invoker.resolver.run(StateRequest(tenant, snap_token, bound=staleness_bound(), use=use), noted)
+    return await invoker.resolver.run(StateRequest(tenant, snap_token, bound=current_call().bound, use=use), noted)
 
 
 def _message_of(request: Read) -> Message:

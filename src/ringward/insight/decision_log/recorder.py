@@ -12,14 +12,13 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache
 from json.encoder import encode_basestring_ascii as quoted
 
-from ringward.api.observation.observation import CallHead
 from ringward.api.settings import DecisionLogSettings, WhenFull
 from ringward.cluster.invoker.results import CheckResults
 from ringward.insight.decision_log.group_commit import GroupCommit
 from ringward.insight.decision_log.records import DecisionEncoder, context_text, is_masked_text
-from ringward.model.caller import Caller, current_caller
+from ringward.model.caller import Caller
 from ringward.model.check import NO_CONTEXT, CheckRequest, Verdict
-from ringward.model.current_call import REQUEST_ID, current_call, usable_id
+from ringward.model.current_call import REQUEST_ID, CallHeaders, current_call, usable_id
 from ringward.model.errors import AuthzError
 from ringward.telemetry.export_queue import ExportQueue
 from ringward.telemetry.sampling import TraceParent
@@ -83,7 +82,7 @@ class DecisionRecorder:
         return True
 
     def record_cached(
-        self, request: CheckRequest, results: CheckResults, *, call: CallHead, caller: Caller, began_s: float
+        self, request: CheckRequest, results: CheckResults, *, call: CallHeaders, caller: Caller, began_s: float
     ) -> bool:
         """Record a Check that was answered with a cached response, if it is sampled.
 
@@ -136,13 +135,13 @@ class DecisionRecorder:
         call = current_call()
         span = current_span()
         return self._call_text(
-            call.headers if call and call.headers else _NO_HEADERS,
-            current_caller(),
-            request_id=call.request_id if call else "",
+            call.headers or _NO_HEADERS,
+            call.caller,
+            request_id=call.request_id,
             trace_id=span.trace_id if span else "",
         )
 
-    def _call_text(self, call: CallHead, caller: Caller, *, request_id: str = "", trace_id: str = "") -> str:
+    def _call_text(self, call: CallHeaders, caller: Caller, *, request_id: str = "", trace_id: str = "") -> str:
         """Return the fields of a record that describe the call.
 
         An id that is not given is taken from the call's headers.

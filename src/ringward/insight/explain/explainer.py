@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import NamedTuple
 
-from ringward.api.headers import note_state, staleness_bound
+from ringward.api.headers import note_state
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import StateRequest, TokenUse
@@ -29,6 +29,7 @@ from ringward.insight.explain.provenance import entry_of_times, event_of, eviden
 from ringward.insight.explain.unknown_ids import unknown_ids
 from ringward.insight.moments import Moment, Moments
 from ringward.model.check import Verdict
+from ringward.model.current_call import current_call
 from ringward.model.errors import InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, Period, time_at
 from ringward.model.snapshot import Snapshot, encode_snap_token
@@ -83,7 +84,7 @@ class Explainer:
             work = partial(self.explain_at, request)
             return await self._moments.answer(check.tenant, as_of, work, schema_version=check.schema_version)
         now = self._now()
-        wanted = StateRequest(check.tenant, "", check.schema_version, staleness_bound(), use=TokenUse.PAST)
+        wanted = StateRequest(check.tenant, "", check.schema_version, current_call().bound, use=TokenUse.PAST)
         explanation = await self._invoker.resolver.answer(wanted, partial(self._explain, request, None))
         return replace(explanation, at=now)
 

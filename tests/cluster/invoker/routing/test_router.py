@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from ringward.api.checks.batches import CheckBatches
-from ringward.api.headers import SNAP_TOKEN, CallStaleness, staleness_headers
+from ringward.api.headers import SNAP_TOKEN
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import invoker
 from ringward.cluster.invoker.results import NoAnswer
@@ -17,12 +17,13 @@ from ringward.cluster.peers import forwarding
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants.heads import outage
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question, Verdict
-from ringward.model.current_call import StalenessBound, time_limited
+from ringward.model.current_call import StalenessBound
 from ringward.model.errors import NotFound, Unavailable
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.current_call import in_call
 from tests.support.pipeline import rows_snapshot
 from tests.support.two_stacks import ME, PEER, TwoStacks
 from tests.support.writes import write_to
@@ -123,7 +124,7 @@ async def test_a_missing_answer_is_also_counted_as_rushed_if_the_deadline_is_nea
     node: TwoStacks, version: str, left_s: float | None, rushed: int
 ) -> None:
     node.fails = NoAnswer("too late")
-    with time_limited(left_s):
+    with in_call(left_s=left_s):
         await may_view(node, node.user_of(PEER), version=version)
     assert (node.routed.counts.unanswered, node.routed.unanswered_rushed) == (1, rushed)
 
@@ -214,7 +215,7 @@ async def test_an_owner_that_knows_the_tenant_at_an_older_head_reads(storage: Sq
 @pytest.mark.usefixtures("version")
 async def test_a_stale_head_spares_no_read(storage: SqliteStorage, node: TwoStacks) -> None:
     user = node.user_of(PEER)
-    with CallStaleness(StalenessBound(outage_s=60)):
+    with in_call(bound=StalenessBound(outage_s=60)):
         assert await may_view(node, user) == [False]
         node.store.trouble = "refuses"
         await share(storage, user)
@@ -229,12 +230,12 @@ async def test_an_owner_with_an_older_head_never_undoes_an_acknowledged_revocati
 ) -> None:
     user = node.user_of(PEER)
     await share(storage, user)
-    with CallStaleness(bound):
+    with in_call(bound=bound):
         assert await may_view(node, user) == [True]
     async with node.invoker.writes.writing("t1"):
         await unshare(storage, user)
     node.store.trouble, node.peer_store.trouble = own_trouble, "refuses"
-    with CallStaleness(bound):
+    with in_call(bound=bound):
         assert await may_view(node, user) == [False]
     assert (len(node.sent), node.routed.counts.unanswered) == (2, 1)
 
@@ -250,7 +251,7 @@ async def test_a_node_without_a_head_refuses_an_answer_older_than_its_write(
         await unshare(storage, user)
     await node.local.heads.read([])
     node.store.trouble = node.peer_store.trouble = "refuses"
-    with CallStaleness(StalenessBound(outage_s=60)), pytest.raises(Unavailable):
+    with in_call(bound=StalenessBound(outage_s=60)), pytest.raises(Unavailable):
         await may_view(node, user)
     assert node.peer.cache.counts.given == 1, "the owner repeated its old answer"
 
@@ -263,8 +264,9 @@ async def test_token_expiry_found_by_the_owner_reaches_the_client(storage: Sqlit
     await storage.tenants.delete("t1")
     await storage.schemas.write("t1", SCHEMA)
     node.store.trouble = "refuses"
-    assert await may_view(node, user, token=token) == [False]
-    assert staleness_headers() == ((SNAP_TOKEN, "replaced"),)
+    with in_call() as call:
+        assert await may_view(node, user, token=token) == [False]
+    assert call.response_headers == ((SNAP_TOKEN, "replaced"),)
 
 
 @pytest.mark.usefixtures("version")
@@ -281,9 +283,9 @@ async def test_many_unrouted_requests_place_their_tenant_here(node: TwoStacks) -
 async def test_the_owner_has_half_of_the_time_that_is_left(node: TwoStacks, version: str) -> None:
     user = node.user_of(PEER)
     await may_view(node, user, version=version)
-    with time_limited(0.5):
+    with in_call(left_s=0.5):
         await may_view(node, user, version=version)
-    with time_limited(1000.0):
+    with in_call(left_s=1000.0):
         await may_view(node, user, version=version)
     unlimited_s, short_s, long_s = (timeout_s for _, timeout_s in node.sent)
     assert unlimited_s == long_s == forwarding.PATIENCE_S

@@ -7,7 +7,6 @@ from unittest.mock import AsyncMock, patch
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.api.headers import CallStaleness
 from ringward.cluster.tenants.heads import head_tracker
 from ringward.cluster.tenants.heads.head_tracker import HeadTracker
 from ringward.model.current_call import StalenessBound
@@ -15,6 +14,7 @@ from ringward.model.errors import OutcomeUnknown, Unavailable
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import RelationTuple
 from tests.support.concurrent_store import ConcurrentStore
+from tests.support.current_call import in_call
 from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, rows_snapshot, write
 
 
@@ -140,14 +140,14 @@ async def test_a_head_from_before_an_own_write_is_not_accepted(storage, pipeline
     await pipeline.can("ann")
     async with pipeline.invoker.writes.writing("t1"):
         await write(storage, deleted=[MEMBERSHIP])
-    with CallStaleness(StalenessBound(60.0, 60.0)):
+    with in_call(bound=StalenessBound(60.0, 60.0)):
         with unreachable(storage), pytest.raises(Unavailable):
             await pipeline.can("ann")
         assert await pipeline.can("ann") == [False]
 
 
 async def test_a_write_is_not_acknowledged_if_stale_answers_would_miss_it(storage, pipeline):
-    with CallStaleness(StalenessBound(0.0, 60.0)):
+    with in_call(bound=StalenessBound(0.0, 60.0)):
         await pipeline.can("ann")
     with unreachable(storage), pytest.raises(OutcomeUnknown, match="was committed"):
         async with pipeline.invoker.writes.writing("t1"):

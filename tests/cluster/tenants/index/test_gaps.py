@@ -5,7 +5,6 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker.state.state import StateRequest
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants import tenants
@@ -13,6 +12,7 @@ from ringward.cluster.tenants.index import gaps
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import OutcomeUnknown, Unavailable
 from ringward.storage.reads import EntitiesHolding
+from tests.support.current_call import in_call
 from tests.support.eventually import wait_until
 from tests.support.packing import force_gaps, force_packing
 from tests.support.pipeline import GRANT, MEMBERSHIP, Pipeline, write
@@ -174,7 +174,7 @@ async def test_an_outage_in_a_gap_is_answered_from_the_state_before_it(storage, 
     await pipeline.resolve()
     break_store(pipeline)
     async with kept_running(pipeline.indexes.run):
-        with CallStaleness(IN_OUTAGE) as stale:
+        with in_call(bound=IN_OUTAGE) as stale:
             assert await pipeline.can("ann", "bob") == [True, False]
             at = await pipeline.invoker.resolver.resolve(StateRequest("t1", bound=stale.bound))
         listing = EntitiesHolding("group", "member", "user", "", ["ann"])
@@ -182,7 +182,7 @@ async def test_an_outage_in_a_gap_is_answered_from_the_state_before_it(storage, 
         assert await reader.list_ids("t1", at.snapshot, [listing], beyond="", about=9) == [(["g"], None)]
 
         pipeline.skipped_s += IN_OUTAGE.outage_s
-        with CallStaleness(IN_OUTAGE), pytest.raises(Unavailable):
+        with in_call(bound=IN_OUTAGE), pytest.raises(Unavailable):
             await pipeline.can("ann")
         mend_store(pipeline)
         await pipeline.indexes.settled()
@@ -197,7 +197,7 @@ async def test_a_stale_answer_before_a_gap_shows_no_change_that_has_overtaken_it
         await write(storage, BOB)
         await pipeline.resolve()
         break_store(pipeline, ["read_head", "read", "read_versions", "list_ids"])
-        with CallStaleness(IN_OUTAGE):
+        with in_call(bound=IN_OUTAGE):
             assert await pipeline.can("ann", "bob") == [True, False]
         at = await pipeline.invoker.resolver.resolve(StateRequest("t1", bound=IN_OUTAGE))
         listing = EntitiesHolding("group", "member", "user", "", ["bob"])
@@ -212,7 +212,7 @@ async def test_a_stale_answer_misses_no_write_of_this_node(storage, pipeline):
         await write(storage, *docs(100), deleted=[MEMBERSHIP])
     await pipeline.resolve()
     break_store(pipeline)
-    with CallStaleness(IN_OUTAGE), pytest.raises(Unavailable):
+    with in_call(bound=IN_OUTAGE), pytest.raises(Unavailable):
         await pipeline.can("ann")
 
 
@@ -237,7 +237,7 @@ async def test_a_write_is_not_acknowledged_without_its_gap(storage, pipeline, mo
     if not is_lost:
         await writing
         break_store(pipeline)
-        with CallStaleness(IN_OUTAGE):
+        with in_call(bound=IN_OUTAGE):
             assert await pipeline.can("ann") == [False]
 
 
@@ -261,7 +261,7 @@ async def test_in_an_outage_a_read_waits_for_rows_that_are_fetched_but_not_appli
         await pipeline.invoker.tenants.read_back("t1")
         break_store(pipeline)
         pipeline.store.read = pipeline.store.read_versions = pipeline.store.list_ids = fail_and_apply
-        with CallStaleness(IN_OUTAGE) as stale:
+        with in_call(bound=IN_OUTAGE) as stale:
             if is_listed:
                 at = await pipeline.invoker.resolver.resolve(StateRequest("t1", bound=stale.bound))
                 listing = EntitiesHolding("group", "member", "user", "", ["bob"])

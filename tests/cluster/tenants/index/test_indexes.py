@@ -5,13 +5,13 @@ from unittest.mock import patch
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.api.headers import CallStaleness
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants.index import budget, loaded_tenant
 from ringward.cluster.tenants.index.indexes import IDLE_S
 from ringward.cluster.tenants.index.part import ROWS_PER_TURN
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import Unavailable
+from tests.support.current_call import in_call
 from tests.support.packing import force_gaps
 from tests.support.pipeline import COSTLY, MEMBERSHIP, SCHEMA, Pipeline, write
 
@@ -95,7 +95,7 @@ async def test_tenants_in_use_are_not_evicted(room_for_two):
 
 async def test_a_tenant_that_serves_stale_answers_is_in_use(room_for_two):
     room_for_two.skipped_s += IDLE_S
-    with CallStaleness(StalenessBound(10 * IDLE_S, 0.0)):
+    with in_call(bound=StalenessBound(10 * IDLE_S, 0.0)):
         for tenant in "ab":
             await room_for_two.can("ann", tenant=tenant)
     await room_for_two.load("c")

@@ -6,12 +6,12 @@ import time
 import asyncpg
 import pytest
 
-from ringward.model.current_call import time_limited
 from ringward.model.errors import Unavailable
 from ringward.model.periods import Period
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from tests.support.current_call import in_call
 from tests.support.eventually import wait_until
 from tests.support.patience import NEVER_S
 from tests.support.store_examples import head_of, tuples, tuples_at
@@ -59,7 +59,7 @@ async def test_it_waits_for_a_reader_without_holding_up_other_calls(store, dump)
 async def test_it_fails_as_unavailable_when_its_time_is_nearly_up(store, limit, monkeypatch):
     monkeypatch.setattr("ringward.storage.postgres.write.fence._MIN_LEFT_S", NEVER_S / 2)
     options = {"not_after": time.time() + NEVER_S / 2} if limit == "not_after" else {}
-    with time_limited(None if options else NEVER_S / 2), pytest.raises(Unavailable, match="changing the same data"):
+    with in_call(left_s=None if options else NEVER_S / 2), pytest.raises(Unavailable, match="changing the same data"):
         await write_to(store, "t1", TIMED, **options)
     assert await tuples_at(store, await head_of(store)) == []
 

@@ -6,12 +6,12 @@ from collections.abc import Collection, Mapping
 from math import ceil
 
 from ringward.api.errors import LimitRefusal, code_of, explanation_of, shorten, status_of
-from ringward.api.observation.observation import CallRecord
+from ringward.api.observation.observation import ObservedCall
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.json_form import print_json
 from ringward.api.rest.request import encode_headers
-from ringward.model.caller import current_caller, is_tenant_pattern
-from ringward.model.current_call import REQUEST_ID, note_origin
+from ringward.model.caller import is_tenant_pattern
+from ringward.model.current_call import REQUEST_ID, current_call
 from ringward.model.errors import AuthzError, InvalidRequest
 
 DEFAULT_TENANT = "t1"
@@ -64,10 +64,9 @@ def tenant_of(fields: PathFields) -> str:
 def require_access(exchange: Exchange) -> None:
     """Raise PermissionDenied unless the caller may use the tenant, and InvalidRequest unless the body is JSON."""
     fields = exchange.path_fields
-    caller = current_caller()
-    tenant = tenant_of(fields) if fields else DEFAULT_TENANT
-    note_origin(tenant, caller.name)
-    caller.require_tenant(tenant)
+    call = current_call()
+    call.tenant = tenant_of(fields) if fields else DEFAULT_TENANT
+    call.caller.require_tenant(call.tenant)
     declared = exchange.request.headers.get("content-type", "")
     if declared != _JSON and declared.partition(";")[0].strip().lower() != _JSON:
         raise InvalidRequest(f"expected the content type {_JSON}, got {declared[:100]!r}")
@@ -83,7 +82,7 @@ class AuthzenExchange(Exchange):
         """See ``Exchange``."""
         return super().tenant or DEFAULT_TENANT
 
-    def refuse(self, error: Exception, rpc: str, record: CallRecord) -> None:
+    def refuse(self, error: Exception, rpc: str, record: ObservedCall) -> None:
         """See ``Exchange``."""
         if isinstance(error, Unanswerable):
             record.failed(code_of(error.reason), error.reason)

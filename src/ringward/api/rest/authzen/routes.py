@@ -9,7 +9,6 @@ from typing import Any, Generic, TypeVar
 from ringward.api.checks.batched_call import CheckRoute
 from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.context import ApiContext
-from ringward.api.headers import reason_headers, staleness_headers, want_reason
 from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.rest.authzen.evaluations import AuthzenEvaluator, batch_of
 from ringward.api.rest.authzen.exchange import (
@@ -27,7 +26,6 @@ from ringward.api.rest.calls import HttpCall, HttpCallContext
 from ringward.api.rest.checks import RestChecks
 from ringward.api.rest.exchange import Exchange
 from ringward.model.check import CheckRequest
-from ringward.transport.calls import Metadata
 
 T = TypeVar("T")
 
@@ -110,12 +108,10 @@ class _AuthzenCall(HttpCall, Generic[T]):
         self._read = read
         self._answer_request = answer
 
-    async def _answer(self, exchange: Exchange) -> tuple[bytes, Metadata]:
+    async def _answer(self, exchange: Exchange) -> bytes:
         def parse(body: bytes) -> T:
             require_access(exchange)
             return self._read(object_of(body), tenant_of(exchange.path_fields))
 
         async with self._context.admitted(exchange, self._name, parse) as request:
-            want_reason(exchange.request)
-            body = await self._answer_request(request)
-            return body, (*staleness_headers(), *reason_headers(exchange.request))
+            return await self._answer_request(request)

@@ -4,8 +4,8 @@ import re
 
 import aiohttp
 
-from tests.node.reporting import described
 from tests.support.eventually import eventually
+from tests.support.reporting import described
 
 _HOLDING = re.compile(r'^ringward_finding\{kind="(\w+)",severity="(\w+)"\} 1\.0$', re.MULTILINE)
 
