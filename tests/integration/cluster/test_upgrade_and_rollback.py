@@ -33,7 +33,7 @@ UPGRADED = "abc"
 ROLLED_BACK = "xyz"
 CALLERS = ("first", "second", "third")  # each has one writer and three askers
 LEASE = "200ms"  # long enough for nodes on a busy machine to renew it in time
-LAST_MIGRATION = {"0.5.0": 8, "0.6.0": 9, "0.7.0": 13}
+LAST_MIGRATION = {"0.5.0": 8, "0.6.0": 9, "0.7.0": 13, "0.8.0": 13}
 WITHOUT_LEASE = ("0.5.0", "0.6.0")
 FAR_PERIODS = {  # written by an old node and by a new one
     "o": "doc:far#viewer@user:old from 2099-01-01T09:00:00Z until 2099-02-01T17:00:00Z",
@@ -257,7 +257,7 @@ async def roll_back(rollout, release, load):
 @since("0.5.0")
 async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_path, release):
     migration = LAST_MIGRATION[release]
-    database = f"upgrade_from_{migration}"
+    database = "upgrade_from_" + release.replace(".", "_")
     databases.server.execute(f"CREATE DATABASE {database}")  # those of new() have all migrations already
     uri = databases.server.uri(database)
     options = (f"--database-uri={uri}", "--server-drain-delay=2s", "--service-watch-enabled")
