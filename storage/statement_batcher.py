@@ -102,8 +102,11 @@ class StatementBatcher(Generic[Q, A]):
     async def _lead(self, questions: Sequence[Q]) -> Sequence[A] | None:
         """Run one statement for these questions and those of queued callers, and distribute its answers."""
         batch = await self._gather_batch(questions)
+        all_questions = [*questions]
+        for waiter in batch:
+            all_questions += waiter.questions
         try:
-            answers = await self._ask([*questions, *(one for waiter in batch for one in waiter.questions)])
+            answers = await self._ask(all_questions)
         except AuthzError as error:
             for waiter in _still_waiting(batch):
                 waiter.outcome.set_result(error.copy())
@@ -132,6 +135,8 @@ class StatementBatcher(Generic[Q, A]):
             self._take_lead_back()
             raise
         self._is_leader_waiting = False
+        if not self._queue:
+            return []
         batch = self._take(self._max_size - self._size_of(questions))
         # Callers that did not fit can start a statement of their own.
         self._pass_lead_on()

@@ -8,8 +8,8 @@ from time import monotonic
 
 import structlog
 
-from ringward.cluster.invoker.cache import AnswerCache, cache_key, scope_of
-from ringward.cluster.invoker.results import Checked, CheckResults, PendingResult, completed
+from ringward.cluster.invoker.cache import AnswerCache, cache_key
+from ringward.cluster.invoker.results import Checked, CheckResults, PendingResult
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.tenants import IndexReader, Tenants, UnreadGap
 from ringward.engine.check.check import CheckRun, answer_of
@@ -64,31 +64,33 @@ class Evaluator:
         """
         return RequestMemory(self._tenants.reader(at), at, self._cache, scope)
 
-    def evaluate(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
-        """Evaluate a request; the result is pending if that needs a read or more than one turn of the event loop."""
+    def evaluate(self, request: CheckRequest, at: ResolvedRequest, scope: str, max_steps: int | None) -> Checked:
+        """Evaluate a request; the result is pending if that needs a read or more than one slice.
+
+        Args:
+            max_steps: See ``CheckRun.start``.
+        """
+        if request.context is not NO_CONTEXT:
+            self.warn_of_ignored_facts(request.tenant, request.context, at)
+        memory = self.memory(at, scope)
+        run = CheckRun(memory.reader, at.plan, at.snapshot, request, memory, wants_reasons=current_call().wants_reasons)
         # Waiting briefly for the index costs less than reading the store; see GAP_WAIT_S.
         gap = at.tenant and self._tenants.newest_gap(at.tenant)
         if gap and gap.left_s(GAP_WAIT_S):
-            return PendingResult(partial(self._after_gap, gap, request, at))
-        return self._run(request, at)
-
-    async def _after_gap(self, gap: UnreadGap, request: CheckRequest, at: ResolvedRequest) -> CheckResults:
-        await gap.wait(GAP_WAIT_S)
-        # All checks that waited for the gap resume at once. Yield, so that they don't block the event loop together.
-        await give_way()
-        self._tenants.room.note_wait(monotonic() - gap.noticed_at)
-        return await completed(self._run(request, at))
-
-    def _run(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
-        if request.context is not NO_CONTEXT:
-            self.warn_of_ignored_facts(request.tenant, request.context, at)
-        memory = self.memory(at, scope_for(request, at))
-        run = CheckRun(memory.reader, at.plan, at.snapshot, request, memory, wants_reasons=current_call().wants_reasons)
-        decisions = run.start(at.max_steps)
+            return PendingResult(partial(self._after_gap, gap, run, at))
+        decisions = run.start(max_steps)
         if decisions is None:
             return PendingResult(partial(self._finish, run, at))
         self._count(run.tally)
         return results_of(decisions, at, run.tally)
+
+    async def _after_gap(self, gap: UnreadGap, run: CheckRun, at: ResolvedRequest) -> CheckResults:
+        await gap.wait(GAP_WAIT_S)
+        # All checks that waited for the gap resume at once. Yield, so that they don't block the event loop together.
+        await give_way()
+        self._tenants.room.note_wait(monotonic() - gap.noticed_at)
+        run.start()
+        return await self._finish(run, at)
 
     async def _finish(self, run: CheckRun, at: ResolvedRequest) -> CheckResults:
         try:
@@ -134,15 +136,6 @@ class RequestMemory:
     def keep(self, subject: SubjectRef, entity: EntityKey, name: str, decision: Decision) -> None:
         """See ``CheckMemory``."""
         self._cache.keep(self._cache.sub_checks, cache_key(self._scope, subject, entity, name), self._at, decision)
-
-
-def scope_for(request: CheckRequest, at: ResolvedRequest) -> str:
-    """Return the prefix of a request's cache keys, computing it on first use."""
-    if not at.scope:
-        at.scope = scope_of(
-            request.tenant, at, "" if request.context is NO_CONTEXT else at.plan.context_digest(request)
-        )
-    return at.scope
 
 
 def results_of(

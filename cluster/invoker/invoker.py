@@ -20,8 +20,8 @@ from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
-from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key
-from ringward.cluster.invoker.evaluator import Evaluator, results_of, scope_for
+from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key, scope_of
+from ringward.cluster.invoker.evaluator import Evaluator, results_of
 from ringward.cluster.invoker.lookups import Lookups
 from ringward.cluster.invoker.own_writes import OwnWrites
 from ringward.cluster.invoker.results import (
@@ -40,7 +40,7 @@ from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, Sn
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
 from ringward.engine.decisions import Decision
 from ringward.engine.plan import Plan
-from ringward.model.check import CheckRequest, PermissionsRequest, Question
+from ringward.model.check import NO_CONTEXT, CheckRequest, PermissionsRequest, Question
 from ringward.model.current_call import EXACT, StalenessBound, current_call
 from ringward.model.turns import as_check, give_way
 from ringward.telemetry.spans import current_span, set_attribute
@@ -131,8 +131,8 @@ class Invoker:
         if router is None:
             return self._answer(request, at)
         route = router.route(request, wanted.bound, at)
-        results = self._answer_cheaply(request, at) if route.tries_cheaply_first else None
-        if results is not None:
+        results = self._answer(request, at, CHEAP_STEPS) if route.tries_cheaply_first else None
+        if isinstance(results, CheckResults):
             route = _CHEAP
         elif route.peers:
             results = self._forward(route, request, wanted, at.state, partial(self._answer, request, at))
@@ -141,10 +141,10 @@ class Invoker:
         router.record_check(route)
         return results
 
-    def _answer(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
+    def _answer(self, request: CheckRequest, at: ResolvedRequest, max_steps: int | None = None) -> Checked:
         """Answer on this node: take what the cache has, evaluate the rest, and cache that."""
         cache = self._cache
-        scope = scope_for(request, at)
+        scope = scope_of(request.tenant, at, "" if request.context is NO_CONTEXT else at.plan.context_digest(request))
         cached: list[Decision | None] = []
         keys = []
         missing = []
@@ -164,7 +164,7 @@ class Invoker:
             return results_of(tuple(filter(None, cached)), at, None, (True,) * len(cached))
         if len(missing) != len(cached):
             request = request.with_questions(*missing)
-        evaluated = self._evaluator.evaluate(request, at)
+        evaluated = self._evaluator.evaluate(request, at, scope, max_steps)
         if isinstance(evaluated, PendingResult):
             return PendingResult(partial(self._await_evaluation, evaluated, keys, request.depth, cached, at))
         # An evaluation that never waits cannot overlap with another, so it skips single flight and is only counted.
@@ -181,13 +181,6 @@ class Invoker:
         evaluated = iter(new.decisions)
         decisions = [one or next(evaluated) for one in cached]
         return results_of(decisions, at, new.tally, [one is not None for one in cached])
-
-    def _answer_cheaply(self, request: CheckRequest, at: ResolvedRequest) -> Checked | None:
-        """Return the results if this node finds them within ``CHEAP_STEPS`` and without I/O, else None."""
-        at.max_steps = CHEAP_STEPS
-        results = self._answer(request, at)
-        at.max_steps = None
-        return results if isinstance(results, CheckResults) else None
 
     # --- checks that must wait: for their state, a peer or the store ---
 

@@ -97,14 +97,14 @@ class Tenants:
         """Return a tenant however old its head is; None if no call may use it."""
         return self._heads.known(name)
 
-    async def refresh(self, names: Sequence[str], need: HeadNeed) -> Sequence[TenantHead]:
+    def refresh(self, names: Sequence[str], need: HeadNeed) -> Awaitable[Sequence[TenantHead]]:
         """Return the tenants with fresh heads; none if the writer is lost and ``need`` has a fallback.
 
         Raises as ``HeadTracker.read``.
         """
         if need is HeadNeed.FRESH:
-            return await self._heads.read_unless_silent(names)
-        return await self._heads.read_unless_lost(names, accepts_stale=need is HeadNeed.FRESH_OR_KNOWN)
+            return self._heads.read_unless_silent(names)
+        return self._heads.read_unless_lost(names, accepts_stale=need is HeadNeed.FRESH_OR_KNOWN)
 
     def earlier_reading(self, tenant: TenantHead, age_s: float, *, may_use_memory: bool) -> HeadReading | None:
         """Return a reading before the tenant's head, at most ``age_s`` old, at which memory or the replica answers."""

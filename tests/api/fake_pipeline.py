@@ -22,6 +22,7 @@ from ringward.api.services import Services
 from ringward.api.settings import LimitSettings
 from ringward.cluster.invoker.results import CheckResults, PendingResult
 from ringward.cluster.invoker.state.state import State
+from ringward.cluster.tenants import HeadNeed
 from ringward.model.check import CheckAnswer, CheckRequest, Verdict
 from ringward.model.current_call import CallHeaders, current_call
 from ringward.model.errors import NotFound
@@ -71,8 +72,8 @@ class FakePipeline:
     def now(self) -> float:
         return next(self._ticks)
 
-    def head_needed(self, tenant: str, _bound) -> bool:
-        return tenant == "unknown"
+    def head_needed(self, tenant: str, _bound) -> HeadNeed:
+        return HeadNeed.FRESH if tenant == "unknown" else HeadNeed.FRESH_OR_KNOWN
 
     async def refresh(self, tenants: Collection[str], bound) -> None:
         if bound.usual_s:

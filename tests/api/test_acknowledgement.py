@@ -14,7 +14,7 @@ from google.protobuf.empty_pb2 import Empty
 
 from ringward.api.auth.roles import REQUIREMENTS
 from ringward.api.limits.background import BackgroundCalls
-from ringward.api.services import ParsedRequest, Rpc, Services
+from ringward.api.services import Rpc, Services
 from ringward.api.settings import DecisionLogSettings, RestSettings, WatchSettings
 from ringward.model import errors
 from ringward.model.caller import Role
@@ -81,7 +81,7 @@ async def steps_of(name, error=None):
         {method.containing_service.name: service}, SimpleNamespace(wait=wait), BackgroundCalls(Room())
     )
     with (
-        patch("ringward.api.services.RequestReader.of_message", return_value=ParsedRequest(None, None)),
+        patch("ringward.api.services.RequestReader.of_message", return_value=(None, None)),
         patch("ringward.api.services.send_all", send_all),
         pytest.raises(error) if error else nullcontext(),
     ):

@@ -38,22 +38,15 @@ T = TypeVar("T")
 
 
 class ResolvedRequest(TenantView):
-    """The state of a request, with its plan and its view of the tenant.
+    """The state of a request, with its plan and its view of the tenant."""
 
-    Attributes:
-        scope: The prefix of its cache keys; empty until it is computed.
-        max_steps: See ``CheckRun.start``.
-    """
-
-    __slots__ = ("max_steps", "plan", "scope", "state")
+    __slots__ = ("plan", "state")
 
     def __init__(self, state: State, plan: Plan, tenant: TenantHead | None = None) -> None:
         # A state without a database may be of another timeline, so neither the index nor the cache applies to it.
         TenantView.__init__(self, tenant if state.database else None, state.snapshot, state.uncertainty)
         self.state = state
         self.plan = plan
-        self.scope = ""
-        self.max_steps: int | None = None
 
 
 Work = Callable[[ResolvedRequest], Awaitable[T]]

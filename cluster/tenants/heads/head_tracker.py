@@ -286,9 +286,14 @@ class HeadTracker:
     async def _read_once(self, names: Collection[str], *, is_first: bool) -> None:
         tenants = self._tenants
         previous = self._reading.head if self._reading else None
-        readings = {name: self._last_reading(name) for name in names}
-        since = {name: each.head.snapshot if each else None for name, each in readings.items()}
-        due = {name: tenants[name].due_at for name in names if name in tenants and tenants[name].has_times}
+        readings: dict[str, HeadReading | None] = {}
+        since: dict[str, Snapshot | None] = {}
+        due: dict[str, float] = {}
+        for name in names:
+            last = readings[name] = self._last_reading(name)
+            since[name] = last.head.snapshot if last else None
+            if name in tenants and tenants[name].has_times:
+                due[name] = tenants[name].due_at
         # Take the time before the statement: only writes acknowledged before then are certain to be in the head.
         began_at = self.now()
         self._being_read = since

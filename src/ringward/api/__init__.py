@@ -6,7 +6,8 @@ handlers and table of errors. A call is authenticated and admitted before its re
     listeners   grpc_host.py and rest/ serve clients, and share context.py; operations/ serves operators;
                 tls.py, addresses.py, health.py, reflection.py
     admission   auth/ identifies the caller, limits/ admits the call, observation/ reports it
-    requests    services.py makes an endpoint of each RPC; validation.py, headers.py, ignored_input.py
+    requests    services.py makes an endpoint of each RPC; headers.py, validation.py, request_cache.py,
+                ignored_input.py
     handlers    rpc/ for all services, checks/ for the batched path of checks;
                 atomic_change.py, bundle_changes.py and convert_schema.py convert their messages
     responses   errors.py, streams.py; acknowledgement.py makes writes wait out the read lease

@@ -155,7 +155,7 @@ class GrpcHost:
         if not isinstance(endpoint.handler, CheckHandler):
             return Method(name, handler.handle)
         route = CheckRoute(name, endpoint.handler, admission, observation.records_of(EdgeTransport.GRPC, name))
-        return Method(name, handler.handle, batched=partial(GrpcChecks, route, endpoint.reader.of_bytes))
+        return Method(name, handler.handle, batched=partial(GrpcChecks, route, endpoint.reader))
 
     def _health_or_reflection_method(self, name: str, handle: Handle, kind: MethodKind) -> Method:
         """Return a method of health or reflection.

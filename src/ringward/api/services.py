@@ -12,8 +12,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
 from dataclasses import dataclass
-from functools import lru_cache
-from typing import Any, NamedTuple, Protocol, TypeVar, cast
+from typing import Any, Protocol, TypeVar, cast
 
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from google.protobuf.message import DecodeError, Message
@@ -23,6 +22,7 @@ from ringward.api.acknowledgement import WaitOnError, stream_with_wait, unary_wi
 from ringward.api.auth.roles import tenant_field_of
 from ringward.api.limits.background import BackgroundCalls
 from ringward.api.observation.traces import describe
+from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, RequestCache
 from ringward.api.streams import Responses, ResponseStream, send_all
 from ringward.api.validation import check_fields
 from ringward.cluster.tenants import CommitWait
@@ -30,11 +30,7 @@ from ringward.model.current_call import current_call
 from ringward.model.errors import AuthzError, Conflict, FailedPrecondition, InvalidRequest, NotFound, SnapshotExpired
 from ringward.proto.served import SERVICE_FILES
 from ringward.telemetry.spans import current_span
-from ringward.text.value_forms import usable_memory_bytes
 
-# Cached requests per RPC. A parsed one usually takes 1 kB, so they get a hundredth of the memory at most.
-MAX_CACHED_REQUESTS = min(10_000, usable_memory_bytes() // 100_000)
-MAX_CACHED_REQUEST_BYTES = 512  # of a cached request; larger ones carry contexts, which rarely repeat
 MAX_INLINE_PARSE_BYTES = 16 * 1024  # parsed on the event loop, in five milliseconds at most
 _VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply", "Add", "Erase")
 _QUESTION_SERVICES = ("Permission", "Checks", "Lookup")
@@ -115,39 +111,37 @@ def takes(form: Form) -> Callable[[F], F]:
     return marked
 
 
-class ParsedRequest(NamedTuple):
-    """A valid request.
-
-    Attributes:
-        tenant: None if the RPC names no tenant.
-        argument: What the handler takes.
-    """
-
-    tenant: str | None
-    argument: Any
+ParsedRequest = tuple[str | None, Any]
+"""A valid request: its tenant, or None if the RPC names none, and what its handler takes."""
 
 
 class RequestReader:
     """Parses and validates the requests of one RPC.
 
-    The result depends on the bytes alone, and common checks arrive in the same bytes again and again. So results are
-    cached for handlers that declare a conversion: reading a check costs more than answering it from the cache.
+    Results are cached for handlers that declare a conversion.
     """
 
     def __init__(self, rpc: Rpc, handler: Callable[..., object]) -> None:
-        self._parse = rpc.parse
+        self.parse = rpc.parse
         self._tenant_field = tenant_field_of(rpc.name)
         self._form: Form | None = getattr(handler, "form", None)
-        self._read_cached = lru_cache(MAX_CACHED_REQUESTS)(self._read)
+        self._cache = RequestCache[ParsedRequest]()
 
-    def of_bytes(self, raw: bytes) -> ParsedRequest:
+    def of_bytes(self, raw: bytes, parsed: Message | None = None) -> ParsedRequest:
         """Parse and validate a serialized request.
 
         Raises InvalidRequest if it is not valid.
+
+        Args:
+            parsed: The result of ``parse``, if the caller has it already.
         """
         if self._form is None or len(raw) > MAX_CACHED_REQUEST_BYTES:
-            return self._read(raw)
-        return self._read_cached(raw)
+            return self.of_message(parsed or self.parse(raw))
+        request = self._cache.get(raw)
+        if request is None:
+            request = self.of_message(parsed or self.parse(raw))
+            self._cache.offer(raw, request)
+        return request
 
     def of_message(self, message: Message) -> ParsedRequest:
         """Validate a parsed request, and convert it for the handler.
@@ -156,10 +150,7 @@ class RequestReader:
         """
         check_fields(message)
         tenant = getattr(message, self._tenant_field) if self._tenant_field else None
-        return ParsedRequest(tenant, message if self._form is None else self._form(message))
-
-    def _read(self, raw: bytes) -> ParsedRequest:
-        return self.of_message(self._parse(raw))
+        return tenant, message if self._form is None else self._form(message)
 
 
 async def parsed_off_loop(given: T, form: Callable[[T], R], size_bytes: int) -> R:
@@ -229,13 +220,14 @@ def _accept(request: ParsedRequest) -> Any:
 
     Raises PermissionDenied if not.
     """
+    tenant, argument = request
     if (span := current_span()) is not None:
-        describe(span, request.argument)
+        describe(span, argument)
     call = current_call()
-    call.tenant = request.tenant or ""
-    if request.tenant is not None:
-        call.caller.require_tenant(request.tenant)
-    return request.argument
+    call.tenant = tenant or ""
+    if tenant is not None:
+        call.caller.require_tenant(tenant)
+    return argument
 
 
 Endpoint = UnaryEndpoint | StreamEndpoint

@@ -200,14 +200,16 @@ class waiting_for:  # noqa: N801 - used like a function
 
     def __init__(self, phase: Phase) -> None:
         call = _call.get()
-        self._call = _NO_CALL if call.phase and phase == "store" else call
+        self._call = None if call is _NO_CALL or (call.phase and phase == "store") else call
         self._phase = phase
 
     def __enter__(self) -> None:
-        self._before = self._call.wait_for(self._phase)
+        if self._call is not None:
+            self._before = self._call.wait_for(self._phase)
 
     def __exit__(self, *_: object) -> None:
-        self._call.wait_for(self._before)
+        if self._call is not None:
+            self._call.wait_for(self._before)
 
 
 _is_writer_lost: ContextVar[bool] = ContextVar("is_writer_lost", default=False)

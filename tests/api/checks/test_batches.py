@@ -19,7 +19,6 @@ from ringward.api.checks.batches import CheckBatches
 from ringward.api.checks.grpc_checks import GrpcChecks
 from ringward.api.limits.admission import AdmissionControl
 from ringward.api.observation.observation import EdgeTransport, Observation
-from ringward.api.services import ParsedRequest
 from ringward.api.settings import LimitSettings
 from ringward.model.caller import ANONYMOUS
 from ringward.model.current_call import EXACT, StalenessBound
@@ -338,9 +337,9 @@ async def test_cancelling_a_call_before_its_task_starts_cleans_up() -> None:
             transport.taskless[1].cancel()
 
     before = asyncio.all_tasks()
-    GrpcChecks(route, lambda _: ParsedRequest("t1", pipeline.handler.form(message_of("hanging"))), transport).handle(
-        cast("native.Call", Call()), b""
-    )
+    GrpcChecks(
+        route, SimpleNamespace(of_bytes=lambda *_: ("t1", pipeline.handler.form(message_of("hanging")))), transport
+    ).handle(cast("native.Call", Call()), b"")
     pipeline.handler.batches.join(Canceller(), ["t1"], EXACT)
     await eventually(lambda: has(asyncio.all_tasks() <= before))
     assert (pipeline.submitted, pipeline.pending) == (["hanging"], [])

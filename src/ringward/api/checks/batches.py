@@ -18,8 +18,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Collection, Hashable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Sequence
 from contextvars import Context, copy_context
 from math import inf
 from time import perf_counter
@@ -28,6 +27,7 @@ from typing import Generic, Protocol, TypeVar
 import structlog
 
 from ringward.api.limits.overload import NOTED_WAIT_S, FlowKey, flow_key
+from ringward.cluster.tenants import HeadNeed
 from ringward.model import turns
 from ringward.model.current_call import CurrentCall, StalenessBound, current_call
 from ringward.model.room import Room
@@ -38,18 +38,18 @@ log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
-_Lane = tuple[StalenessBound, Hashable]
-"""A bound and the head that is needed. The batches of a lane run one after the other."""
+BatchKey = tuple[StalenessBound, HeadNeed]
+"""What the calls of a batch have in common. The batches with one key run one after the other."""
 
 
 class HeadRefresher(Protocol):
     """Reads the head for a batch; see ``SnapshotResolver``."""
 
-    def head_needed(self, tenant: str, bound: StalenessBound, /) -> Hashable:
-        """Return a value that is equal for the tenants whose calls wait for the head in the same way."""
-
     def now(self) -> float:
         """Return the current time on the clock that head reads use."""
+
+    def head_needed(self, tenant: str, bound: StalenessBound, /) -> HeadNeed:
+        """Return which head a tenant's call needs now."""
 
     async def refresh(self, tenants: Collection[str], bound: StalenessBound, /) -> None:
         """Read the head, unless the bound accepts a known one."""
@@ -121,25 +121,28 @@ class Batch:
                 # A bug in one entry must not leave the others waiting.
                 log.exception("a call failed in its batch")
 
-    async def read_head(self, heads: HeadRefresher, bound: StalenessBound) -> None:
-        """Read the head for the tenants of all entries.
+    async def read_head(self, heads: HeadRefresher, key: BatchKey) -> None:
+        """Read the head for the tenants of all entries, if they need that.
 
         Errors are ignored: each call then gets the error itself, or falls back to an older head.
         """
+        bound, need = key
         self._arrived = heads.now()
-        self._reader = asyncio.current_task()
-        set_span(self.span)
-        try:
-            with suppress(Exception):
+        if need is not HeadNeed.KNOWN:
+            self._reader = asyncio.current_task()
+            set_span(self.span)
+            try:
                 await heads.refresh(set().union(*self.entries.values()), bound)
-        except asyncio.CancelledError:
-            # Unless this task is being cancelled, only a shared read was, and the entries must still run.
-            if self._reader is None or self._reader.cancelling():
-                raise
-        finally:
-            self._reader = None
-            self.read_until_s = perf_counter()
-            set_span(None)
+            except asyncio.CancelledError:
+                # Unless this task is being cancelled, only a shared read was, and the entries must still run.
+                if self._reader is None or self._reader.cancelling():
+                    raise
+            except Exception:  # noqa: S110 - see above
+                pass
+            finally:
+                self._reader = None
+                set_span(None)
+        self.read_until_s = perf_counter()
 
 
 class CheckBatches:
@@ -154,28 +157,28 @@ class CheckBatches:
     def __init__(self, heads: HeadRefresher, room: Room) -> None:
         self._heads = heads
         self._room = room
-        self._gathering: dict[_Lane, Batch] = {}
-        self._running: dict[_Lane, asyncio.Task[None]] = {}
+        self._gathering: dict[BatchKey, Batch] = {}
+        self._running: dict[BatchKey, asyncio.Task[None]] = {}
         # For each flow: its waiting entries with their batches, oldest first, and the task that runs them.
         self._backlogs: dict[FlowKey, tuple[deque[tuple[Batch, BatchEntry]], asyncio.Task[None]]] = {}
 
-    def lane_of(self, tenant: str, bound: StalenessBound) -> _Lane:
+    def key_of(self, tenant: str, bound: StalenessBound) -> BatchKey:
         """Return a value that is equal for the calls that may share a batch now."""
         return bound, self._heads.head_needed(tenant, bound)
 
     def join(self, entry: BatchEntry, tenants: tuple[str] | list[str], bound: StalenessBound) -> Batch:
-        """Add an entry to the next batch of its lane, and return that batch.
+        """Add an entry to the next batch with its key, and return that batch.
 
         Args:
-            tenants: The tenants of the entry, which must have the same lane.
+            tenants: The tenants of the entry, which must have the same key.
         """
-        lane = self.lane_of(tenants[0], bound)
-        batch = self._gathering.get(lane)
+        key = self.key_of(tenants[0], bound)
+        batch = self._gathering.get(key)
         if batch is None:
-            batch = self._gathering[lane] = Batch()
+            batch = self._gathering[key] = Batch()
             note_checks()
-            if lane not in self._running:
-                self._start(lane)
+            if key not in self._running:
+                self._start(key)
         batch.entries[entry] = tenants
         if batch.span is None:
             batch.span = current_span()
@@ -210,21 +213,21 @@ class CheckBatches:
                 return perf_counter() - oldest_batch.read_until_s
         return 0.0
 
-    def _start(self, lane: _Lane) -> None:
+    def _start(self, key: BatchKey) -> None:
         # A batch serves many calls, so it must not inherit the context of the call that happens to start it.
-        self._running[lane] = asyncio.get_running_loop().create_task(self._run(lane), context=Context())
+        self._running[key] = asyncio.get_running_loop().create_task(self._run(key), context=Context())
 
-    async def _run(self, lane: _Lane) -> None:
+    async def _run(self, key: BatchKey) -> None:
         try:
             # Stop gathering before the read starts: a call that arrives later needs a later head.
-            if (batch := self._gathering.pop(lane)).entries:
-                await batch.read_head(self._heads, bound=lane[0])
+            if (batch := self._gathering.pop(key)).entries:
+                await batch.read_head(self._heads, key)
                 await self._run_entries(batch)
                 self._room.note_wait(perf_counter() - batch.began_s)
         finally:
-            del self._running[lane]
-            if lane in self._gathering:
-                self._start(lane)
+            del self._running[key]
+            if key in self._gathering:
+                self._start(key)
 
     async def _run_entries(self, batch: Batch) -> None:
         """Run the entries of a batch for ``BATCH_S``, and move the rest into backlogs."""

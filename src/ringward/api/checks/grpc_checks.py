@@ -9,17 +9,19 @@ Otherwise the group is split into ordinary calls.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
+from collections.abc import Awaitable, Iterable, Sequence
 from contextlib import nullcontext
 from contextvars import Context
 from copy import copy
 from time import perf_counter
 from typing import TYPE_CHECKING
 
+from google.protobuf.message import Message
 from grpc import StatusCode
 
 from ringward.api.auth.roles import authorize
 from ringward.api.checks.batched_call import CheckRoute, ClientCheck
+from ringward.api.checks.batches import BatchKey
 from ringward.api.checks.check_handler import CheckRecorder
 from ringward.api.errors import details_of, fail_call
 from ringward.api.headers import (
@@ -30,7 +32,8 @@ from ringward.api.limits.admission import flow_of, tenant_in
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED
 from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.observation.observation import CallsByTenant, GroupRecord, ObservedCall
-from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS, ParsedRequest
+from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS
+from ringward.api.services import RequestReader
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import CurrentCall, StalenessBound, set_call
@@ -48,16 +51,13 @@ _GROUP_HEADERS = ("authorization", *REQUEST_HEADERS)  # equal for all calls of a
 class GrpcChecks:
     """The ``BatchHandler`` of one RPC.
 
-    Args:
-        read: Parses and validates a request.
-
     Attributes:
         answers: The transport's cache of responses to replay; None if this RPC cannot be replayed.
     """
 
-    def __init__(self, route: CheckRoute, read: Callable[[bytes], ParsedRequest], transport: NativeTransport) -> None:
+    def __init__(self, route: CheckRoute, reader: RequestReader, transport: NativeTransport) -> None:
         self.route = route
-        self.read = read
+        self.reader = reader
         self.transport = transport
         self.answers = None
         self._refused: list[native.Call] = []
@@ -75,15 +75,21 @@ class GrpcChecks:
             self.transport.start(call, message)
             return
         tenant = ""
-        # Finding the tenant takes an extra parse, which only a busy node needs.
+        parsed = None
+        # Overload control needs the tenant. Validating and converting the request cost far more, and come later.
         if route.admission.overload.is_busy:
-            tenant, _, _ = flow = flow_of(route.rpc, caller, tenant_in(message), call.time_left_s())
+            try:
+                parsed = self.reader.parse(message)
+                tenant = getattr(parsed, "tenant_id", "")
+            except InvalidRequest:
+                pass  # raised again if the call is admitted
+            tenant, _, _ = flow = flow_of(route.rpc, caller, tenant, call.time_left_s())
             if route.is_overloaded(flow, caller):
                 if not self._refused:
                     asyncio.get_running_loop().call_soon(self._send_refusals)
                 self._refused.append(call)
                 return
-        _GrpcCheck(self, call, message).begin(route, call, caller, tenant, call.waited_s())
+        _GrpcCheck(self, call, message, parsed).begin(route, call, caller, tenant, call.waited_s())
 
     def handle_known(self, arrived: Sequence[native.KnownCalls]) -> None:
         """Begin repeated calls; see ``BatchHandler``.
@@ -110,7 +116,7 @@ class GrpcChecks:
             self._handle_each(parts)
             return
         parts = self._handle_traced(parts)
-        for group in [parts] if len(parts) == 1 else self._by_lane(parts, call.bound):
+        for group in [parts] if len(parts) == 1 else self._by_batch(parts, call.bound):
             self._admit_group(group, call)
 
     def _call_of_group(self, parts: Sequence[native.KnownCalls]) -> CurrentCall | None:
@@ -170,27 +176,29 @@ class GrpcChecks:
             for call, message in part.take():
                 self.handle(call, message)
 
-    def _by_lane(self, parts: Sequence[native.KnownCalls], bound: StalenessBound) -> Iterable[list[native.KnownCalls]]:
+    def _by_batch(self, parts: Sequence[native.KnownCalls], bound: StalenessBound) -> Iterable[list[native.KnownCalls]]:
         """Group the parts that may share a batch."""
-        lanes: dict[Hashable, list[native.KnownCalls]] = {}
+        groups: dict[BatchKey, list[native.KnownCalls]] = {}
         for calls in parts:
-            lanes.setdefault(self.route.handler.batches.lane_of(calls.tenant, bound), []).append(calls)
-        return lanes.values()
+            groups.setdefault(self.route.handler.batches.key_of(calls.tenant, bound), []).append(calls)
+        return groups.values()
 
 
 class _GrpcCheck(ClientCheck):
     """A ``TasklessCall`` of the transport."""
 
-    __slots__ = ("_checks", "_message", "native")
+    __slots__ = ("_checks", "_message", "_parsed", "native")
 
-    def __init__(self, checks: GrpcChecks, call: native.Call, message: bytes) -> None:
+    def __init__(self, checks: GrpcChecks, call: native.Call, message: bytes, parsed: Message | None = None) -> None:
         self._checks = checks
         self._message = message
+        self._parsed = parsed
         self.native = call
         checks.transport.taskless[call.id] = self
 
     def _read(self) -> CheckRequest:
-        request: CheckRequest = self._checks.read(self._message).argument
+        request: CheckRequest
+        _, request = self._checks.reader.of_bytes(self._message, self._parsed)
         return request
 
     def _named_tenant(self) -> str:

@@ -14,11 +14,12 @@ from ringward.api.limits.overload import OVERLOADED
 from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.limits.time_limits import timed_out
 from ringward.api.observation.observation import EdgeTransport, Observation, ObservedCall
+from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, RequestCache
 from ringward.api.rest.calls import Binding, HttpCall, HttpCallContext, UnaryCall, parse_request
 from ringward.api.rest.exchange import Exchange, PathFields
 from ringward.api.rest.field_policy import warn_of_head
 from ringward.api.rest.json_form import to_json
-from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS, UnaryEndpoint
+from ringward.api.services import UnaryEndpoint
 from ringward.model.check import CheckRequest
 from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import Metadata
@@ -51,7 +52,7 @@ class RestChecks:
         self._in_task = in_task
         self._max_bytes = min(SMALL_REQUEST_BYTES, context.max_message_bytes)
         self._parse = parse
-        self._parse_cached = lru_cache(MAX_CACHED_REQUESTS)(parse)
+        self._cache = RequestCache[CheckRequest]()
 
     @staticmethod
     def of(endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation) -> RestChecks:
@@ -61,7 +62,8 @@ class RestChecks:
         assert isinstance(handler, CheckHandler)
 
         def parse(body: bytes, fields: PathFields) -> CheckRequest:
-            request: CheckRequest = endpoint.reader.of_message(parse_request(endpoint.rpc, fields, body)).argument
+            request: CheckRequest
+            _, request = endpoint.reader.of_message(parse_request(endpoint.rpc, fields, body))
             return request
 
         return RestChecks(
@@ -94,18 +96,19 @@ class RestChecks:
         return None
 
     def read(self, exchange: Exchange) -> CheckRequest:
-        """Parse and validate a request; small ones are cached, as in ``RequestReader``.
+        """Parse and validate a request; small ones are cached.
 
         Raises InvalidRequest.
         """
         warn_of_head(self._route.rpc, exchange.request)
         body = bytes(exchange.request.body)
         fields = exchange.path_fields
-        # A body near the size limit is cached only if it has few objects and lists; see _MAX_NESTED.
-        is_small = len(body) <= MAX_CACHED_REQUEST_BYTES // 2 or (
-            len(body) <= MAX_CACHED_REQUEST_BYTES and body.count(b"{") + body.count(b"[") <= _MAX_NESTED
-        )
-        return self._parse_cached(body, fields) if is_small else self._parse(body, fields)
+        request = self._cache.get((body, fields))
+        if request is None:
+            request = self._parse(body, fields)
+            if len(body) <= MAX_CACHED_REQUEST_BYTES and body.count(b"{") + body.count(b"[") <= _MAX_NESTED:
+                self._cache.offer((body, fields), request)
+        return request
 
 
 class _RestCheck(ClientCheck):

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from contextvars import Context
-from functools import lru_cache, partial
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -23,9 +23,9 @@ from google.protobuf.message import DecodeError, Message
 
 from ringward.api.checks.batched_call import BatchedCall
 from ringward.api.checks.check_handler import CheckHandler
+from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, RequestCache
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.reads import ReadHandler
-from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import REQUEST_ERRORS, CheckResults
 from ringward.cluster.invoker.state.state import State, has_reached
@@ -33,6 +33,7 @@ from ringward.cluster.peers.forwarding import READ_BACK_S
 from ringward.cluster.peers.request_handler import Reply
 from ringward.cluster.peers.wire import decode_terms
 from ringward.cluster.tenants import ClockUncertain
+from ringward.model.check import CheckRequest
 from ringward.model.current_call import (
     EXACT,
     CurrentCall,
@@ -96,15 +97,20 @@ class PeerCalls:
         self.new_call = partial(_IncomingCall, self)
         self._me = me
         self._tracer = tracer
-        self._parse_cached = lru_cache(MAX_CACHED_REQUESTS)(self._parse)
+        self._checks = RequestCache[CheckRequest]()
 
     def read(self, method: int, raw: bytes) -> Any:
         """Parse a request into the argument of its method's handler.
 
-        Small checks are cached, as in ``RequestReader``.
+        Small checks are cached.
         """
-        is_small_check = method == pb.METHOD_CHECK and len(raw) <= MAX_CACHED_REQUEST_BYTES
-        return self._parse_cached(method, raw) if is_small_check else self._parse(method, raw)
+        request = self._checks.get(raw) if method == pb.METHOD_CHECK else None
+        if request is None:
+            request_type, handler = self.methods[method]
+            request = handler.form(request_type.FromString(raw))
+            if method == pb.METHOD_CHECK and len(raw) <= MAX_CACHED_REQUEST_BYTES:
+                self._checks.offer(raw, request)
+        return request
 
     def span_of(self, options: pb.AskOptions) -> Span | None:
         """Start the span in which this node answers a traced call."""
@@ -114,10 +120,6 @@ class PeerCalls:
         if span is not None:
             span.set_attribute("ringward.node", self._me)
         return span
-
-    def _parse(self, method: int, raw: bytes) -> Any:
-        request_type, handler = self.methods[method]
-        return handler.form(request_type.FromString(raw))
 
 
 class _IncomingCall(BatchedCall):

@@ -31,7 +31,7 @@ from ringward.convert import (
     subject_from_proto,
 )
 from ringward.engine.lookup.filters import ADVICE
-from ringward.model.check import CheckRequest, PermissionsRequest, Question
+from ringward.model.check import NO_CONTEXT, CheckRequest, PermissionsRequest, Question
 from ringward.model.conditions import Condition
 from ringward.model.current_call import current_call
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, SnapshotExpired
@@ -387,13 +387,10 @@ def _request_of(
     request: PermissionCheckRequest | PermissionBulkCheckRequest | ExplainRequest, questions: tuple[Question, ...]
 ) -> CheckRequest:
     metadata = request.metadata
+    # Reading a field that is not set would create it, with its lists.
+    context = context_from_proto(request.context) if request.HasField("context") else NO_CONTEXT
     return CheckRequest(
-        tenant=request.tenant_id,
-        questions=questions,
-        depth=metadata.depth,
-        snap_token=metadata.snap_token,
-        schema_version=metadata.schema_version,
-        context=context_from_proto(request.context),
+        request.tenant_id, questions, metadata.depth, metadata.snap_token, metadata.schema_version, context
     )
 
 
