@@ -38,7 +38,7 @@ MAX_LEVELS = 40
 MAX_NODES = 100_000
 """Nodes of one tree. A group is repeated wherever it occurs, so a tree can be larger than the data."""
 
-NODES_PER_TURN = 100
+NODES_PER_SLICE = 100
 """Nodes added, in a few milliseconds, before other tasks run."""
 
 _ADVICE = (
@@ -85,7 +85,7 @@ class _Expander:
         entity = EntityRef(*place[:2])
         name = place[2]
         self._count(depth)
-        if self._nodes % NODES_PER_TURN == 0:
+        if self._nodes % NODES_PER_SLICE == 0:
             await give_way()
         definition = self._schema.entities.get(entity.type)
         if definition is None or place in path or not definition.has_member(name):

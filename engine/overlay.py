@@ -21,7 +21,7 @@ from ringward.storage.reads import Facts
 MAX_S = 5.0
 """How long the rules of one request may take together; enough for some 500 000 ordinary ones."""
 
-_TURN_S = 0.005
+_SLICE_S = 0.005
 
 _Call = tuple[str, tuple[PlainValue, ...]]
 
@@ -93,26 +93,26 @@ class RuleRuns:
     """Runs the rules of one request: equal calls once, and all of them together no longer than ``MAX_S``.
 
     An evaluation cannot be interrupted and may take a tenth of a second at worst (``schema/rules/rule_cost.py``). So a
-    caller with many of them yields to other tasks whenever ``is_turn_over``.
+    caller with many of them yields to other tasks whenever ``is_slice_over``.
 
     Args:
         data: The context data of the request.
     """
 
-    __slots__ = ("_data", "_results", "_taken_s", "_turn_ends_s")
+    __slots__ = ("_data", "_results", "_slice_ends_s", "_taken_s")
 
     def __init__(self, data: Mapping[str, Any]) -> None:
         self._data = data
         self._results: dict[_Call, bool | AuthzError] = {}
         self._taken_s = 0.0
-        self._turn_ends_s = _TURN_S
+        self._slice_ends_s = _SLICE_S
 
     @property
-    def is_turn_over(self) -> bool:
+    def is_slice_over(self) -> bool:
         """True once each time rules have run for some milliseconds."""
-        if self._taken_s < self._turn_ends_s:
+        if self._taken_s < self._slice_ends_s:
             return False
-        self._turn_ends_s = self._taken_s + _TURN_S
+        self._slice_ends_s = self._taken_s + _SLICE_S
         return True
 
     def holds(self, rule: Rule, values: Mapping[str, PlainValue]) -> bool:

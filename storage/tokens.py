@@ -8,13 +8,13 @@ from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 from ringward.model.errors import ErrorCode, InvalidRequest
-from ringward.model.turns import in_turns
+from ringward.model.turns import in_slices
 from ringward.storage.reads import Page
 
 T = TypeVar("T")
 R = TypeVar("R")
 
-_ROWS_PER_TURN = 200
+_ROWS_PER_SLICE = 200
 
 
 def token_of(lower_bound: str) -> str:
@@ -56,7 +56,7 @@ async def page_of_rows(rows: Sequence[tuple[Any, ...]], size: int, *, make: Call
         make: Turns the columns after the id into an item.
     """
     items: list[T] = []
-    async for some in in_turns(rows[:size], _ROWS_PER_TURN):
+    async for some in in_slices(rows[:size], _ROWS_PER_SLICE):
         items += [make(row[1:]) for row in some]
     return Page(items, token_of(str(rows[size][0])) if len(rows) > size else "")
 

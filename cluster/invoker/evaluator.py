@@ -88,7 +88,7 @@ class Evaluator:
         await gap.wait(GAP_WAIT_S)
         # All checks that waited for the gap resume at once. Yield, so that they don't block the event loop together.
         await give_way()
-        self._tenants.room.note_wait(monotonic() - gap.noticed_at)
+        self._tenants.pacer.note_wait(monotonic() - gap.noticed_at)
         run.start()
         return await self._finish(run, at)
 

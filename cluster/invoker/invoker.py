@@ -289,14 +289,14 @@ class Invoker:
         """See ``SnapshotResolver.revision``."""
         return self.resolver.revision(tenant, arrived)
 
-    def count_replayed(self, requests: Sequence[CheckRequest], arrived: float) -> None:
-        """Count requests whose responses were replayed because ``revision`` was unchanged."""
-        self.resolver.count_replayed(requests, arrived)
+    def count_resent(self, requests: Sequence[CheckRequest], arrived: float) -> None:
+        """Count requests whose responses were resent because ``revision`` was unchanged."""
+        self.resolver.count_resent(requests, arrived)
         questions = sum([len(request.questions) for request in requests])
         self._cache.answers.asked += questions
         self._cache.answers.given += questions
         if self.router is not None:
-            self.router.record_replayed(requests)
+            self.router.record_resent(requests)
 
     async def permissions(
         self, request: PermissionsRequest, wanted: StateRequest, at: ResolvedRequest

@@ -58,7 +58,7 @@ class PeerCall(Protocol[T_co]):
         """Send the call.
 
         Args:
-            on_end: Called when the call has ended, in a later turn of the event loop.
+            on_end: Called when the call has ended, in a later iteration of the event loop.
             left_s: The time until the deadline of the client's call, if it has one.
             message: The serialized request, if the caller has it already.
         """

@@ -84,7 +84,7 @@ class PeerClient:
             while (raw := await call.next()) is not None:
                 try:
                     part = pb.WarmAnswers.FromString(raw)
-                    found.busy.extend(part.tenants)
+                    found.active.extend(part.tenants)
                     found.all.extend(part.all_tenants)
                 except DecodeError as error:
                     raise NoAnswer(f"{address} has sent tenants that cannot be read") from error

@@ -188,8 +188,8 @@ class _OutgoingCall(Ask, Generic[T]):
         except (NoAnswer, ValueError, RecursionError, DecodeError) as error:
             # The last three: not every context fits into a message.
             self.failure = str(error)
-            # ``PeerCall`` promises that on_end runs in a later turn of the event loop, even for a call that was not
-            # sent.
+            # ``PeerCall`` promises that on_end runs in a later iteration of the event loop, even for a call that was
+            # not sent.
             self._refusal = asyncio.get_running_loop().call_soon(on_end)
 
     def cancel(self) -> None:

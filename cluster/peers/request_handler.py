@@ -21,7 +21,7 @@ from ringward.model.turns import note_checks
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.transport.calls import BidiStream
 
-_SLICE_S = 0.003  # of work on one frame; its other checks then join a batch, which gives other tasks a turn
+_SLICE_S = 0.003  # of work on one frame; its other checks then join a batch, which lets other tasks run
 
 Reply = Callable[[int, bytes, pb.AnswerDetails | None], None]
 """Sends the answer to the call with an id."""

@@ -165,7 +165,7 @@ class PeerService:
         request = pb.WarmRequest.FromString(call.take_message() or b"")
         joining = Member(request.address, request.zone, request.weight)
         tenants = await self._tenants_for(joining)
-        await call.send(pb.WarmAnswers(tenants=tenants.busy, all_tenants=tenants.all).SerializeToString())
+        await call.send(pb.WarmAnswers(tenants=tenants.active, all_tenants=tenants.all).SerializeToString())
 
     async def _send_holdings(self, call: ServerCall) -> None:
         await self._verify(call, HOLDINGS)

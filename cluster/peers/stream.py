@@ -2,7 +2,7 @@
 
     ask ─▸ waiting ── the next frame ──▸ sent ── its answer ──▸ on_end
 
-A frame is written after the current turn of the event loop, and takes all calls that are waiting then. So a batch
+A frame is written after the current iteration of the event loop, and takes all calls that are waiting then. So a batch
 sends one frame to each owner. Calls that are not sent yet are kept and counted here, so a peer that does not read
 costs no more memory than ``PeerSettings`` allows.
 

@@ -49,7 +49,7 @@ ROUND_S = 0.9
 TENANTS_PER_SLICE = 100
 """The most tenants in one statement; reading and applying them takes a few milliseconds."""
 
-_PAUSE_FACTOR = 2  # the pause after a slice is this many times its duration, so that a busy database gets fewer
+_PAUSE_FACTOR = 2  # the pause after a slice is this many times its duration, so that a slow database gets fewer
 _MAX_PAUSE_S = 0.2
 _NEW_PRIMARY_S = 3.0  # the pause before many tenants are read from a new primary
 _RENEWING_S = 3.0  # renewals end after such a period without a call
@@ -184,8 +184,9 @@ class Follower:
             return False
         for tenant in tenants:
             self._changing.pop(tenant.name, None)
-            # A busy tenant stays, at the end of the queue, so that the read that finds its next change also brings it.
-            if tenant.busy_until > heads.now() or heads.is_behind(tenant.name):
+            # A changing tenant stays, at the end of the queue, so that the read that finds its next change also brings
+            # it.
+            if tenant.changing_until > heads.now() or heads.is_behind(tenant.name):
                 self._changing[tenant.name] = None
         return not heads.outage.is_lost
 

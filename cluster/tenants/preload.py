@@ -41,11 +41,11 @@ class PeerTenants(NamedTuple):
     """The tenants that a peer names to a joining node.
 
     Attributes:
-        busy: Those in use that the joining node will hold.
+        active: Those in use that the joining node will hold.
         all: See ``Preloader.to_hand_over``.
     """
 
-    busy: list[str]
+    active: list[str]
     all: list[str]
 
 

@@ -25,7 +25,7 @@ from ringward.cluster.tenants.index.unread import UnreadGap
 from ringward.cluster.tenants.preload import Preloader
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.errors import InvalidRequest, NotFound
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.base import ScheduleStore
 from ringward.storage.versions import IndexedStore
@@ -52,7 +52,7 @@ class Tenants:
         store: For what memory lacks.
         catalog: The compiled schemas.
         lease: What the last head read has said about the read lease.
-        room: Paces loads and other background work, by how long checks wait.
+        pacer: Paces loads and other background work, by how long checks wait.
     """
 
     _heads: HeadTracker
@@ -63,7 +63,7 @@ class Tenants:
     catalog: SchemaCatalog
     lease: LeaseTracker
     commit_wait: CommitWait
-    room: Room
+    pacer: Pacer
 
     async def run(self, schedule: ScheduleStore, *, is_in_ring: bool) -> None:
         """Load tenants, follow the database, and apply starts and ends, until cancelled."""

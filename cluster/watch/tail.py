@@ -29,8 +29,8 @@ _COMMITS_AT_ONCE = 10
 _MARK_AFTER_S = 1.0  # a tail that is behind for so long reads the head, to measure its lag
 _CHANGES_READ_AHEAD = 200  # about so many, by each cursor that is behind the tail
 _NOT_IN_TAIL = -1  # the number of a cursor that reads from the store
-_WOKEN_PER_TURN = 25
-"""The number of followers that are woken in one turn of the event loop.
+_WOKEN_PER_ITERATION = 25
+"""The number of followers that are woken in one iteration of the event loop.
 
 Each sends its message right away, which takes about 90 µs. If 1000 were woken at once, another call right after a write
 would wait 110 ms instead of 40.
@@ -201,7 +201,7 @@ class Tail(Generic[T]):
         self._wake()
 
     def _wake(self) -> None:
-        _wake_in_turns(tuple(self._waiting), 0)
+        _wake_some(tuple(self._waiting), 0)
 
 
 class ChangeCursor(Generic[T]):
@@ -313,7 +313,7 @@ class ChangeCursor(Generic[T]):
             async with asyncio.timeout(patience_s):
                 await self._tail.wait_for_entry()
         except TimeoutError:
-            # An entry arrived in the same turn of the loop as the timeout. Moving to the position would skip it.
+            # An entry arrived in the same iteration of the loop as the timeout. Moving to the position would skip it.
             if self._number < self._tail.end:
                 return True
             # Follow an idle tail, so that the cursor's snapshot does not fall behind the horizon either.
@@ -362,10 +362,10 @@ class ChangeCursor(Generic[T]):
         return item
 
 
-def _wake_in_turns(waiting: Sequence[asyncio.Future[None]], start: int) -> None:
-    """Wake some waiters now and the others in later turns of the event loop, so that other calls can run."""
-    for waiter in waiting[start : start + _WOKEN_PER_TURN]:
+def _wake_some(waiting: Sequence[asyncio.Future[None]], start: int) -> None:
+    """Wake some waiters now and the others in later iterations of the event loop, so that other calls can run."""
+    for waiter in waiting[start : start + _WOKEN_PER_ITERATION]:
         if not waiter.done():
             waiter.set_result(None)
-    if start + _WOKEN_PER_TURN < len(waiting):
-        asyncio.get_running_loop().call_soon(_wake_in_turns, waiting, start + _WOKEN_PER_TURN)
+    if start + _WOKEN_PER_ITERATION < len(waiting):
+        asyncio.get_running_loop().call_soon(_wake_some, waiting, start + _WOKEN_PER_ITERATION)

@@ -32,7 +32,7 @@ from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import GraphReader
 from ringward.telemetry.spans import child_span, current_span
 
-STEPS_PER_TURN = 2_000
+MAX_SEARCH_STEPS = 2_000
 """Unions that the search of one question may visit, in two or three milliseconds. The walk takes larger checks."""
 
 MIN_CACHED_COST = 4
@@ -111,9 +111,9 @@ class CheckRun:
         """Return the result of each question if all can be decided from memory, else None.
 
         Args:
-            max_steps: The most steps to take. The default fits into one turn of the event loop.
+            max_steps: The most steps to take. The default takes a few milliseconds.
         """
-        steps = max_steps or STEPS_PER_TURN
+        steps = max_steps or MAX_SEARCH_STEPS
         self._search_some(steps, steps)
         return None if None in self._results else cast("Sequence[Decision]", self._results)
 
@@ -128,7 +128,7 @@ class CheckRun:
         for _ in range(_MAX_ROUNDS):
             while self._searched < len(questions):
                 await give_way()
-                self._search_some(_STEPS_PER_SLICE, STEPS_PER_TURN)
+                self._search_some(_STEPS_PER_SLICE, MAX_SEARCH_STEPS)
             # If a question is undecided although there is nothing to read, only the walk can decide it.
             if None not in self._results or not await self._read_pending():
                 break
@@ -194,27 +194,27 @@ class CheckRun:
             return False
         return True
 
-    def _search_some(self, turn_steps: int, max_steps: int) -> None:
+    def _search_some(self, slice_steps: int, max_steps: int) -> None:
         """Search the next undecided questions, in a span if the call is traced.
 
         Args:
-            turn_steps: Start no further question after this many steps.
+            slice_steps: Start no further question after this many steps.
             max_steps: The most steps for one question.
         """
         if current_span() is None:
-            self._search_turn(turn_steps, max_steps)
+            self._search_slice(slice_steps, max_steps)
             return
         with child_span("engine.round") as span:
             assert span, "the call is traced"
             span.set_attribute("ringward.round", self.tally.rounds - 1)
-            span.set_attribute("ringward.nodes", self._search_turn(turn_steps, max_steps))
+            span.set_attribute("ringward.nodes", self._search_slice(slice_steps, max_steps))
             span.set_attribute("ringward.entities", self._facts().pending)
 
-    def _search_turn(self, turn_steps: int, max_steps: int) -> int:
+    def _search_slice(self, slice_steps: int, max_steps: int) -> int:
         questions = self._request.questions
         results = self._results
         steps = 0
-        while self._searched < len(questions) and steps < turn_steps:
+        while self._searched < len(questions) and steps < slice_steps:
             if results[self._searched] is None:
                 results[self._searched] = self._search(questions[self._searched], max_steps)
                 steps += max_steps - self.steps_left
@@ -247,7 +247,7 @@ class CheckRun:
         walk = partial(walk_question, self._facts(), pruner=self._pruner(), wants_reason=self.wants_reasons)
         # Search again to collect this question's undecided sub-checks. The walks of earlier questions may have decided
         # some.
-        decision = self._search(question, STEPS_PER_TURN)
+        decision = self._search(question, MAX_SEARCH_STEPS)
         undecided = list(self._undecided.items()) if len(self._undecided) <= _MAX_WALKED_SUB_CHECKS else []
         for (subject, union, entity), depth in undecided:
             if decision is not None:
@@ -258,7 +258,7 @@ class CheckRun:
                 break  # another branch may decide the question
             if isinstance(found, Decision):
                 self._keep((subject, union, entity), found)
-                decision = self._search(question, STEPS_PER_TURN)
+                decision = self._search(question, MAX_SEARCH_STEPS)
         return decision or await walk(question, self._request.depth)
 
     def _pruner(self) -> Pruner:

@@ -177,7 +177,7 @@ class Gate:
 def release(gates: list[Gate]) -> None:
     """Release the gates of a finished walk, and empty the list.
 
-    A long list is released over several turns of the event loop.
+    A long list is released over several iterations of the event loop.
     """
     for gate in gates[-_RELEASED_AT_ONCE:]:
         gate.release()

@@ -34,7 +34,7 @@ STEPS_PER_ENTITY = 2
 _MIN_STEPS = 16  # a search up gets these in addition to its steps for the width
 _MIN_STEPS_IN_STORE = 256  # higher than in memory, since rows cost little compared with the round trips
 _STEPS_PER_READ = 16  # charged to a search for each read of the store, so that a long chain reaches the limit too
-_STEPS_PER_TURN = 2_000
+_STEPS_PER_SLICE = 2_000
 _MAX_STEPS = 50_000  # per search, at about 100 bytes each
 _MAX_TOTAL_STEPS = 500_000  # per request
 _MIN_WIDTH_TO_READ = 32  # visiting fewer entities in memory costs less than a read
@@ -73,7 +73,7 @@ class Pruner:
         self._known: dict[tuple[SubjectRef, Union], Ancestors] = {}
 
     def ancestors(
-        self, subject: SubjectRef, predicate: Union, width: int, *, max_steps: int = _STEPS_PER_TURN
+        self, subject: SubjectRef, predicate: Union, width: int, *, max_steps: int = _STEPS_PER_SLICE
     ) -> Ancestors | None:
         """Return the ancestors for a wide predicate; None if it is not worth pruning at this width.
 
@@ -130,7 +130,7 @@ class Pruner:
         while limits := {one: limit for one, limit in limits.items() if one.can_grow(limit)}:
             await self._read_level(limits)
             for ancestors, limit in limits.items():
-                self._grow_in_memory(ancestors, limit, _STEPS_PER_TURN // len(limits))
+                self._grow_in_memory(ancestors, limit, _STEPS_PER_SLICE // len(limits))
 
     def _grow_in_memory(self, ancestors: Ancestors, limit: int, max_steps: int) -> bool:
         """Run the lookups that the index or the cache can answer, and return whether the request has an index."""

@@ -345,8 +345,8 @@ class UnionSearch:
 
     def _rule(self, call: RuleLeaf, entity: EntityKey, record: Record) -> Outcome:
         scope = self._scope
-        if scope.steps_left <= 0 or scope.overlay.rules.is_turn_over:
-            # is_turn_over is true only once per turn. Use up the steps, so that no further rule runs in this search.
+        if scope.steps_left <= 0 or scope.overlay.rules.is_slice_over:
+            # is_slice_over is true only once per slice. Use up the steps, so that no further rule runs in this search.
             scope.steps_left = 0
             return UNDECIDED
         try:

@@ -41,7 +41,7 @@ Batches double up to this size. So a frontier of thousands takes few round trips
 ends the walk before much of the rest is read.
 """
 
-NODES_PER_TURN = 100
+NODES_PER_SLICE = 100
 """A walk yields to other tasks after the round that reaches this many nodes, so it can be cancelled without a read."""
 
 MAX_NODES = 250_000
@@ -168,7 +168,7 @@ class Walk:
         Raises what the reader raises, and LimitExceeded for too many nodes.
         """
         visited = 0
-        next_turn = NODES_PER_TURN
+        next_pause_at = NODES_PER_SLICE
         tally = self._facts.tally
         for root in roots:
             root.needed += 1
@@ -191,8 +191,8 @@ class Walk:
                     span.set_attribute("ringward.nodes", len(frontier))
                     span.set_attribute("ringward.entities", tally.entities_read - read_before)
             tally.rounds += 1
-            if visited >= next_turn:
-                next_turn = visited + NODES_PER_TURN
+            if visited >= next_pause_at:
+                next_pause_at = visited + NODES_PER_SLICE
                 await give_way()
             if self._revives:
                 self._revive()
@@ -237,7 +237,7 @@ class Walk:
     async def _prune(self, pruner: Pruner, nodes: Sequence[SubCheck]) -> None:
         denied, keys = await pruner.prune(self.subject, [(one.entity_type, one.entity_id, one.name) for one in nodes])
         self._pruned_by.update(keys)
-        await self._in_turns(list(compress(nodes, denied)), lambda node: node.settle(DENIED))
+        await self._in_slices(list(compress(nodes, denied)), lambda node: node.settle(DENIED))
 
     async def _round(self, nodes: Sequence[SubCheck], roots: Sequence[Gate]) -> None:
         if len(nodes) <= NODES_PER_BATCH:
@@ -255,19 +255,19 @@ class Walk:
 
     async def _evaluate(self, nodes: Sequence[SubCheck]) -> None:
         """Evaluate the nodes whose facts are known, read the rest in one batch, then evaluate these."""
-        await self._in_turns(nodes, self._evaluate_if_known)
+        await self._in_slices(nodes, self._evaluate_if_known)
         if self._waiting:
             await self._facts.read_pending()
             waiting = self._waiting
             self._waiting = []
-            await self._in_turns(waiting, self._evaluate_if_known)
+            await self._in_slices(waiting, self._evaluate_if_known)
 
-    async def _in_turns(self, nodes: Sequence[SubCheck], evaluate: Callable[[SubCheck], None]) -> None:
+    async def _in_slices(self, nodes: Sequence[SubCheck], evaluate: Callable[[SubCheck], None]) -> None:
         """Evaluate node after node; other tasks run after many nodes, and whenever rules have run for a while."""
         rules = self.overlay.rules
         for number, node in enumerate(nodes, 1):
             evaluate(node)
-            if number % NODES_PER_BATCH == 0 or rules.is_turn_over:
+            if number % NODES_PER_BATCH == 0 or rules.is_slice_over:
                 await give_way()
 
     def _evaluate_if_known(self, node: SubCheck) -> None:

@@ -47,7 +47,7 @@ STRANGER = ""
 """The id of a subject that no tuple names."""
 
 _PLACES_PER_READ = 200
-_PLACES_PER_TURN = 25
+_PLACES_PER_SLICE = 25
 _PREDICATE_LEAVES = (RelationLeaf, PermissionLeaf, AttributeLeaf)
 
 Place = tuple[str, str, str]
@@ -244,7 +244,7 @@ class _Builder:
             for known, facts in zip(readers, await self._read(reads), strict=True):
                 known.learn(facts)
         for number, (place, plan) in enumerate(part, 1):
-            if self._overlay.rules.is_turn_over or number % _PLACES_PER_TURN == 0:
+            if self._overlay.rules.is_slice_over or number % _PLACES_PER_SLICE == 0:
                 await give_way()
             equation = self._predicate(place, plan, self._known[EntityRef(*place[:2])].facts)
             if (place[0], place[2]) == self._target:  # group:1#member is within group:1#member, by definition

@@ -66,7 +66,7 @@ ADVICE = "name more relations and boolean attributes as columns, or list the ent
 _FEW_RESULTS = 10_000  # a plain lookup may replace the filter if it has at most this many ids
 _IDS_INSTEAD_OF_SCAN = 50_000  # the most holders that are listed to save a scan; as UUIDs, half of the largest response
 _READS_AT_ONCE = 500
-_PAIRS_PER_TURN = 5_000
+_PAIRS_PER_SLICE = 5_000
 _UNKNOWN = ""  # the id of an entity that occurs in no tuple or attribute
 _NO_FACTS = Facts(frozenset(), {}, {}, {})
 
@@ -254,7 +254,7 @@ class _FilterTranslation:
         async for each, facts in _facts_of(search, ids, leaf.wanted):
             if search.overlay.rule_holds(leaf, EntityRef(self._type, each), facts.attributes) != at_zero:
                 others.add(each)
-            if search.overlay.rules.is_turn_over:
+            if search.overlay.rules.is_slice_over:
                 await give_way()
         return negated(one_of(ID, others)) if at_zero else one_of(ID, others)
 
@@ -344,8 +344,8 @@ class _ColumnTest:
             _ensure_within_limit(len(self._included) + len(self._excluded))
 
     async def _decide_by_holders(self, pairs: Sequence[TimedPair], holders: Set[str]) -> None:
-        for start in range(0, len(pairs), _PAIRS_PER_TURN):
-            for entity, subject in pairs[start : start + _PAIRS_PER_TURN]:
+        for start in range(0, len(pairs), _PAIRS_PER_SLICE):
+            for entity, subject in pairs[start : start + _PAIRS_PER_SLICE]:
                 if entity in holders:
                     self._included.add(entity)
                 elif subject in self._subjects:

@@ -35,7 +35,7 @@ from ringward.schema.components import components
 S = TypeVar("S")
 
 _CERTAIN, _POSSIBLE = range(2)  # the indexes of the two sides in an Extent
-_EQUATIONS_PER_TURN = 25
+_EQUATIONS_PER_SLICE = 25
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +83,7 @@ class Solver:
                 await evaluation.solve_cycle(component)
             else:
                 evaluation.solve(*component)
-            if number % _EQUATIONS_PER_TURN == 0:
+            if number % _EQUATIONS_PER_SLICE == 0:
                 await give_way()
 
     async def _sort(self) -> list[tuple[Sequence[Place], bool]]:
@@ -91,12 +91,12 @@ class Solver:
         successors: dict[Place, list[Place]] = {}
         for place, equation in self._equations.items():
             successors[place] = [below for below in _references(equation) if below in self._equations]
-            if len(successors) % _EQUATIONS_PER_TURN == 0:
+            if len(successors) % _EQUATIONS_PER_SLICE == 0:
                 await give_way()
         order: list[tuple[Sequence[Place], bool]] = []
         for component in components(successors):
             order.append((component, len(component) > 1 or component[0] in successors[component[0]]))
-            if len(order) % _EQUATIONS_PER_TURN == 0:
+            if len(order) % _EQUATIONS_PER_SLICE == 0:
                 await give_way()
         return order
 
@@ -154,7 +154,7 @@ class _EquationEvaluation(Generic[S]):
                 growing[place] = value
                 waiting.update(dict.fromkeys(dependents[place]))
             evaluated += 1
-            if evaluated % _EQUATIONS_PER_TURN == 0:
+            if evaluated % _EQUATIONS_PER_SLICE == 0:
                 await give_way()
         return growing
 

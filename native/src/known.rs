@@ -207,7 +207,7 @@ struct Alike {
     headers: Vec<(usize, HeaderValue)>,
 }
 
-/// Sorts the calls that came in one turn of the event loop.
+/// Sorts the calls that came in one iteration of the event loop.
 #[derive(Default)]
 pub struct Sorted(HashMap<Alike, KnownCalls>);
 

@@ -279,7 +279,7 @@ class PostgresStorage:
     async def close(self) -> None:
         """See Storage."""
         async with AsyncExitStack() as stack:  # closes in reverse order, also after an error
-            for close in (self._writer.turns.close, self._pools.close, self._notifier.close, self.write_queue.close):
+            for close in (self._writer.permits.close, self._pools.close, self._notifier.close, self.write_queue.close):
                 stack.push_async_callback(close)
 
     def __repr__(self) -> str:

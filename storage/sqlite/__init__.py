@@ -3,7 +3,7 @@
 Commits are numbered 1, 2, 3 … across all tenants. A row carries the commits that created and expired it, so the
 snapshot of commit ``n`` always sees the rows with ``created <= n < expired``. One thread writes, and publishes each new
 head after COMMIT; until then no snapshot sees the commit's rows. Reads run on the event loop, since most take less time
-than a switch to a thread. Long ones run in *turns* of about a millisecond, and let the loop run in between.
+than a switch to a thread. Long ones run in *slices* of about a millisecond, and let the loop run in between.
 
 Garbage collection publishes a higher horizon before it removes rows, and a read checks the horizon both before and
 after it runs, so it misses nothing. With a file, reads and writes have a connection each and do not block each other.

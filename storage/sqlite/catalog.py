@@ -22,7 +22,7 @@ from ringward.storage.history.scans import Sql
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.commits import LATEST_SCHEMA, SqliteCommitter
 from ringward.storage.sqlite.layout import LIVE, for_sqlite, microseconds
-from ringward.storage.sqlite.pages import rows_in_turns
+from ringward.storage.sqlite.pages import rows_in_slices
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
 from ringward.storage.tokens import bad_token, lower_bound_of, page_of
 from ringward.storage.xid import new_xids, time_of_xid
@@ -113,10 +113,10 @@ class SqliteSchemas:
         """See SchemaStore."""
         below = self._sequence_of(tenant, page.token) + 1 if page.token else LIVE
 
-        def turn(last: Row | None, limit: int) -> list[Row]:
+        def read_slice(last: Row | None, limit: int) -> list[Row]:
             return self._reader.rows(_NEWEST_FIRST, (tenant, last[0] if last else below, limit))
 
-        rows = await rows_in_turns(turn, limit=page.size + 1)
+        rows = await rows_in_slices(read_slice, limit=page.size + 1)
         return page_of(rows, page.size, make=lambda row: _record(row[1:]), start=itemgetter(1))
 
     async def stored_times(self, tenant: str) -> Sequence[StoredVersion]:
@@ -275,12 +275,12 @@ async def _rows_in_order(reader: Reader, statement: str, arguments: Sequence[str
     """
     first = lower_bound_of(page.token) if page.token else ""
 
-    def turn(last: Row | None, limit: int) -> list[Row]:
+    def read_slice(last: Row | None, limit: int) -> list[Row]:
         if last:
             return reader.rows(statement.format(">"), (*arguments, last[0], limit))
         return reader.rows(statement.format(">="), (*arguments, first, limit))
 
-    return await rows_in_turns(turn, limit=page.size + 1)
+    return await rows_in_slices(read_slice, limit=page.size + 1)
 
 
 def _tenant_of(row: Row) -> Tenant:

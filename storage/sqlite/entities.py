@@ -14,7 +14,7 @@ from ringward.model.tuples import SubjectRef
 from ringward.storage.encoding import decode_value
 from ringward.storage.reads import FIRST_SUBJECTS, EntityRead, Facts, Wanted
 from ringward.storage.sqlite.layout import CREATED
-from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, at_time, run_in_turns
+from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, at_time, run_in_slices
 
 # The kinds of facts, which the code calls *sorts*. Each row starts with one, and the name of the relation or attribute.
 _MEMBERSHIP, _USERSET, _SUBJECT, _ATTRIBUTE = range(4)
@@ -100,7 +100,7 @@ class SqliteEntityReader:
         def steps_of(execute: Execute) -> Iterator[int]:
             return self._steps(at_time(execute, snapshot), tenant=tenant, number=number, reads=reads, facts=facts)
 
-        await run_in_turns(self._reader, self._commit_range, number, steps_of)
+        await run_in_slices(self._reader, self._commit_range, number, steps_of)
         return facts
 
     def _read_one(self, tenant: str, number: int, read: EntityRead) -> Facts | None:

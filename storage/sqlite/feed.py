@@ -21,7 +21,7 @@ from ringward.storage import commit_changes
 from ringward.storage.base import Commit
 from ringward.storage.commit_changes import VALUE_BYTES_PER_ROW, CommitChanges, Section, count_whole, first_part
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
-from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, run_in_turns
+from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, run_in_slices
 from ringward.storage.tables import ATTRIBUTES
 
 _COMMITS_BETWEEN = """
@@ -95,7 +95,7 @@ class SqliteChangeReader:
 
         Raises as ``ensure_complete``.
         """
-        await run_in_turns(self._reader, self._commit_range, first, steps_of)
+        await run_in_slices(self._reader, self._commit_range, first, steps_of)
         self.ensure_complete(tenant, first)
 
     def deletion_after(self, tenant: str, first: int) -> int:

@@ -8,7 +8,7 @@ from typing import Any
 
 from ringward.model.erasure import PastErasure
 from ringward.model.history import HistoryEntry, HistoryFilter
-from ringward.model.room import paced_step
+from ringward.model.pacer import paced_step
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo

@@ -14,7 +14,7 @@ from ringward.storage.reads import (
     Listing,
 )
 from ringward.storage.sqlite.layout import CREATED
-from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, at_time, run_in_turns
+from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, at_time, run_in_slices
 
 _TRUE_KIND, _TRUE_VALUE = encode_value(AttributeValue(AttributeKind.BOOLEAN, True))
 
@@ -111,7 +111,7 @@ class SqliteListReader:
             for listing in listings:
                 yield from _steps(execute, (tenant, number), listing, beyond=beyond, about=about, ranges=ranges)
 
-        await run_in_turns(self._reader, self._commit_range, number, steps_of)
+        await run_in_slices(self._reader, self._commit_range, number, steps_of)
         return ranges
 
 

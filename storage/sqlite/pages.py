@@ -23,10 +23,10 @@ from ringward.storage.tokens import page_of_rows, row_id_of
 
 T = TypeVar("T")
 
-_NARROW_ROWS = 2000  # the most index entries that one turn sorts; more are scanned in steps
-_IDS_PER_TURN = 50
+_NARROW_ROWS = 2000  # the most index entries that one slice sorts; more are scanned in steps
+_IDS_PER_SLICE = 50
 _MAX_STEP = 1000
-_ROWS_PER_TURN = 200
+_ROWS_PER_SLICE = 200
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,16 +66,16 @@ async def read_page(
     return await page_of_rows(rows, page.size, make=make)
 
 
-async def rows_in_turns(turn: Callable[[Row | None, int], list[Row]], *, limit: int) -> list[Row]:
+async def rows_in_slices(read_slice: Callable[[Row | None, int], list[Row]], *, limit: int) -> list[Row]:
     """Fetch up to ``limit`` rows in parts, and let the event loop run between them.
 
     Args:
-        turn: Called with the last row so far, or None at first, and a limit. Returns the rows that follow.
+        read_slice: Called with the last row so far, or None at first, and a limit. Returns the rows that follow.
     """
     rows: list[Row] = []
     while len(rows) < limit:
-        wanted = min(limit - len(rows), _ROWS_PER_TURN)
-        part = turn(rows[-1] if rows else None, wanted)
+        wanted = min(limit - len(rows), _ROWS_PER_SLICE)
+        part = read_slice(rows[-1] if rows else None, wanted)
         rows += part
         if len(part) < wanted:
             break
@@ -116,8 +116,8 @@ class _SqlitePager:
         listed = index.columns[1]
         found: Sequence[Row] = ()
         values = whole[listed]
-        # Each turn parses the filter's other lists again, so the longer those are, the more ids a turn takes.
-        step = max([_IDS_PER_TURN, *(len(others) for column, others in whole.items() if column != listed)])
+        # Each slice parses the filter's other lists again, so the longer those are, the more ids a slice takes.
+        step = max([_IDS_PER_SLICE, *(len(others) for column, others in whole.items() if column != listed)])
         for start in range(0, len(values), step):
             part = {**whole, listed: values[start : start + step]}
             if self._is_wide(index, part):

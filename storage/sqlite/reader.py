@@ -1,4 +1,4 @@
-"""Runs reads on the event loop's thread, in turns of about a millisecond, and tracks the readable commits."""
+"""Runs reads on the event loop's thread, in slices of about a millisecond, and tracks the readable commits."""
 
 from __future__ import annotations
 
@@ -154,20 +154,20 @@ class Reader:
                 self._abandon()
                 raise self._translated(error) from error
 
-    def in_read_transaction(self, turn: Callable[[Execute], T]) -> T:
-        """Call ``turn`` within one read transaction, and return its result.
+    def in_read_transaction(self, read_slice: Callable[[Execute], T]) -> T:
+        """Call ``read_slice`` within one read transaction, and return its result.
 
         For seven point reads this costs a quarter less than a transaction for each. Raises as ``rows``.
 
         Args:
-            turn: Gets a function that runs a statement, and must fetch all rows of each.
+            read_slice: Gets a function that runs a statement, and must fetch all rows of each.
         """
         self.ensure_open()
         with self._gate:
             execute = self._cursor.execute
             try:
                 execute("BEGIN")
-                result = turn(execute)
+                result = read_slice(execute)
                 execute("COMMIT")
             except BaseException as error:
                 self._abandon()
@@ -199,7 +199,7 @@ class Reader:
 STATEMENT_COST = 16
 """The cost of running a statement, apart from the rows that it returns, counted in rows."""
 
-_COST_PER_TURN = 1500  # about a millisecond
+_COST_PER_SLICE = 1500  # about a millisecond
 
 
 _TUPLES_INDEX = re.compile(r"FROM tuples INDEXED BY tuples_(\w+)")
@@ -222,22 +222,22 @@ def at_time(execute: Execute, snapshot: Snapshot) -> Execute:
     return lambda statement, parameters: execute(_TUPLES_INDEX.sub(tuples, statement), parameters)
 
 
-async def run_in_turns(
+async def run_in_slices(
     reader: Reader, commit_range: CommitRange, number: int, steps_of: Callable[[Execute], Iterator[int]]
 ) -> None:
-    """Run steps to their end, in turns of about a millisecond, each within one read transaction.
+    """Run steps to their end, in slices of about a millisecond, each within one read transaction.
 
     Each step fetches all rows of its statements and yields its cost in rows. A few steps run without an await. Raises
     SnapshotExpired if the horizon passes the commit meanwhile, and what ``Reader`` and the steps raise.
     """
     steps: Iterator[int] | None = None
 
-    def turn(execute: Execute) -> bool:
+    def read_slice(execute: Execute) -> bool:
         nonlocal steps
         steps = steps or steps_of(execute)
         return _is_finished(steps)
 
-    while not reader.in_read_transaction(turn):
+    while not reader.in_read_transaction(read_slice):
         commit_range.ensure_readable(number)
         await give_way()
     # Checked after the read too: rows are removed only once the horizon has passed, so none can be missing.
@@ -245,10 +245,10 @@ async def run_in_turns(
 
 
 def _is_finished(steps: Iterator[int]) -> bool:
-    """Run the steps of one turn; return whether they are finished."""
+    """Run the steps of one slice; return whether they are finished."""
     cost = 0
     for step_cost in steps:
         cost += step_cost
-        if cost >= _COST_PER_TURN:
+        if cost >= _COST_PER_SLICE:
             return False
     return True

@@ -29,7 +29,7 @@ from ringward.storage.schedule import (
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT, TIMED_LAYOUT_VERSION
 from ringward.storage.sqlite.pages import SqliteSelection, read_page
-from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, run_in_turns
+from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, run_in_slices
 from ringward.storage.tables import TUPLES, restriction_of
 from ringward.storage.versions import MAX_SCHEDULE_CHANGES, ScheduleVersion
 
@@ -231,7 +231,7 @@ class SqliteSchedule:
                 periods.update(map(relationship_of, execute(_VISIBLE_ROW, (tenant, *key, number, number)).fetchall()))
                 yield STATEMENT_COST
 
-        await run_in_turns(self._reader, self._commit_range, number, steps_of)
+        await run_in_slices(self._reader, self._commit_range, number, steps_of)
         await self._feed.ensure_kept(tenant, snapshot)
         return periods
 

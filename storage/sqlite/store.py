@@ -13,7 +13,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.erasure import Erasure
 from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.model.room import paced_step
+from ringward.model.pacer import paced_step
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import (

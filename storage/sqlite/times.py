@@ -36,7 +36,7 @@ _CREATION = f"SELECT {CREATED} FROM {{table}} WHERE tenant = ? AND {{key}} AND e
 _OF_TUPLE = _CREATION.format(table="tuples", key=" AND ".join(f"{column} = ?" for column in TUPLES.columns))
 _OF_ATTRIBUTE = _CREATION.format(table="attributes", key="entity_type = ? AND entity_id = ? AND name = ?")
 
-_FACTS_PER_TURN = 50  # about a millisecond
+_FACTS_PER_SLICE = 50  # about a millisecond
 
 
 class SqliteTimeReader:
@@ -98,10 +98,10 @@ class SqliteTimeReader:
         """See TimeReader; raises as ``CommitRange.number_of``."""
         number = self._commit_range.number_of(snapshot)
         found: list[StoredSince | None] = []
-        for start in range(0, len(facts), _FACTS_PER_TURN):
+        for start in range(0, len(facts), _FACTS_PER_SLICE):
             if start:
                 await give_way()
-            some = facts[start : start + _FACTS_PER_TURN]
+            some = facts[start : start + _FACTS_PER_SLICE]
             found += self._reader.in_read_transaction(partial(_times_of, tenant=tenant, number=number, facts=some))
         self._commit_range.ensure_readable(number)
         await self._feed.ensure_kept(tenant, snapshot)

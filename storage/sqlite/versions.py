@@ -18,7 +18,7 @@ from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
-from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, run_in_turns
+from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, run_in_slices
 from ringward.storage.sqlite.schedule import LAST_TIMED_WRITE, NEXT_DUE, TIMED_BY, schedule_changes
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 from ringward.storage.versions import (
@@ -187,7 +187,7 @@ class SqliteVersionReader:
                 found.append(_versions(tuples, attributes) if count <= MAX_ENTITY_ROWS else None)
                 yield 2 * STATEMENT_COST + count
 
-        await run_in_turns(self._reader, self._commit_range, number, steps_of)
+        await run_in_slices(self._reader, self._commit_range, number, steps_of)
         await self._ensure_complete(tenant, snapshot)
         return found
 
@@ -333,7 +333,7 @@ class SqliteVersionReader:
                         after = rows[-1][-1]
             is_complete = True
 
-        await run_in_turns(self._reader, self._commit_range, first, steps_of)
+        await run_in_slices(self._reader, self._commit_range, first, steps_of)
         return is_complete
 
 

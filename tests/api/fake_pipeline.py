@@ -26,7 +26,7 @@ from ringward.cluster.tenants import HeadNeed
 from ringward.model.check import CheckAnswer, CheckRequest, Verdict
 from ringward.model.current_call import CallHeaders, current_call
 from ringward.model.errors import NotFound
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from ringward.model.snapshot import Snapshot
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.base.v1.base_pb2 import Entity, Subject
@@ -56,7 +56,7 @@ class FakePipeline:
         self.readings: list[set[str]] = []
         self.cancelled_readings = 0
         self.submitted: list[str] = []
-        self.replayed: list[str] = []
+        self.resent: list[str] = []
         self.contexts: list[int] = []
         self.tasks: set[object] = set()
         self.pending: list[float | None] = []  # the time left of each request that waits for I/O
@@ -64,7 +64,7 @@ class FakePipeline:
         self.may_read.set()
         self.error: BaseException | None = None
         self.state = object()
-        self.handler = CheckHandler(check_request_of, batches=CheckBatches(self, Room()), pipeline=self)
+        self.handler = CheckHandler(check_request_of, batches=CheckBatches(self, Pacer()), pipeline=self)
         self.endpoint = check_by(self.handler)
         self._ticks = count(1)
         self._read_at = 0.0
@@ -112,8 +112,8 @@ class FakePipeline:
     def revision(self, _tenant: str, arrived: float) -> object | None:
         return self.state if self._read_at > arrived else None
 
-    def count_replayed(self, requests: Sequence[CheckRequest], _arrived) -> None:
-        self.replayed += [request.tenant for request in requests]
+    def count_resent(self, requests: Sequence[CheckRequest], _arrived) -> None:
+        self.resent += [request.tenant for request in requests]
 
     async def _later(self, results: CheckResults, *, hangs: bool) -> CheckResults:
         self.pending.append(current_call().time_left_s())

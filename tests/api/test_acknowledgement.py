@@ -18,7 +18,7 @@ from ringward.api.services import Rpc, Services
 from ringward.api.settings import DecisionLogSettings, RestSettings, WatchSettings
 from ringward.model import errors
 from ringward.model.caller import Role
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from ringward.node.node import open_node
 from ringward.proto.base.v1.service_pb2 import TenantDeleteRequest
 from ringward.proto.served import SERVICE_FILES
@@ -78,7 +78,7 @@ async def steps_of(name, error=None):
     attribute = re.sub(r"\B([A-Z])", r"_\1", method.name).lower()
     service = SimpleNamespace(**{attribute: stream if method.server_streaming else answer})
     services = Services.of(
-        {method.containing_service.name: service}, SimpleNamespace(wait=wait), BackgroundCalls(Room())
+        {method.containing_service.name: service}, SimpleNamespace(wait=wait), BackgroundCalls(Pacer())
     )
     with (
         patch("ringward.api.services.RequestReader.of_message", return_value=(None, None)),

@@ -9,7 +9,7 @@ import pytest
 
 from ringward.api.headers import BACKGROUND, BATCH_SIZE
 from ringward.api.settings import RestSettings
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from ringward.node.node import open_node
 from ringward.node.settings import GarbageCollection, NodeSettings
 from ringward.proto.base.v1.service_pb2 import DataWriteRequest
@@ -35,7 +35,7 @@ async def batch_sizes(node, mark):
 @pytest.mark.parametrize("transport", ON_BOTH)
 @pytest.mark.parametrize("protocol", ["grpc", "rest"])
 async def test_marked_writes_give_way_once_there_are_checks(monkeypatch, transport, protocol):
-    monkeypatch.setattr("ringward.model.room.RECENT_S", NEVER_S)
+    monkeypatch.setattr("ringward.model.pacer.RECENT_S", NEVER_S)
     settings = replace(SETTINGS, grpc_transport=transport)
     async with open_node(settings) as node, any_caller(node.grpc_address, node.rest_url, protocol) as caller:
         await caller.succeed(CALLS["schemaWrite"])
@@ -47,7 +47,7 @@ async def test_marked_writes_give_way_once_there_are_checks(monkeypatch, transpo
 
 async def test_garbage_collection_asks_for_room(monkeypatch):
     has_asked = asyncio.Event()
-    monkeypatch.setattr(Room, "pauses_s", lambda *_, **__: has_asked.set() or ())
+    monkeypatch.setattr(Pacer, "pauses_s", lambda *_, **__: has_asked.set() or ())
     collection = GarbageCollection(window_s=0, interval_s=0.01, timeout_s=NEVER_S)
     async with open_node(replace(SETTINGS, database=replace(SETTINGS.database, garbage_collection=collection))):
         assert await asyncio.wait_for(has_asked.wait(), PATIENCE_S)

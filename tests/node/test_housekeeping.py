@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from ringward.model.errors import StorageFailed
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from ringward.model.snapshot import Snapshot
 from ringward.node.housekeeping import CollectionCounts, garbage_collected
 from ringward.node.settings import GarbageCollection
@@ -44,7 +44,7 @@ async def storage_with(*script: str) -> ScriptedStorage:
 @pytest.mark.parametrize("script", [(), ("fail",), ("hang",), ("fail", "hang", "fail")])
 async def test_passes_continue_after_any_outcome(script: tuple[str, ...]) -> None:
     storage = await storage_with(*script)
-    async with asyncio.timeout(PATIENCE_S), garbage_collected(storage, OFTEN, CollectionCounts(), Room()):
+    async with asyncio.timeout(PATIENCE_S), garbage_collected(storage, OFTEN, CollectionCounts(), Pacer()):
         windows = [await storage.passes.get() for _ in range(len(script) + 2)]
     assert set(windows) == {OFTEN.window_s}
     await storage.close()
@@ -53,7 +53,7 @@ async def test_passes_continue_after_any_outcome(script: tuple[str, ...]) -> Non
 async def test_without_settings_nothing_is_started() -> None:
     storage = await storage_with()
     before = asyncio.all_tasks()
-    async with garbage_collected(storage, None, CollectionCounts(), Room()):
+    async with garbage_collected(storage, None, CollectionCounts(), Pacer()):
         assert asyncio.all_tasks() == before
     assert storage.passes.empty()
     await storage.close()
@@ -65,7 +65,7 @@ async def test_the_work_ends_with_the_context(script: tuple[str, ...]) -> None:
     before = asyncio.all_tasks()
     patient = GarbageCollection(window_s=7.0, interval_s=0.0, timeout_s=3600.0)
     async with asyncio.timeout(PATIENCE_S):
-        async with garbage_collected(storage, patient, CollectionCounts(), Room()):
+        async with garbage_collected(storage, patient, CollectionCounts(), Pacer()):
             await storage.passes.get()
         assert asyncio.all_tasks() == before
     await storage.close()
@@ -74,7 +74,7 @@ async def test_the_work_ends_with_the_context(script: tuple[str, ...]) -> None:
 async def test_the_first_pass_comes_after_one_interval() -> None:
     storage = await storage_with()
     rarely = GarbageCollection(window_s=7.0, interval_s=3600.0, timeout_s=1.0)
-    async with garbage_collected(storage, rarely, CollectionCounts(), Room()):
+    async with garbage_collected(storage, rarely, CollectionCounts(), Pacer()):
         for _ in range(10):
             await asyncio.sleep(0)
         assert storage.passes.empty()
@@ -85,7 +85,7 @@ async def test_pass_outcomes_are_counted(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr("ringward.node.housekeeping.time.time", lambda: 1000.0)
     storage = await storage_with("succeed", "fail", "hang", "succeed", "hang")
     counts = CollectionCounts(succeeded_at_s=1.0)
-    async with asyncio.timeout(PATIENCE_S), garbage_collected(storage, OFTEN, counts, Room()):
+    async with asyncio.timeout(PATIENCE_S), garbage_collected(storage, OFTEN, counts, Pacer()):
         for _ in range(5):
             await storage.passes.get()
     await storage.close()

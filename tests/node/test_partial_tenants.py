@@ -75,7 +75,7 @@ async def test_report_names_only_the_callers_tenants(partial):
 
 
 async def test_checks_can_run_while_many_tenants_are_reported(complete, monkeypatch):
-    monkeypatch.setattr("ringward.node.load._TENANTS_PER_TURN", 1)
+    monkeypatch.setattr("ringward.node.load._TENANTS_PER_SLICE", 1)
     ran = asyncio.Event()
     asyncio.get_running_loop().call_soon(ran.set)
     assert (await report(complete)).tenant_count == 1

@@ -36,7 +36,7 @@ class ItemVersion:
 
 
 class ConcurrentStore:
-    """One tenant's data. chance decides how long calls take, in turns of the loop.
+    """One tenant's data. chance decides how long calls take, in iterations of the loop.
 
     max_changes: the most rows in an update. timelines: how often the past was lost. reads: of facts and listings.
     """

@@ -1,7 +1,7 @@
 """Servers and proxies on loopback that behave as a test wants, and close every socket when they stop.
 
-Use ``serving`` instead of ``asyncio.start_server``, which needs several turns of the event loop to pass an accepted
-socket to its handler. If that server or the handler's task ends in between, nothing closes the socket.
+Use ``serving`` instead of ``asyncio.start_server``, which needs several iterations of the event loop to pass an
+accepted socket to its handler. If that server or the handler's task ends in between, nothing closes the socket.
 """
 
 from __future__ import annotations

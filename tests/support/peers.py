@@ -87,7 +87,7 @@ def answered(asked: bytes) -> bytes:
 
 @dataclass
 class FakeOwn:
-    """Answers ``view`` at once, ``yield`` after a turn of the loop, ``wait`` when ``may_answer`` is set; or refuses.
+    """Answers ``view`` at once, ``yield`` a little later, ``wait`` when ``may_answer`` is set; or refuses.
 
     began, ended: how many calls were begun, and how many of these are over. cancelled: how many of them by
     cancellation. terms: with which each call was begun.

@@ -65,7 +65,7 @@ class TwoStacks:
         self.peer = CheckStack.over(self.peer_store, NodeSettings())
         self.local.heads.now = self.peer.heads.now = self._now
         self.local.resolver.has_peers = self.peer.resolver.has_peers = True
-        self.room = self.local.tenants.room = SimpleNamespace(is_busy=False, note_wait=lambda _: None)
+        self.pacer = self.local.tenants.pacer = SimpleNamespace(is_busy=False, note_wait=lambda _: None)
         handover = Handover(self, ME, self.local.tenants)
         forwarder = Forwarder(self, on_loading=handover.watch)
         self.routed = Router(

@@ -144,7 +144,7 @@ def test_other_commands_mark_nothing(ringward, table, tmp_path):
 
 @pytest.mark.extended
 def test_a_node_with_checks_makes_an_import_give_way(table, tmp_path):
-    code = f"import ringward.model.room as room; room.QUIET_S = {NEVER_S}; {RINGWARD}"
+    code = f"import ringward.model.pacer as pacer; pacer.RECENT_S = {NEVER_S}; {RINGWARD}"
     with serving(tmp_path, code=code) as node:
         write_version(node, SCHEMA)
         assert GIVING_WAY not in command(node, "import", table).stderr

@@ -162,7 +162,7 @@ class Router:
         else:
             self.counts.owned += 1
 
-    def record_replayed(self, requests: Sequence[CheckRequest]) -> None:
+    def record_resent(self, requests: Sequence[CheckRequest]) -> None:
         """Count requests whose responses were sent again without ``route``."""
         self.reasons["here", "replayed"] += len(requests)
         for request in requests:
@@ -201,7 +201,7 @@ class Router:
         if self._forwarding is Forwarding.COSTLY:
             # Such a node gains from each tenant that it has, also from one whose owners are elsewhere.
             self._tenants.want(tenant)
-        elif self._forwarding is Forwarding.ALL or not self._tenants.room.is_busy:
+        elif self._forwarding is Forwarding.ALL or not self._tenants.pacer.is_busy:
             return False
         return self._tenants.residency(tenant) is Residency.CURRENT
 

@@ -143,8 +143,8 @@ class SnapshotResolver:
         tenant.used_at = arrived
         return tenant.revision
 
-    def count_replayed(self, requests: Sequence[CheckRequest], arrived: float) -> None:
-        """Count requests whose responses were replayed because ``revision`` was unchanged."""
+    def count_resent(self, requests: Sequence[CheckRequest], arrived: float) -> None:
+        """Count requests whose responses were resent because ``revision`` was unchanged."""
         self.requests += len(requests)
         if self.tenants.lease.usable_s:
             for request in requests:

@@ -259,7 +259,7 @@ class HeadTracker:
             self._drop_unused()
         # Most tenants are unchanged, and advance with the shared reading. So ask only for the changes of those that are
         # known to be behind, or that changed recently and would probably need the second statement.
-        asked = [name for name in names if not self._is_current(name) or tenants[name].busy_until > now]
+        asked = [name for name in names if not self._is_current(name) or tenants[name].changing_until > now]
         await self._read_once(asked, is_first=True)
         behind = [name for name in names if not self._is_current(name)]
         while behind:

@@ -21,7 +21,7 @@ from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.lease import CLOCK_MARGIN
 from ringward.storage.versions import StoreHead, TenantUpdate
 
-_BUSY_S = 0.2  # for this long after a change, a tenant is expected to change again
+_CHANGING_S = 0.2  # for this long after a change, a tenant is expected to change again
 
 
 @dataclass(slots=True)
@@ -66,7 +66,7 @@ class TenantHead:
         written_at: The commit time of the last write that this node acknowledged.
         awaited_at: When a batch last began to wait for its head.
         serves_stale: Whether any call has accepted an older head.
-        busy_until: The tenant changed recently, so until then a read asks for its changes in its first statement.
+        changing_until: The tenant changed recently, so until then a read asks for its changes in its first statement.
         due_at: See ``TenantUpdate``.
         timed_by: See ``TenantUpdate``.
         setbacks: How often a timeline had lost commits without ending when this head was started.
@@ -88,7 +88,7 @@ class TenantHead:
     written_at: float = -inf
     awaited_at: float = -inf
     serves_stale: bool = False
-    busy_until: float = -inf
+    changing_until: float = -inf
     due_at: float = inf
     timed_by: int = 0
     columns: ColumnTracker = field(default_factory=ColumnTracker)
@@ -136,7 +136,7 @@ class TenantHead:
         """Record that the last head read has found changed rows."""
         self.revision = object()
         self.changed_at = self.reading.head.snapshot
-        self.busy_until = self.reading.read_at + _BUSY_S
+        self.changing_until = self.reading.read_at + _CHANGING_S
 
     def record_schema_change(self, former_version: str, before: HeadReading) -> None:
         """Record that the last head read has found a new schema version."""

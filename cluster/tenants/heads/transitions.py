@@ -18,7 +18,7 @@ log = structlog.get_logger(__name__)
 
 _TENANTS_AT_ONCE = 4
 _RETRY_S = 1.0
-_BUSY_PAUSE_S = 0.05  # after a search that found tenants, since more may be due than one search returns
+_SHORT_PAUSE_S = 0.05  # after a search that found tenants, since more may be due than one search returns
 
 
 class Transitions:
@@ -31,7 +31,7 @@ class Transitions:
     def __init__(self, apply_due: Callable[[str], Awaitable[None]]) -> None:
         self._apply_due = apply_due
         self._tasks: dict[str, asyncio.Task[None]] = {}
-        self._turns = asyncio.Semaphore(_TENANTS_AT_ONCE)
+        self._permits = asyncio.Semaphore(_TENANTS_AT_ONCE)
 
     def start(self, tenant: str) -> asyncio.Task[None]:
         """Return the task that applies what is due in a tenant, starting it unless it is running.
@@ -65,11 +65,11 @@ class Transitions:
         started = [self.start(tenant) for tenant in tenants if tenant not in self._tasks]
         # Starts and ends are whole seconds, so wake up just after the database's next second.
         next_second_s = 1.01 - now % 1
-        return min(_BUSY_PAUSE_S, next_second_s) if started else next_second_s
+        return min(_SHORT_PAUSE_S, next_second_s) if started else next_second_s
 
     async def _apply(self, tenant: str) -> None:
         try:
-            async with self._turns:
+            async with self._permits:
                 await self._apply_due(tenant)
         except AuthzError as error:
             log.warning("applying starts and ends of relationships failed", tenant=tenant, error=str(error))

@@ -5,11 +5,10 @@ one memory budget, and holds the entity types of a tenant that fit (docs/adr/001
 indexes.py.
 
 A *part* is the index of some entity types of a tenant. A *gap* is a change with too many rows for a head read, so its
-rows are fetched later. A *hot* entity is one that is cached although its type is not loaded. A *lane* is a queue of
-background jobs, and *chores* is the lane for those that can wait.
+rows are fetched later. A *lane* is a queue of background jobs, and *chores* is the lane for those that can wait.
 
     reading    reader.py reads for one request, and listings.py corrects its lists for an older snapshot or a time;
-               hot_entities.py caches entities of types that are not loaded
+               entity_cache.py caches entities of types that are not loaded
     tenants    indexes.py has all tenants, loaded_tenant.py one of them, and part.py some of its types;
                type_table.py has the state of each type
     rows       tenant_index.py, versioned_records.py and former_holders.py as Python objects; packed/ as arrays

@@ -9,10 +9,10 @@ from collections.abc import Callable, Mapping
 from math import inf
 from typing import NamedTuple
 
-from ringward.cluster.tenants.index.hot_entities import HotEntities
+from ringward.cluster.tenants.index.entity_cache import EntityCache
 from ringward.cluster.tenants.index.loaded_tenant import LoadedTenant
 
-_INDEX_SHARE = 0.9  # of the budget; hot entities have the rest, except while changes or packing need it
+_INDEX_SHARE = 0.9  # of the budget; cached entities have the rest, except while changes or packing need it
 _SPARE_SHARE = 0.8  # of the index's share; a fuller index takes no tenant that is placed elsewhere
 _ROOMY_SHARE = 1 / 3  # of the budget; with no more in use, even the largest type has room for its merge
 _UNMERGED_SHARE = 1 / 32  # of the budget; up to _ROOMY_SHARE in use, a part's changes may take this much unmerged
@@ -36,7 +36,7 @@ class _Size(NamedTuple):
 
 
 class IndexBudget:
-    """Accounts for the memory of loaded tenants and hot entities, and evicts what exceeds the budget.
+    """Accounts for the memory of loaded tenants and cached entities, and evicts what exceeds the budget.
 
     Args:
         was_used: Returns whether any call has used a tenant. If not, it evicts only those that are placed elsewhere.
@@ -44,8 +44,8 @@ class IndexBudget:
 
     Attributes:
         tenants: The loaded tenants by id.
-        hot: Recently used entities of the types that are not loaded.
-        used_bytes: The memory of the loaded tenants, without the hot entities.
+        entities: Recently used entities of the types that are not loaded.
+        used_bytes: The memory of the loaded tenants, without the cached entities.
         relationships: Those of all loaded tenants.
         evictions: How often a tenant was dropped, or ceased to be complete, for lack of room.
     """
@@ -61,7 +61,7 @@ class IndexBudget:
         clock: Callable[[], float],
     ) -> None:
         self.tenants: dict[str, LoadedTenant] = {}
-        self.hot = HotEntities()
+        self.entities = EntityCache()
         self.max_bytes = max_bytes
         self.is_placed_here = is_placed_here
         self.used_bytes = self.relationships = self.evictions = self._index_bytes = 0
@@ -97,7 +97,7 @@ class IndexBudget:
 
         Args:
             wanted_bytes: If less than this is free, the memory of evictable tenants counts as room too.
-            is_lasting: Whether the memory is for the index itself, which must leave the hot entities their share.
+            is_lasting: Whether the memory is for the index itself, which must leave the cached entities their share.
         """
         free_bytes = self.max_bytes - self.used_bytes
         if is_lasting:
@@ -128,7 +128,7 @@ class IndexBudget:
                 self.drop(loaded)
             else:
                 loaded.drop_type(largest)
-        self.shrink_hot()
+        self.shrink_entities()
         return loaded in self._sizes
 
     def make_room(self, size_bytes: int, name: str) -> bool:
@@ -161,9 +161,9 @@ class IndexBudget:
             loaded.free()
             self._on_drop(loaded.head.name)
 
-    def shrink_hot(self) -> None:
-        """Evict the hot entities that exceed the budget."""
-        self.hot.shrink(self.max_bytes - self.used_bytes)
+    def shrink_entities(self) -> None:
+        """Evict the cached entities that exceed the budget."""
+        self.entities.shrink(self.max_bytes - self.used_bytes)
 
     @property
     def _free_index_bytes(self) -> int:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from ringward.cluster.tenants.index.packed.packed_index import PackedIndex
 from ringward.model.errors import LimitExceeded
-from ringward.model.room import paced_step
+from ringward.model.pacer import paced_step
 from ringward.storage.versions import VersionPage
 
 if TYPE_CHECKING:  # NumPy is loaded with the first large tenant
@@ -101,7 +101,7 @@ def merged(index: PackedIndex, pages: Sequence[VersionPage], *, horizon: int) ->
 def on_thread(work: Callable[[], T]) -> asyncio.Future[T]:
     """Start work on a daemon thread, which does not delay the end of the process.
 
-    The thread belongs to the current job of ``Room``, if there is one. Any failure becomes LimitExceeded.
+    The thread belongs to the current job of ``Pacer``, if there is one. Any failure becomes LimitExceeded.
     """
     result: Future[T] = Future()
 

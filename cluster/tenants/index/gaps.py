@@ -49,7 +49,7 @@ _MIN_ROW_BYTES = 25
 _USUAL_ROW_BYTES = 150
 _ATTEMPTS = 20  # to read a gap, before the index gives up on it
 _RETRY_S = 0.5
-_PAGES_PER_TURN = 6  # noted in under a millisecond
+_PAGES_PER_SLICE = 6  # noted in under a millisecond
 _UNREADABLE = "a large change could not be read into memory"
 
 _Pages = Sequence[VersionPage]
@@ -220,7 +220,7 @@ class GapReader:
 
     async def _move_ready_pages(self, loaded: LoadedTenant) -> None:
         """Move the pages that are ready into the journals, yielding in between."""
-        while self._budget.update(loaded) and loaded.take_unread(_PAGES_PER_TURN):
+        while self._budget.update(loaded) and loaded.take_unread(_PAGES_PER_SLICE):
             await give_way()
         self._on_change(loaded)
 

@@ -42,7 +42,7 @@ from ringward.cluster.tenants.index.pacing import LoadPacing
 from ringward.cluster.tenants.index.part import Part
 from ringward.cluster.tenants.index.read_ahead import ScheduleReader
 from ringward.cluster.tenants.index.unread import UnreadGap
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from ringward.model.turns import give_way
 from ringward.storage.versions import VersionReader
 
@@ -71,7 +71,7 @@ class Indexes:
     Args:
         is_placed_here: Returns whether a tenant should be loaded on this node.
         fills_room: Whether to load other tenants in use too, as long as there is free room.
-        room: Paces loads and merges.
+        pacer: Paces loads and merges.
         snapshot_lifetime_s: How long garbage collection keeps a snapshot readable, as far as this node knows.
         max_age_s: See ``ScheduleReader``.
 
@@ -87,7 +87,7 @@ class Indexes:
         *,
         is_placed_here: Callable[[str], bool],
         fills_room: bool,
-        room: Room,
+        pacer: Pacer,
         snapshot_lifetime_s: float,
         max_age_s: float,
     ) -> None:
@@ -108,7 +108,7 @@ class Indexes:
             budget=budget,
             chores=chores,
             fills_room=fills_room,
-            pacing=LoadPacing(room, snapshot_lifetime_s),
+            pacing=LoadPacing(pacer, snapshot_lifetime_s),
             on_change=self._update,
         )
         self._gaps = GapReader(
@@ -121,7 +121,7 @@ class Indexes:
     @property
     def size_bytes(self) -> int:
         """About how much memory is used, or reserved for packing."""
-        return self.budget.used_bytes + self.budget.hot.size_bytes
+        return self.budget.used_bytes + self.budget.entities.size_bytes
 
     @property
     def needed_bytes(self) -> int:
@@ -135,20 +135,20 @@ class Indexes:
     def tenants(self) -> dict[str, int]:
         """The number of tenants in each state: "loading", "complete" and "partial".
 
-        A partial tenant lacks some types, or has nothing in memory but hot entities.
+        A partial tenant lacks some types, or has nothing in memory but cached entities.
         """
-        # Hot entities know their tenant only by its invalidation log.
-        logs = {log for log in self.budget.hot.tenants if not log.is_closed}
+        # Cached entities know their tenant only by its invalidation log.
+        logs = {log for log in self.budget.entities.tenants if not log.is_closed}
         logs.difference_update(loaded.head.log for loaded in self.budget.tenants.values())
         logs.difference_update(head.log for head in map(self._heads.known, self.loader.wanted) if head)
-        only_hot = len(logs)
+        only_cached = len(logs)
         lacking = [
             bool(loaded.missing) for name, loaded in self.budget.tenants.items() if name not in self.loader.wanted
         ]
         return {
             "loading": len(self.loader.wanted),
             "complete": lacking.count(False),
-            "partial": sum(lacking) + only_hot,
+            "partial": sum(lacking) + only_cached,
         }
 
     @property
@@ -162,7 +162,7 @@ class Indexes:
         return list(self.loader.wanted)
 
     @property
-    def busy(self) -> list[str]:
+    def active(self) -> list[str]:
         """The loaded tenants that are not idle, the most recently used first."""
         heads = [loaded.head for loaded in self.budget.tenants.values() if not self._is_idle(loaded)]
         return [head.name for head in sorted(heads, key=lambda head: -head.used_at)]
@@ -279,7 +279,7 @@ class Indexes:
             case TimesChanged() if loaded:
                 self._update(loaded)
             case HeadSuspended():
-                self._release_hot(tenant)
+                self._release_entities(tenant)
                 self.loader.end_pause(tenant.name)
             case HeadResumed() if loaded:
                 self._resume(loaded, tenant)
@@ -332,13 +332,13 @@ class Indexes:
             is_current = is_current and part.horizon is not None and not part.journal.pending
             if part.can_catch_up:
                 self._chores.add(part, partial(self._catch_up, loaded, part))
-        # The index now answers for every entity, so the tenant's hot entities only take up memory.
+        # The index now answers for every entity, so the tenant's cached entities only take up memory.
         if is_current:
-            self._release_hot(loaded.head)
+            self._release_entities(loaded.head)
 
-    def _release_hot(self, tenant: TenantHead) -> None:
-        if self.budget.hot.has_many_of(tenant.log):
-            self._chores.add_steps(tenant.log, self.budget.hot.forget(tenant.log))
+    def _release_entities(self, tenant: TenantHead) -> None:
+        if self.budget.entities.has_many_of(tenant.log):
+            self._chores.add_steps(tenant.log, self.budget.entities.forget(tenant.log))
 
     async def _catch_up(self, loaded: LoadedTenant, part: Part) -> None:
         for _ in range(_PAGES_PER_CHORE):

@@ -62,19 +62,19 @@ class Chores(Lane):
 
     def add_steps(self, key: Hashable, steps: Iterator[None]) -> None:
         """Queue work that yields to the event loop after each step."""
-        self.add(key, partial(_in_turns, steps))
+        self.add(key, partial(_in_slices, steps))
 
     def free(self, index: TenantIndex | PackedIndex) -> None:
         """Queue the freeing of an index that no request can reach after its next await."""
 
         async def free() -> None:
-            await _in_turns(index.clear())
+            await _in_slices(index.clear())
             if isinstance(index, PackedIndex):  # returning a gigabyte to the system takes a tenth of a second
                 await building.on_thread(partial(delattr, index, "rows"))
 
         self.add(index, free)
 
 
-async def _in_turns(steps: Iterator[None]) -> None:
+async def _in_slices(steps: Iterator[None]) -> None:
     for _ in steps:
         await give_way()

@@ -389,7 +389,7 @@ class LoadedTenant:
         types = {row[0] for rows in changes for row in rows if self.follows(row[0])}
         waiting = set(filter(unread.concerns, types))
         for entity_type in sorted(waiting):
-            pages = VersionPage.split(changes.of_types(entity_type.__eq__), part.ROWS_PER_TURN)
+            pages = VersionPage.split(changes.of_types(entity_type.__eq__), part.ROWS_PER_SLICE)
             unread.add(HeldChange(self.sequence, types={entity_type}, pages=deque(pages)))
         return changes.of_types((types - waiting).__contains__)
 

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, contextmanager
 from math import inf
 
 from ringward.model.errors import SnapshotExpired
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 
 URGENT_SHARE = 1 / 2
 """The least share of the time while checks read the database for want of a load."""
@@ -17,14 +17,14 @@ _PACED_LIFETIME = 1 / 10  # the part of a snapshot's lifetime in which its scan 
 
 
 class LoadPacing:
-    """Runs scans and merges as jobs of a ``Room``.
+    """Runs scans and merges as jobs of a ``Pacer``.
 
     Args:
         snapshot_lifetime_s: See ``Indexes``.
     """
 
-    def __init__(self, room: Room, snapshot_lifetime_s: float) -> None:
-        self._room = room
+    def __init__(self, pacer: Pacer, snapshot_lifetime_s: float) -> None:
+        self._pacer = pacer
         self._paced_s = snapshot_lifetime_s * _PACED_LIFETIME
         self._urgent_until = -inf
         self._expired: set[str] = set()
@@ -34,19 +34,19 @@ class LoadPacing:
 
         All jobs then hurry, since that load may wait behind any of them.
         """
-        self._urgent_until = self._room.now() + _URGENT_S
+        self._urgent_until = self._pacer.now() + _URGENT_S
 
     def merge(self, is_overdue: Callable[[], bool]) -> AbstractContextManager[None]:
         """Return the context of a merge, which stops pausing once it is overdue."""
-        return self._room.job(min_share=lambda: 1.0 if is_overdue() else self._min_share())
+        return self._pacer.job(min_share=lambda: 1.0 if is_overdue() else self._min_share())
 
     @contextmanager
     def scan(self, tenant: str) -> Iterator[None]:
         """Pace a scan, but not for so long that its snapshot expires."""
-        now = self._room.now
+        now = self._pacer.now
         paced_until = -inf if tenant in self._expired else now() + self._paced_s
         try:
-            with self._room.job(min_share=lambda: 1.0 if now() > paced_until else self._min_share()):
+            with self._pacer.job(min_share=lambda: 1.0 if now() > paced_until else self._min_share()):
                 yield
         except SnapshotExpired:
             # Another node may collect garbage with a shorter window, so the tenant's next scans don't pause.
@@ -58,4 +58,4 @@ class LoadPacing:
         self._expired.discard(tenant)
 
     def _min_share(self) -> float:
-        return URGENT_SHARE if self._room.now() < self._urgent_until else 0.0
+        return URGENT_SHARE if self._pacer.now() < self._urgent_until else 0.0

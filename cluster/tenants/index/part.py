@@ -10,7 +10,7 @@ from ringward.cluster.tenants.index.tenant_index import TenantIndex
 from ringward.model.snapshot import Snapshot
 from ringward.storage.versions import VersionPage, Versions
 
-ROWS_PER_TURN = 100  # applied in about a millisecond
+ROWS_PER_SLICE = 100  # applied in about a millisecond
 
 MIN_MERGED_BYTES = 2**20
 MERGED_SHARE = 1 / 4
@@ -74,13 +74,13 @@ class Part:
         """Take the changes of a head read, and apply them at once if they are few and none are pending."""
         journal = self.journal
         is_current = self.horizon is not None and not journal.pending
-        is_applied = is_current and len(changes.tuples) + len(changes.attributes) <= ROWS_PER_TURN
+        is_applied = is_current and len(changes.tuples) + len(changes.attributes) <= ROWS_PER_SLICE
         if is_applied:
             self.index.apply(changes)
         # The journal of a packed part needs applied changes too, for the next merge.
         if is_applied and not journal.keeps_applied:
             return
-        for page in VersionPage.split(changes, ROWS_PER_TURN):
+        for page in VersionPage.split(changes, ROWS_PER_SLICE):
             self.add(page)
             if is_applied:
                 journal.take()

@@ -22,7 +22,7 @@ from ringward.cluster.tenants.index.packed.packed_index import PackedIndex
 from ringward.cluster.tenants.index.part import Part
 from ringward.cluster.tenants.index.tenant_index import TenantIndex
 from ringward.model.errors import Unavailable
-from ringward.model.room import paced_step
+from ringward.model.pacer import paced_step
 from ringward.model.turns import give_way
 from ringward.storage.versions import TypeRange, VersionReader
 
@@ -68,7 +68,7 @@ class PartBuilder:
         for types in TypeRange.all_but(loaded.missing):
             async with aclosing(self._store.scan_versions(name, snapshot, types=types)) as pages:
                 async for page in pages:
-                    for versions in page.versions().parts(part.ROWS_PER_TURN):
+                    for versions in page.versions().parts(part.ROWS_PER_SLICE):
                         if loaded not in self._budget:
                             return
                         async with paced_step():

@@ -34,7 +34,7 @@ _MARGIN_S = 10  # for the longest lease, a round, and the scan itself
 _STEP_S = 30  # a scan reads this much further than it must
 _PAUSE_FACTOR = 5  # the pause after a scan of many rows is this many times its duration
 _NO_ROOM_S = 30.0
-_ROWS_PER_TURN = 200
+_ROWS_PER_SLICE = 200
 
 
 @dataclass(slots=True)
@@ -90,7 +90,7 @@ class ScheduleReader:
             for number, (name, scans) in enumerate([*self._timed.items()]):
                 if not scans.lock.locked() and not self._heads.outage.is_lost:
                     self._move_window(name)
-                if not number % _ROWS_PER_TURN:
+                if not number % _ROWS_PER_SLICE:
                     await give_way()
             if not self._timed:
                 self._has_timed.clear()
@@ -138,8 +138,8 @@ class ScheduleReader:
         has_room = True
         async with aclosing(self._heads.store.scan_schedule(tenant.name, snapshot, seconds)) as pages:
             async for page in pages:
-                for start in range(0, len(page), _ROWS_PER_TURN):
-                    rows = page[start : start + _ROWS_PER_TURN]
+                for start in range(0, len(page), _ROWS_PER_SLICE):
+                    rows = page[start : start + _ROWS_PER_SLICE]
                     has_room = window.rows < MAX_ROWS and self._budget.make_room(window.bytes_of(rows), tenant.name)
                     if not has_room:
                         through = rows[0].due_at - 1
@@ -154,6 +154,6 @@ class ScheduleReader:
         if not has_room:
             log.warning("too many relationships start or end soon to hold them in memory", tenant=tenant.name)
             scans.next_at = now() + _NO_ROOM_S
-        elif window.rows > _ROWS_PER_TURN:
+        elif window.rows > _ROWS_PER_SLICE:
             # Each large change closes the window, and an import must not keep the scans going.
             scans.next_at = now() + _PAUSE_FACTOR * (now() - began_at)

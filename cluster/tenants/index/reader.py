@@ -34,9 +34,9 @@ from ringward.model.turns import give_way
 from ringward.storage.reads import EntitiesHolding, EntityRead, Facts, IdRange, Listing, SubjectsHeld
 from ringward.storage.versions import IndexedStore
 
-_WORK_PER_TURN = 300  # in units of about a microsecond
+_WORK_PER_SLICE = 300  # in units of about a microsecond
 _WORK_PER_READ = 5
-_KEYS_PER_TURN = 200
+_KEYS_PER_SLICE = 200
 _TIMER_RESOLUTION_S = 0.001
 _MAX_SLEEP_S = 0.5
 
@@ -78,7 +78,7 @@ class IndexReader:
             entity = f"{entity_type}:{entity_id}"
             if (record := peek(entity)) is not None:
                 found[number] = facts_from_record(self._at_time(entity, record), subject, wanted)
-            if self._is_turn_over(_WORK_PER_READ):
+            if self._is_slice_over(_WORK_PER_READ):
                 await give_way()
                 # The index may have changed during the pause.
                 peek = self._stored_records()
@@ -143,26 +143,26 @@ class IndexReader:
         return self._at.tenant is not None and await self._indexes.catch_up_in_outage(self._at.tenant)
 
     async def _read_whole_entities(self, reads: Sequence[EntityRead], found: dict[int, Facts]) -> None:
-        """Read the entities that are not found yet in full, and cache them as hot, except those with many rows."""
+        """Read the entities that are not found yet in full, and cache them, except those with many rows."""
         tenant = self._at.tenant
         step = self._at.step
-        hot = self._indexes.budget.hot
+        entities = self._indexes.budget.entities
         if tenant is None or step is None or not self._indexes.budget.max_bytes:
             return
         numbers: dict[EntityRef, list[int]] = {}
         for number, read in enumerate(reads):
-            if number not in found and not hot.is_wide(tenant.log, f"{read.entity_type}:{read.entity_id}"):
+            if number not in found and not entities.is_wide(tenant.log, f"{read.entity_type}:{read.entity_id}"):
                 numbers.setdefault(EntityRef(read.entity_type, read.entity_id), []).append(number)
         if not numbers:
             return
         rows = await self._store.read_versions(tenant.name, self._at.snapshot._replace(time=0), list(numbers))
         for (entity, of_entity), versions in zip(numbers.items(), rows, strict=True):
-            if (record := hot.keep(tenant.log, step, str(entity), versions)) is not None:
+            if (record := entities.keep(tenant.log, step, str(entity), versions)) is not None:
                 record = self._at_time(str(entity), record)
                 for number in of_entity:
                     found[number] = facts_from_record(record, reads[number].subject, reads[number].wanted)
-            self._indexes.budget.shrink_hot()
-            if self._is_turn_over(2 * _WORK_PER_READ):
+            self._indexes.budget.shrink_entities()
+            if self._is_slice_over(2 * _WORK_PER_READ):
                 await give_way()
 
     async def _list(self, listing: IndexedListing, beyond: str, about: int) -> IdRange | None:
@@ -195,7 +195,7 @@ class IndexReader:
         for run in index.runs(listing, after, limit, None if self._is_current() else NewerKeys(at.snapshot, doubtful)):
             if run:
                 smallest.add(run)
-            if self._is_turn_over(3 + len(run) // 4) and not await self._pause(listing, index):
+            if self._is_slice_over(3 + len(run) // 4) and not await self._pause(listing, index):
                 return None
         # Ask again, since a change may have arrived during a pause.
         is_current = self._is_current()
@@ -218,7 +218,7 @@ class IndexReader:
             return None
         keys: set[EntityKey] = set()
         for run in index.former_runs(self._at.snapshot, listing):
-            if run is None or (self._is_turn_over(2) and not await self._pause(listing, index)):
+            if run is None or (self._is_slice_over(2) and not await self._pause(listing, index)):
                 return None
             keys.update(run)
         return keys
@@ -238,11 +238,11 @@ class IndexReader:
             doubtful: Candidates that must be tested, beside those that ``newer_among`` finds.
         """
         failed = set()
-        for start in range(0, len(keys), _KEYS_PER_TURN):
+        for start in range(0, len(keys), _KEYS_PER_SLICE):
             # A key that left the index during a pause has a changed record, so ``newer_among`` still finds it.
             if start and not await self._pause(listing, index):
                 return None
-            some = keys[start : start + _KEYS_PER_TURN]
+            some = keys[start : start + _KEYS_PER_SLICE]
             newer = index.newer_among(some, self._at.snapshot, listing)
             tested = some if test.has_due else {*newer, *filter(doubtful.__contains__, some)}
             if not tested:
@@ -278,7 +278,7 @@ class IndexReader:
             return _not_in_memory
         loaded = self._loaded(at.tenant)
         if loaded is None:
-            return self._hot_records()
+            return self._cached_records()
         # Look up each entity's part only if some type is outside the shared part, or behind a gap.
         if loaded.records.excluded or loaded.unread:
             return partial(self._record, loaded, {})
@@ -311,7 +311,7 @@ class IndexReader:
     def _records_in(self, part: Part | None) -> Peek:
         at = self._at
         if part is None or at.tenant is None:
-            return self._hot_records()
+            return self._cached_records()
         peek: Peek = part.index.record
         # The index is newer than the request's snapshot, so read through its row versions.
         if at.step != at.tenant.log.step:
@@ -319,14 +319,14 @@ class IndexReader:
         if type(part.index) is PackedIndex:  # its records are decoded, with new keys
             at.owns_keys = True
         # The part is out of date for the entities that its pending changes touch.
-        return partial(_untouched_record, part.journal, peek, self._hot_records()) if part.journal.pending else peek
+        return partial(_untouched_record, part.journal, peek, self._cached_records()) if part.journal.pending else peek
 
-    def _hot_records(self) -> Peek:
+    def _cached_records(self) -> Peek:
         at = self._at
         at.owns_keys = True
         if at.tenant is None or at.step is None:
             return _not_in_memory
-        return partial(self._indexes.budget.hot.record, at.tenant.log, at.step)
+        return partial(self._indexes.budget.entities.record, at.tenant.log, at.step)
 
     def _holders(
         self, loaded: LoadedTenant, entity_type: str, slot: str, subject: EntityKey, limit: int
@@ -373,10 +373,10 @@ class IndexReader:
             self._indexes.want(tenant)
         return loaded
 
-    def _is_turn_over(self, work: int) -> bool:
+    def _is_slice_over(self, work: int) -> bool:
         """Count some work, and return whether it is time to yield to the event loop."""
-        turns, self._work = divmod(self._work + work, _WORK_PER_TURN)
-        return turns > 0
+        slices, self._work = divmod(self._work + work, _WORK_PER_SLICE)
+        return slices > 0
 
 
 def _range_of(keys: Sequence[EntityKey], limit: int) -> IdRange:

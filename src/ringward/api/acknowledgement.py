@@ -1,6 +1,6 @@
 """Makes calls wait out the read lease before they tell their caller of a change (docs/adr/0036).
 
-The wait begins when the handler is done, so it holds no lock, connection or turn. It does not depend on what the call
+The wait begins when the handler is done, so it holds no lock, connection or permit. It does not depend on what the call
 has changed: a write that changes nothing, or is refused, can tell its caller of another write that is still waiting.
 So can the error of a read, as when a Watch ends because its tenant was deleted.
 """

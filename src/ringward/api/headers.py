@@ -47,7 +47,7 @@ In the answer: a JSON list of texts.
 """
 
 REQUEST_HEADERS = (MAX_STALENESS, REASON)
-"""The headers that ``read_headers`` reads. Calls are replayed together only if they agree in these."""
+"""The headers that ``read_headers`` reads. Repeated calls form a group only if they agree in these."""
 
 _SECONDS = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,9})?)s?", re.ASCII)
 _MAX_QUOTED = 100

@@ -281,7 +281,7 @@ def endpoints_of(
                 handler = stream_with_wait(handler, commit_wait)
             yield StreamEndpoint(rpc, handler, on_error=on_error)
         else:
-            # Checks and lookups are never background work. Pace inside the wait for the lease, which needs no turn.
+            # Checks and lookups are never background work. Pace inside the wait for the lease, which needs no permit.
             if service.name not in _QUESTION_SERVICES:
                 handler = background.paced(handler, writes=rpc.writes)
             if rpc.acknowledges:

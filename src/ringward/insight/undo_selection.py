@@ -16,7 +16,7 @@ from ringward.model.history import SCHEDULE_AUTHOR, Author, HistoryEntry, Histor
 from ringward.model.periods import ALWAYS, Period, Relationship, text_of_time
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
-from ringward.model.turns import give_way, in_turns
+from ringward.model.turns import give_way, in_slices
 from ringward.model.undo import HistoryGaps, RowKey, key_of_entry, needs_earlier_state
 from ringward.storage.base import HistoryStore, Storage, newest_entry
 from ringward.storage.reads import PageRequest, TupleFilter
@@ -213,7 +213,7 @@ async def _is_pending(storage: Storage, tenant: str, snapshot: Snapshot, row: Re
 
 async def _first_written(selection: SelectedChanges) -> AsyncIterator[Sequence[RelationTuple]]:
     """Yield the relationships whose first selected change is a write, some at a time."""
-    async for entries in in_turns(list(selection.first_entries.values()), _PAGE_SIZE):
+    async for entries in in_slices(list(selection.first_entries.values()), _PAGE_SIZE):
         if rows := [cast("RelationTuple", entry.item) for entry in entries if needs_earlier_state(entry)]:
             yield rows
 

@@ -38,8 +38,8 @@ class CallHeaders(Protocol):
 Phase = Literal["queue", "head", "peer", "store", "lock", "lease", "room"]
 """What a call waits for.
 
-That is its turn, a head read, another node, other work of the store, a lock there, the read lease, or room for
-background work.
+That is its turn, a head read, another node, other work of the store, a lock there, the read lease, or the permit
+for background work. The log of slow calls shows these names.
 """
 
 INTENDED_PHASES: tuple[Phase, ...] = ("lease", "room")

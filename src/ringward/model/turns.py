@@ -1,12 +1,12 @@
 """Shares the event loop among tenants, and between checks and long work: lookups, exports, large writes, loading.
 
-A *turn* is one iteration of the event loop. A *slice* is the time for which work may run before it yields. Tenants that
-wait for a slice are served round robin. A turn has only one slice of checks, so health checks, head reads and writes
-never wait longer than that.
+A *slice* is the time for which work may run before it yields. Tenants that wait for a slice take *turns*, round robin.
+An iteration of the event loop has only one slice of checks, so health checks, head reads and writes never wait longer
+than that.
 
-Between two slices of long work there are enough turns for a waiting check to reach its next I/O. So a check waits for
-one slice at each I/O, however much long work there is. Long work gets a fifth of the time, however many checks there
-are. Without checks, slices are longer and follow each other directly.
+Between two slices of long work there are enough iterations for a waiting check to reach its next I/O. So a check
+waits for one slice at each I/O, however much long work there is. Long work gets a fifth of the time, however many
+checks there are. Without checks, slices are longer and follow each other directly.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ SLICE_S = 0.0005
 """How long long work runs before the next ``give_way`` waits."""
 
 CHECK_SLICE_S = 0.001
-"""How long checks run before other tasks get a turn."""
+"""How long checks run before they yield."""
 
 BEGINNING_S = 0.005
-"""How long the native transport admits and parses checks before other tasks get a turn."""
+"""How long the native transport admits and parses checks before it yields."""
 
 BATCH_S = 0.01
 """How long a batch of checks runs before the rest goes into backlogs, and the next head read begins."""
@@ -43,7 +43,7 @@ QUIET_S = 1.0
 _QUIET_SLICES = 8
 _THREAD_PAUSE_S = 4 * SLICE_S
 _RECENT_CHECK_S = 2 * BATCH_S  # a loop that is busy with one batch notes no new checks
-_TURNS_FOR_CHECKS = 6  # turns of the loop from the arrival of a check to its head read, or from there to its reply
+_ITERATIONS_FOR_CHECKS = 6  # from the arrival of a check to its head read, or from there to its reply
 _CHECKS_PER_SLICE = 16  # tasks woken per slice; one that finds the slice used up keeps its place in the queue
 
 _check_tenant: ContextVar[str | None] = ContextVar("check_tenant", default=None)
@@ -97,10 +97,10 @@ def give_way_on_thread() -> None:
     _thread.ends_at_s = perf_counter() + SLICE_S
 
 
-async def in_turns(items: Sequence[T], at_once: int) -> AsyncIterator[Sequence[T]]:
+async def in_slices(items: Sequence[T], at_once: int) -> AsyncIterator[Sequence[T]]:
     """Yield items in chunks, and let other tasks run in between.
 
-    A single chunk costs no turn of the event loop.
+    A single chunk costs no iteration of the event loop.
     """
     for start in range(0, len(items), at_once):
         if start:
@@ -113,12 +113,12 @@ class _RoundRobin:
 
     Args:
         at_once: How many tasks may share one slice.
-        turns: The turns of the event loop from one slice to the next.
+        iterations: The iterations of the event loop from one slice to the next.
     """
 
-    def __init__(self, *, at_once: int, turns: int) -> None:
+    def __init__(self, *, at_once: int, iterations: int) -> None:
         self._at_once = at_once
-        self._turns = turns
+        self._iterations = iterations
         self._waiting: OrderedDict[str, OrderedDict[object, asyncio.Future[None]]] = OrderedDict()
         self._context = Context()
         self._is_waking = False
@@ -147,17 +147,17 @@ class _RoundRobin:
             if not queue:
                 del self._waiting[tenant]
 
-    def _wake(self, turn: int) -> None:
+    def _wake(self, iteration: int) -> None:
         if not self._waiting:
             self._is_waking = False
             return
-        if turn >= self._turns or _is_quiet():
-            turn = 0
+        if iteration >= self._iterations or _is_quiet():
+            iteration = 0
             self._began_s = inf
             for woken in islice(chain.from_iterable(map(OrderedDict.values, self._waiting.values())), self._at_once):
                 if not woken.done():
                     woken.set_result(None)
-        asyncio.get_running_loop().call_soon(self._wake, turn + 1, context=self._context)  # after the woken tasks
+        asyncio.get_running_loop().call_soon(self._wake, iteration + 1, context=self._context)  # after the woken tasks
 
 
 class _Slices:
@@ -170,8 +170,8 @@ class _Slices:
         loop = asyncio.get_running_loop()
         if self.loop is not loop:
             self.loop = loop
-            self.checks = _RoundRobin(at_once=_CHECKS_PER_SLICE, turns=1)
-            self.long_work = _RoundRobin(at_once=1, turns=_TURNS_FOR_CHECKS)
+            self.checks = _RoundRobin(at_once=_CHECKS_PER_SLICE, iterations=1)
+            self.long_work = _RoundRobin(at_once=1, iterations=_ITERATIONS_FOR_CHECKS)
         return self
 
 

@@ -131,7 +131,7 @@ class NodeAssembly:
             kept_running(*self._background_jobs()),
             self._cluster.running() if self._cluster else _preloaded(checks.preloader, health, settings),
             _listening(hosts, health, settings.grace_s),
-            garbage_collected(storage, settings.database.garbage_collection, self._collections, checks.tenants.room),
+            garbage_collected(storage, settings.database.garbage_collection, self._collections, checks.tenants.pacer),
             self._tails.running(),  # ends before the listeners, which would otherwise wait for the watchers
             self._resources.decisions.streams.running(),
             _leaving(self._cluster, health, settings.drain_s),
@@ -150,7 +150,7 @@ class NodeAssembly:
             self._resources.storage, self._settings, is_placed_here=is_placed_here, is_traced=tracer is not None
         )
         if tracer is not None:
-            tracer.sampling.limit.is_busy = lambda: checks.tenants.room.is_busy
+            tracer.sampling.limit.is_busy = lambda: checks.tenants.pacer.is_busy
         return checks
 
     def _new_load_reporter(self) -> LoadReporter:
@@ -233,7 +233,7 @@ class NodeAssembly:
             jobs.append(resources.cluster_limit.keep_filled)
         if retention_s := self._settings.database.history_retention_s:
             failures = self._collections.history_failures
-            jobs.append(partial(remove_old_history, resources.storage, retention_s, checks.tenants.room, failures))
+            jobs.append(partial(remove_old_history, resources.storage, retention_s, checks.tenants.pacer, failures))
         return jobs
 
 

@@ -19,7 +19,7 @@ from ringward.cluster.tenants.index.indexes import Indexes
 from ringward.cluster.tenants.preload import Preloader
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.current_call import EXACT, StalenessBound
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import replica_of
 from ringward.storage.base import Storage
@@ -66,7 +66,7 @@ class CheckStack:
         )
         # A node that always answers cheap checks itself also benefits from tenants that are placed on other nodes.
         fills_room = settings.cluster is not None and settings.cluster.forwarding is Forwarding.COSTLY
-        room = Room(lambda: heads.lease.round_trip_s, clock=heads.now)
+        pacer = Pacer(lambda: heads.lease.round_trip_s, clock=heads.now)
         collection = settings.database.garbage_collection
         indexes: Indexes = Indexes(
             storage,
@@ -74,7 +74,7 @@ class CheckStack:
             settings.index_bytes,
             is_placed_here=is_placed_here,
             fills_room=fills_room,
-            room=room,
+            pacer=pacer,
             snapshot_lifetime_s=collection.window_s if collection else inf,
             max_age_s=max(settings.staleness),
         )
@@ -88,7 +88,7 @@ class CheckStack:
         preloader = Preloader(heads, indexes, catalog=catalog, schemas=storage.schemas, patterns=settings.preload)
         store = TracedReads(storage) if is_traced else storage
         commit_wait = CommitWait(heads, is_needed=storage.lease is not None)
-        tenants = Tenants(heads, indexes, follower, preloader, store, catalog, heads.lease, commit_wait, room)
+        tenants = Tenants(heads, indexes, follower, preloader, store, catalog, heads.lease, commit_wait, pacer)
         resolver = SnapshotResolver(tenants, settings.advances_tokens, has_peers=settings.cluster is not None)
         cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
         evaluator = Evaluator(tenants, cache)

@@ -59,7 +59,7 @@ _PROBE_ADDRESSES = (
     ("2001:db8::1", socket.AF_INET6),
 )
 _LEAVING_S = 1.0  # the timeout for notifying the other members of a leave
-_MAX_TENANTS = 2_000  # busy tenants that are considered for a joining node
+_MAX_TENANTS = 2_000  # active tenants that are considered for a joining node
 _MAX_HANDED_OVER = 50_000  # so many of the longest tenant ids fit into a message
 
 
@@ -284,10 +284,10 @@ class Cluster:
         except NoAnswer as error:
             log.warning("no tenants were taken over", peer=address, reason=str(error))
             return
-        for name in tenants.busy:
+        for name in tenants.active:
             # This node has no counts of its own yet, by which these tenants would be placed here.
             self._indexes.pin(name, self._warm_up_s + IDLE_S)
-        self._preloader.take_over(tenants.all, first=tenants.busy)
+        self._preloader.take_over(tenants.all, first=tenants.active)
 
     def _shares_ring(self, member: Member) -> bool:
         return not self._settings.is_zonal or member.zone == self._info.member.zone
@@ -301,8 +301,8 @@ class Cluster:
         others = [member for member in ring.members if member.address != newcomer.address]
         # The newcomer is not in the ring yet, so build the ring as it will be.
         after = await asyncio.to_thread(Ring.of, [*others, newcomer], known=ring)
-        busy = self._indexes.busy[:_MAX_TENANTS]
-        tenants = [name for name in busy if placement.is_placed_on(name, newcomer.address, after)]
+        active = self._indexes.active[:_MAX_TENANTS]
+        tenants = [name for name in active if placement.is_placed_on(name, newcomer.address, after)]
         return PeerTenants(tenants, self._preloader.to_hand_over()[:_MAX_HANDED_OVER])
 
     def _follow_database(self, event: HeadEvent) -> None:

@@ -14,7 +14,7 @@ import structlog
 from ringward.cluster.task_group import kept_running
 from ringward.model.backoff import FailureStreak
 from ringward.model.errors import AuthzError
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from ringward.node.settings import GarbageCollection
 from ringward.storage.base import Storage, TableSizes
 
@@ -88,7 +88,7 @@ class CollectionCounts:
 
 @asynccontextmanager
 async def garbage_collected(
-    storage: Storage, settings: GarbageCollection | None, counts: CollectionCounts, room: Room
+    storage: Storage, settings: GarbageCollection | None, counts: CollectionCounts, pacer: Pacer
 ) -> AsyncIterator[None]:
     """Collect garbage periodically while the context lasts, and measure the tables if that is wanted.
 
@@ -98,21 +98,23 @@ async def garbage_collected(
     """
     loops: list[Callable[[], Awaitable[None]]] = []
     if settings is not None:
-        loops.append(partial(_collect_forever, storage, settings, counts, room))
+        loops.append(partial(_collect_forever, storage, settings, counts, pacer))
     if counts.tables.is_wanted:
         loops.append(partial(counts.tables.run, storage, settings.window_s if settings else None))
     async with kept_running(*loops):
         yield
 
 
-async def _collect_forever(storage: Storage, settings: GarbageCollection, counts: CollectionCounts, room: Room) -> None:
+async def _collect_forever(
+    storage: Storage, settings: GarbageCollection, counts: CollectionCounts, pacer: Pacer
+) -> None:
     """Run a pass after each interval; one that fails or times out is logged, and the next one retries."""
     while True:
         await asyncio.sleep(settings.interval_s)
         began_s = time.monotonic()
         try:
             async with asyncio.timeout(settings.timeout_s) as timeout:
-                with room.job(timeout=timeout):
+                with pacer.job(timeout=timeout):
                     report = await storage.collect_garbage(settings.window_s)
         except (AuthzError, TimeoutError) as error:
             counts.failed += 1
@@ -129,7 +131,7 @@ async def _collect_forever(storage: Storage, settings: GarbageCollection, counts
         counts.taken_s += time.monotonic() - began_s
 
 
-async def remove_old_history(storage: Storage, retention_s: float, room: Room, failures: FailureStreak) -> None:
+async def remove_old_history(storage: Storage, retention_s: float, pacer: Pacer, failures: FailureStreak) -> None:
     """Remove history that is older than the retention, until cancelled.
 
     A pass that fails is logged, and the next one retries.
@@ -137,7 +139,7 @@ async def remove_old_history(storage: Storage, retention_s: float, room: Room, f
     while True:
         await asyncio.sleep(min(max(retention_s, 1.0), _HISTORY_INTERVAL_S))
         try:
-            with room.job():
+            with pacer.job():
                 removed = await storage.history.remove(retention_s)
         except AuthzError as error:
             log.warning("removing old history failed", error=str(error))

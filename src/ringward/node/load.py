@@ -24,7 +24,7 @@ from ringward.text.value_forms import usable_memory_bytes
 
 _MAX_TENANTS = 100
 _MAX_TYPES = 50
-_TENANTS_PER_TURN = 500  # some 2 ms
+_TENANTS_PER_SLICE = 500  # some 2 ms
 _LEASE_READ_S = 1.0  # half of the time for which another node waits for the report
 _MAX_LEASE_AGE_S = 2.0  # an older reading is reported as unknown
 
@@ -169,7 +169,7 @@ class LoadReporter:
                     partial[name] = loaded
                 else:
                     held.append((loaded.size_bytes, name, loaded))
-            if number % _TENANTS_PER_TURN == 0:
+            if number % _TENANTS_PER_SLICE == 0:
                 # Not give_way(): an overloaded node must still report promptly.
                 await asyncio.sleep(0)
         return held, partial

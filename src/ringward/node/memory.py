@@ -21,7 +21,7 @@ log = structlog.get_logger(__name__)
 
 _STATM = Path("/proc/self/statm")
 _TRIM_EVERY_S = 5.0
-_THREAD_TURN_S = 0.0002
+_THREAD_SLICE_S = 0.0002
 
 _YOUNG_OBJECTS = 3_000  # scanned in under a millisecond; Python's default of 700 is reached by a single walk
 
@@ -67,14 +67,14 @@ async def memory_trimmed() -> AsyncIterator[None]:
 
 
 @contextmanager
-def short_thread_turns() -> Iterator[None]:
+def short_thread_slices() -> Iterator[None]:
     """Shorten the GIL's switch interval, so that threads that compile schemas or pack tenants delay checks less.
 
     The event loop releases the GIL at each system call, about ten times for a check. By default it then waits up to 5
     ms to get it back.
     """
     usual_s = sys.getswitchinterval()
-    sys.setswitchinterval(_THREAD_TURN_S)
+    sys.setswitchinterval(_THREAD_SLICE_S)
     try:
         yield
     finally:

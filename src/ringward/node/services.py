@@ -107,5 +107,5 @@ def services_of(  # noqa: PLR0913 - the composition root
             ),
         },
         invoker.tenants.commit_wait,
-        BackgroundCalls(invoker.tenants.room, settings.limits),
+        BackgroundCalls(invoker.tenants.pacer, settings.limits),
     )

@@ -43,6 +43,6 @@ async def open_simulation(clock: Callable[[], float]) -> AsyncIterator[Services]
         )
         schema = SchemaService(storage, invoker)
         handlers = {"Schema": schema, "Data": data, "Changes": ChangesService(data), "Insight": insight}
-        yield Services.of(handlers, invoker.tenants.commit_wait, BackgroundCalls(invoker.tenants.room))
+        yield Services.of(handlers, invoker.tenants.commit_wait, BackgroundCalls(invoker.tenants.pacer))
     finally:
         await storage.close()

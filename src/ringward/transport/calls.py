@@ -166,7 +166,7 @@ class BatchHandler(Protocol):
         """Begin a call."""
 
     def handle_known(self, arrived: Sequence[native.KnownCalls]) -> None:
-        """Begin all calls of one turn of the event loop for which ``answers`` has a response."""
+        """Begin all calls of one iteration of the event loop for which ``answers`` has a response."""
 
 
 class MethodKind(Enum):

@@ -1,7 +1,7 @@
 """Starts the checks that wait inside grpc.aio together, so that they share a head read.
 
-grpc.aio takes calls from its queue one at a time, and needs several turns of the event loop for each. A nearby database
-answers a head read in that time, so each check would get a read of its own, however many wait behind it.
+grpc.aio takes calls from its queue one at a time, and needs several iterations of the event loop for each. A nearby
+database answers a head read in that time, so each check would get a read of its own, however many wait behind it.
 
 The library does not tell how long its queue is. But it accepts the next call while it reads the request of this one:
 
@@ -20,8 +20,8 @@ import asyncio
 MAX_HOLD_S = 0.005
 """How long a call is held if further ones keep coming, or if the request of the newest never arrives."""
 
-_TURNS_TO_ACCEPT = 6
-"""The library accepts a queued call within this many turns of the loop after it has read the one before.
+_ITERATIONS_TO_ACCEPT = 6
+"""The library accepts a queued call within this many iterations of the loop after it has read the one before.
 
 grpcio 1.85 needs four. Too few would only make bursts smaller.
 """
@@ -45,7 +45,7 @@ class BurstGate:
 
     async def wait(self, number: int) -> None:
         """Wait until a call whose request has been read may start."""
-        # A lone caller must not wait even for a turn, which beside other work can be long.
+        # A lone caller must not wait even for an iteration, which beside other work can be long.
         if not self._calls_overlap and number == self._newest:
             return
         loop = asyncio.get_running_loop()
@@ -53,19 +53,19 @@ class BurstGate:
             self._timer = loop.call_later(MAX_HOLD_S, self._release)
         held = loop.create_future()
         self._held.append(held)
-        self._release_if_last(number, _TURNS_TO_ACCEPT)
+        self._release_if_last(number, _ITERATIONS_TO_ACCEPT)
         await held
 
     def end(self, number: int) -> None:
         """Record that the handler of a call has ended."""
         self._newest_ended = max(self._newest_ended, number)
 
-    def _release_if_last(self, number: int, turns: int) -> None:
-        """Release all calls, unless another one is accepted within this many turns of the loop."""
+    def _release_if_last(self, number: int, iterations: int) -> None:
+        """Release all calls, unless another one is accepted within this many iterations of the loop."""
         if number != self._newest:
             return
-        if turns:
-            asyncio.get_running_loop().call_soon(self._release_if_last, number, turns - 1)
+        if iterations:
+            asyncio.get_running_loop().call_soon(self._release_if_last, number, iterations - 1)
         else:
             self._release()
 

@@ -3,8 +3,8 @@
 The thread queues events and makes a descriptor readable, and the loop then drains the whole queue. All listeners and
 clients of a node share one transport, so that its thread and the loop wake up less often, for more events each time.
 
-In each turn of the loop, checks are begun for only a few milliseconds. The rest wait in one queue for each tenant. So
-health checks, writes, the frames of peers and the checks of other tenants overtake a flood of checks.
+In each iteration of the loop, checks are begun for only a few milliseconds. The rest wait in one queue for each tenant.
+So health checks, writes, the frames of peers and the checks of other tenants overtake a flood of checks.
 
 A *known* call repeats a request whose response is remembered (``BatchHandler.answers``). Such calls arrive in groups.
 """
@@ -170,13 +170,13 @@ class NativeTransport:
         served.task = asyncio.get_running_loop().create_task(self._handle(served, handle, streams=sends_stream))
 
     def known_answers(self, alike: Sequence[str], limit: int) -> native.KnownAnswers:
-        """Create a store for responses that may be replayed; see ``native.KnownAnswers``."""
+        """Create a store for responses that may be resent; see ``native.KnownAnswers``."""
         return native.KnownAnswers(alike, limit)
 
     def reply_soon(self, call: native.Call, response: bytes) -> None:
-        """End a unary call with its response, after this turn of the event loop.
+        """End a unary call with its response, after this iteration of the event loop.
 
-        All replies of a turn wake the transport's thread only once.
+        All replies of an iteration wake the transport's thread only once.
         """
         if not self._replies:
             asyncio.get_running_loop().call_soon(self._send_replies)
@@ -245,7 +245,7 @@ class NativeTransport:
                 elif (batched := self._batched.get(target.method)) is None:
                     self.start(target, value)
                 elif self._queued or perf_counter() > until_s:
-                    # This turn's time is used up, or earlier checks are still queued and must not be overtaken.
+                    # This iteration's time is used up, or earlier checks are still queued and must not be overtaken.
                     self._begin_later(target, value)
                 else:
                     batched.handle(target, value)
@@ -272,7 +272,7 @@ class NativeTransport:
         self._queued_by_tenant.setdefault(tenant, deque()).append(call.id)
 
     def _begin_some(self) -> None:
-        """Begin queued calls, one of each tenant in turn, until this turn's time is used up."""
+        """Begin queued calls, one of each tenant in turn, until this iteration's time is used up."""
         tenants = self._queued_by_tenant
         until_s = perf_counter() + turns.BEGINNING_S
         while tenants:

@@ -28,7 +28,7 @@ import asyncpg
 
 from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, TokenFault, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.model.turns import in_turns
+from ringward.model.turns import in_slices
 from ringward.storage import commit_changes
 from ringward.storage.base import Commit
 from ringward.storage.commit_changes import VALUE_BYTES_PER_ROW, CommitChanges, Section, count_whole, first_part
@@ -250,7 +250,7 @@ class _PostgresCommitRows:
 
         changes = CommitChanges()
         for each, rows in zip((section, *twins), await self._run(statements), strict=True):
-            async for some in in_turns(rows, _ROWS_PER_FETCH):
+            async for some in in_slices(rows, _ROWS_PER_FETCH):
                 for row in some:
                     changes.add(each, row[:])
         return changes

@@ -48,7 +48,7 @@ log = structlog.get_logger(__name__)
 _POSITION = f"SELECT {WRITABLE_TIMELINE}, {POSITION}, {CLOCK}"
 # The pause before POSITION is tried again, since each refusal is an error in the server's log.
 _POSITION_BACKOFF = Backoff(1.0, 3_600.0)
-_BUSY_MOVES = 3  # after this many reads in a row have found a new head, the short statement is skipped
+_STEADY_MOVES = 3  # after this many reads in a row have found a new head, the short statement is skipped
 _MAX_KNOWN_TENANTS = 10_000
 _NO_CHANGES = Versions()
 
@@ -140,7 +140,7 @@ class HeadReader:
         for that statement, so cancelling a ping disturbs no check.
         """
         began_s = perf_counter()
-        # Wait only for reads that began before this call: on a busy node there is always a newer one.
+        # Wait only for reads that began before this call: under load there is always a newer one.
         while self._running and self._running[0] <= began_s:
             self._has_ended.clear()
             await self._has_ended.wait()
@@ -180,9 +180,9 @@ class HeadReader:
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]
     ) -> StoreUpdate | None:
         """Return the update that holds if nothing was committed; None if it is unknown or unlikely to hold."""
-        # The remembered updates hold only for the last head. And on a busy store the short statement would only add a
-        # round trip, for which a lease has no time.
-        if previous is None or previous is not self._head or self._moves >= _BUSY_MOVES or previous.lease.lease_ms:
+        # The remembered updates hold only for the last head. And under steady writes the short statement would only add
+        # a round trip, for which a lease has no time.
+        if previous is None or previous is not self._head or self._moves >= _STEADY_MOVES or previous.lease.lease_ms:
             return None
         updates = {}
         for tenant, since in tenants.items():

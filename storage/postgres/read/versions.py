@@ -14,7 +14,7 @@ import asyncpg
 from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
-from ringward.model.turns import in_turns
+from ringward.model.turns import in_slices
 from ringward.storage.encoding import decode_value
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.pool.pools import Pool
@@ -39,7 +39,7 @@ from ringward.storage.versions import (
 
 _ATTRIBUTES_PER_PAGE = 1000  # values may be long
 _ENTITIES_PER_STATEMENT = 500
-_PAGES_PER_TURN = 200
+_PAGES_PER_SLICE = 200
 
 _NUL = "decode('00', 'hex')"
 
@@ -179,7 +179,7 @@ class PostgresVersionReader:
         if is_too_many is None:
             return ()
         pages: list[VersionPage] = []
-        async for some in in_turns(() if is_too_many else rows, _PAGES_PER_TURN):
+        async for some in in_slices(() if is_too_many else rows, _PAGES_PER_SLICE):
             pages += (VersionPage(*row[5:]).raised(offset) for row in some)
         return pages or None
 

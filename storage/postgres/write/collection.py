@@ -26,7 +26,7 @@ from typing import NamedTuple
 
 import asyncpg
 
-from ringward.model.room import paced_step
+from ringward.model.pacer import paced_step
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import CollectionReport
 from ringward.storage.postgres.epochs import CONCURRENT

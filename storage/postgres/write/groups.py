@@ -41,6 +41,7 @@ from ringward.storage.postgres.write.changes import (
 from ringward.storage.postgres.write.filters import have_matches, read_matches
 from ringward.storage.postgres.write.history import authors_setting, decide_undo
 from ringward.storage.postgres.write.locks import locks_on_stripes, locks_on_tenant
+from ringward.storage.postgres.write.permits import TransactionKind
 from ringward.storage.postgres.write.schedule import (
     FENCE,
     WITH_TIMES,
@@ -50,7 +51,6 @@ from ringward.storage.postgres.write.schedule import (
     update_schedule,
 )
 from ringward.storage.postgres.write.transaction_record import TransactionRecord, finish_long, record_transaction
-from ringward.storage.postgres.write.turns import TransactionKind
 from ringward.storage.postgres.write.writer import PostgresWriter
 from ringward.storage.schedule import (
     TRANSITIONS_PER_COMMIT,
@@ -90,7 +90,7 @@ class GroupCommitter:
 
     def __init__(self, writer: PostgresWriter, settings: PostgresSettings) -> None:
         self._writer = writer
-        # One tenant gets at most half of the turns (``turns.py``), if the pool has enough for that.
+        # One tenant gets at most half of the permits (``permits.py``), if the pool has enough for that.
         max_running = min(max(2, settings.max_connections // 4), _MAX_RUNNING)
         limits = QueueLimits(settings.max_waiting, settings.statement_timeout_s, max_running=max_running)
         if not settings.group_commit:

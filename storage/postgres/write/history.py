@@ -12,7 +12,7 @@ import asyncpg
 from ringward.model.erasure import PastErasure
 from ringward.model.errors import Conflict
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
-from ringward.model.room import paced_step
+from ringward.model.pacer import paced_step
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo, plan_lost

@@ -90,7 +90,7 @@ async def lease_without_store(settings: PostgresSettings) -> AsyncIterator[Postg
         stack.push_async_callback(pool.close)
         await ensure_ready(pool.fetch, min_step=LEASE_STEP)
         writer = PostgresWriter(pool, settings, announce=lambda _: None)
-        stack.push_async_callback(writer.turns.close)
+        stack.push_async_callback(writer.permits.close)
         yield PostgresLease(partial(_read_without_head, pool), writer)
 
 

@@ -39,8 +39,8 @@ from ringward.storage.postgres.write.locks import (
     NO_LOCKS,
     Locks,
 )
+from ringward.storage.postgres.write.permits import TransactionKind, Work, WritePermits
 from ringward.storage.postgres.write.transaction_record import TransactionRecord, record_transaction
-from ringward.storage.postgres.write.turns import TransactionKind, Work, WriteTurns
 
 T = TypeVar("T")
 
@@ -79,7 +79,7 @@ class PostgresWriter:
         pause: Callable[[float], Awaitable[None]] = asyncio.sleep,
         chance: Callable[[], float] = random.random,
     ) -> None:
-        self.turns = WriteTurns(pool, settings)
+        self.permits = WritePermits(pool, settings)
         self._patience_s = settings.statement_timeout_s
         self._max_retries = settings.max_retries
         self._has_met_full_disk = False
@@ -92,7 +92,7 @@ class PostgresWriter:
     ) -> Snapshot:
         """Run ``work`` of any length in a recorded transaction, which moves the head; return the snapshot that sees it.
 
-        Raises as ``WriteTurns.run``, and Unavailable (ERROR_MAX_RETRIES) if every attempt met a conflict. Raises
+        Raises as ``WritePermits.run``, and Unavailable (ERROR_MAX_RETRIES) if every attempt met a conflict. Raises
         OutcomeUnknown if it may have been applied.
         """
 
@@ -116,7 +116,9 @@ class PostgresWriter:
         The transaction leaves no record to look up, so its outcome is unknown whenever the connection is lost during
         the commit. Raises as ``commit``.
         """
-        return await self._with_retries(lambda: self.turns.run(TransactionKind(locks, author_statement(author)), work))
+        return await self._with_retries(
+            lambda: self.permits.run(TransactionKind(locks, author_statement(author)), work)
+        )
 
     async def ensure_disk(self) -> None:
         """Raise StorageFailed if a transaction has met a full disk, and there is still no room.
@@ -137,7 +139,7 @@ class PostgresWriter:
             return record
 
         try:
-            return await self.turns.run(kind, work_and_remember)
+            return await self.permits.run(kind, work_and_remember)
         except OutcomeUnknown as unknown:
             lost = unknown.__cause__
             # Only a lost connection leaves a cause. After a timeout or a warning, the outcome stays unknown.
@@ -160,7 +162,7 @@ class PostgresWriter:
                 for attempt in count(1):
                     # Keep trying after errors: the server may be restarting, or another one taking over.
                     with suppress(AuthzError):
-                        is_applied = await self.turns.run(TransactionKind(), partial(_outcome_of, record))
+                        is_applied = await self.permits.run(TransactionKind(), partial(_outcome_of, record))
                         if is_applied is not None:
                             return is_applied
                     await self._back_off(attempt)

@@ -23,7 +23,7 @@ from ringward.api.settings import LimitSettings
 from ringward.model.caller import ANONYMOUS
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import Unavailable
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from tests.api.fake_pipeline import (
     CHECK,
     DEADLINE,
@@ -243,7 +243,7 @@ async def test_a_long_batch_yields_to_other_tasks(monkeypatch: pytest.MonkeyPatc
             order.append("entry")
             asyncio.get_running_loop().call_soon(order.append, "other")
 
-    batches = CheckBatches(FakePipeline(), Room())
+    batches = CheckBatches(FakePipeline(), Pacer())
     for _ in range(3):
         batches.join(Entry(), ["t1"], EXACT)
     await batches.run("t1", lambda arrived: arrived)
@@ -259,7 +259,7 @@ def short_slices(monkeypatch):
 @pytest.mark.usefixtures("short_slices")
 async def test_a_tenant_overtakes_the_backlog_of_another_after_its_own_head_read(monkeypatch):
     pipeline, order = FakePipeline(), []
-    batches = CheckBatches(pipeline, Room())
+    batches = CheckBatches(pipeline, Pacer())
 
     def call(tenant, number):
         return batches.run(tenant, lambda _: order.append((tenant, number, len(pipeline.readings))))
@@ -304,7 +304,7 @@ async def test_a_call_that_waits_makes_the_node_busy(monkeypatch, noted_s, is_bu
         monkeypatch.setattr(f"ringward.api.{module}.NOTED_WAIT_S", noted_s)
     async with serving(FakePipeline()) as (wire, _, admission):
         assert await ask(wire, "new", "stored") == [OK, OK]
-    assert (admission.overload.is_busy, admission.overload.waits_s.count) == (is_busy, 2)
+    assert (admission.overload.is_contended, admission.overload.waits_s.count) == (is_busy, 2)
 
 
 async def test_calls_are_submitted_after_a_failed_head_read() -> None:

@@ -1,4 +1,4 @@
-"""Responses to repeated requests are replayed while the revision is unchanged."""
+"""Responses to repeated requests are resent while the revision is unchanged."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ async def test_repeated_request_is_evaluated_once_while_nothing_changes(pipeline
             assert count_of(await wire.answer(stream)) == 1
             assert count_of(await wire.answer(stream + 2)) == 2
     assert sorted(pipeline.submitted) == ["cached", "cached"]
-    assert sorted(pipeline.replayed) == ["t1"] * 4 + ["t2"] * 4
+    assert sorted(pipeline.resent) == ["t1"] * 4 + ["t2"] * 4
     assert sum(map(len, pipeline.readings)) == 10  # of the newest state, for each
     assert (onlooker.begun, onlooker.codes, admission.calls.taken) == (10, ["OK"] * 10, 0)
 
@@ -71,7 +71,7 @@ async def test_request_is_evaluated_again_after_a_change(pipeline: FakePipeline)
         await wire.send(check(7, "cached"))
         await wire.answer(7)
     assert 2 <= len(pipeline.submitted) <= 3
-    assert len(pipeline.submitted) + len(pipeline.replayed) == 4
+    assert len(pipeline.submitted) + len(pipeline.resent) == 4
     assert (onlooker.begun, onlooker.codes, admission.calls.taken) == (4, ["OK"] * 4, 0)
 
 
@@ -90,7 +90,7 @@ async def test_client_cancellation_ends_only_its_own_call(pipeline: FakePipeline
     assert (onlooker.begun, onlooker.codes) == (3, ["OK", "CANCELLED", "OK"])
 
 
-async def test_shutdown_cancels_calls_waiting_for_replay(pipeline: FakePipeline) -> None:
+async def test_shutdown_cancels_calls_waiting_for_resend(pipeline: FakePipeline) -> None:
     async with serving(pipeline, onlooker=Counter()) as (wire, onlooker, admission):
         await wire.send(check(1, "cached"))
         await wire.answer(1)
@@ -100,18 +100,18 @@ async def test_shutdown_cancels_calls_waiting_for_replay(pipeline: FakePipeline)
     assert (onlooker.codes, admission.calls.taken) == (["OK", "CANCELLED", "CANCELLED"], 0)
 
 
-async def test_nothing_is_replayed_after_a_failed_head_read(pipeline: FakePipeline) -> None:
+async def test_nothing_is_resent_after_a_failed_head_read(pipeline: FakePipeline) -> None:
     async with serving(pipeline, onlooker=Counter()) as (wire, onlooker, admission):
         await wire.send(check(1, "cached"))
         await wire.answer(1)
         pipeline.error = ConnectionError("there is no database")
         await wire.send(check(3, "cached"), check(5, "cached"))
         assert [count_of(await wire.answer(stream)) for stream in (3, 5)] == [1, 1]
-    assert (len(pipeline.submitted), pipeline.replayed) == (3, [])
+    assert (len(pipeline.submitted), pipeline.resent) == (3, [])
     assert (onlooker.begun, onlooker.codes, admission.calls.taken) == (3, ["OK"] * 3, 0)
 
 
-async def test_limits_count_each_replayed_call(pipeline: FakePipeline) -> None:
+async def test_limits_count_each_resent_call(pipeline: FakePipeline) -> None:
     admission = AdmissionControl(limits=LimitSettings(calls_per_s=5, calls_at_once=100))
     async with serving(pipeline, admission, Counter()) as (wire, onlooker, _):
         await wire.send(check(1, "cached"))
@@ -122,7 +122,7 @@ async def test_limits_count_each_replayed_call(pipeline: FakePipeline) -> None:
     assert (onlooker.begun, admission.bucket.refused, admission.calls.taken) == (7, 2, 0)
 
 
-async def test_replay_requires_authentication(pipeline: FakePipeline) -> None:
+async def test_resend_requires_authentication(pipeline: FakePipeline) -> None:
     admission = AdmissionControl(Keys([KEY]), NO_LIMITS)
     good, bad = ((b"authorization", f"Bearer {key}".encode()) for key in (KEY, "none"))
     async with serving(pipeline, admission, Counter()) as (wire, _, _):
@@ -131,7 +131,7 @@ async def test_replay_requires_authentication(pipeline: FakePipeline) -> None:
         await wire.send(check(3, "cached", bad), check(5, "cached", good), check(7, "cached"))
         codes = [(await wire.answer(stream)).code for stream in (3, 5, 7)]
     assert codes == [UNAUTHENTICATED, OK, UNAUTHENTICATED]
-    assert pipeline.replayed == ["t1"]
+    assert pipeline.resent == ["t1"]
 
 
 async def test_invalid_staleness_bound_fails_only_its_own_call(pipeline: FakePipeline) -> None:
@@ -142,7 +142,7 @@ async def test_invalid_staleness_bound_fails_only_its_own_call(pipeline: FakePip
         assert [(await wire.answer(stream)).code for stream in (3, 5)] == [INVALID, OK]
 
 
-async def test_replay_keeps_the_trace_sampling_rate(pipeline: FakePipeline) -> None:
+async def test_resend_keeps_the_trace_sampling_rate(pipeline: FakePipeline) -> None:
     """Of calls without a trace by a random number for each, and all that belong to a trace that is recorded."""
     spans = list[Any]()
     draws = iter([0.9, *[0.9, 0.9, 0.001, 0.9, 0.9], *[0.9] * 20])
@@ -157,7 +157,7 @@ async def test_replay_keeps_the_trace_sampling_rate(pipeline: FakePipeline) -> N
         assert {(await wire.answer(stream)).code for stream in (13, 15)} == {OK}
         await eventually(lambda: has(len(spans) == 2))
     assert [span.parent is None for span in spans] == [True, False]
-    assert pipeline.replayed
+    assert pipeline.resent
     assert admission.calls.taken == 0
 
 
@@ -198,15 +198,15 @@ async def test_a_hanging_head_read_delays_neither_stale_answers_nor_deadlines() 
 
 
 @pytest.mark.parametrize("kind", ["new", "stored", "replaced"])
-async def test_only_cached_responses_without_io_or_headers_are_replayed(pipeline: FakePipeline, kind: str) -> None:
+async def test_only_cached_responses_without_io_or_headers_are_resent(pipeline: FakePipeline, kind: str) -> None:
     async with serving(pipeline, onlooker=Counter()) as (wire, _, _):
         for stream in (1, 3):
             await wire.send(check(stream, kind))
             assert (await wire.answer(stream)).code == OK
-    assert (pipeline.submitted, pipeline.replayed) == ([kind, kind], [])
+    assert (pipeline.submitted, pipeline.resent) == ([kind, kind], [])
 
 
-async def test_a_change_of_one_tenant_leaves_the_others_replayed() -> None:
+async def test_a_change_of_one_tenant_leaves_the_others_resent() -> None:
     class Changing(FakePipeline):
         def revision(self, tenant: str, arrived: float) -> object | None:
             return object() if tenant == "t2" else super().revision(tenant, arrived)
@@ -216,7 +216,7 @@ async def test_a_change_of_one_tenant_leaves_the_others_replayed() -> None:
         for first in (1, 7):
             await wire.send(*(check(first + 2 * n, "cached", tenant=f"t{n}", entity=n) for n in (1, 2, 3)))
             assert [count_of(await wire.answer(first + 2 * n)) for n in (1, 2, 3)] == [1, 2, 3]
-    assert (sorted(pipeline.replayed), len(pipeline.submitted)) == (["t1", "t3"], 4)
+    assert (sorted(pipeline.resent), len(pipeline.submitted)) == (["t1", "t3"], 4)
     assert (onlooker.codes, admission.calls.taken) == (["OK"] * 6, 0)
 
 
@@ -233,5 +233,5 @@ async def test_only_traced_calls_leave_their_group(pipeline, is_busy, traced):
         await wire.send(*(check(stream, "cached", header) for stream, header in headers.items()))
         assert {(await wire.answer(stream)).code for stream in headers} == {OK}
     assert [span.context.trace_id for span in spans] == traced
-    assert (len(pipeline.replayed), sampling.limit.left_out) == (6 - len(traced), 2 - len(traced))
+    assert (len(pipeline.resent), sampling.limit.left_out) == (6 - len(traced), 2 - len(traced))
     assert admission.calls.taken == 0

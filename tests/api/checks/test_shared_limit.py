@@ -1,4 +1,4 @@
-"""Checks under the cluster's rate limit: they are replayed, and wait only if the node has no token."""
+"""Checks under the cluster's rate limit: they are resent, and wait only if the node has no token."""
 
 from __future__ import annotations
 
@@ -41,19 +41,19 @@ async def repeat(wire: Wire, *, bursts: int, size: int) -> list[int]:
     return codes
 
 
-async def test_repeated_checks_are_replayed_and_each_takes_one_token() -> None:
+async def test_repeated_checks_are_resent_and_each_takes_one_token() -> None:
     async with limited_by(Tokens(42)) as (wire, pipeline, _):
         codes = await repeat(wire, bursts=12, size=4)
     assert sorted(codes) == [OK] * 42 + [EXHAUSTED] * 6
-    assert len(pipeline.replayed) > len(pipeline.submitted)
+    assert len(pipeline.resent) > len(pipeline.submitted)
 
 
-async def test_repeated_checks_are_replayed_while_redis_is_down() -> None:
+async def test_repeated_checks_are_resent_while_redis_is_down() -> None:
     tokens = Tokens()
     async with limited_by(tokens) as (wire, pipeline, _):
         tokens.failures = math.inf
         assert await repeat(wire, bursts=4, size=1) == [OK] * 4
-    assert len(pipeline.replayed) == 3
+    assert len(pipeline.resent) == 3
 
 
 async def test_a_burst_waits_for_tokens_and_refused_requests_are_not_parsed() -> None:
@@ -95,13 +95,13 @@ async def begin_waiting_group(wire: Wire, tokens: Tokens, admission: AdmissionCo
     return streams
 
 
-async def test_a_group_that_waits_for_tokens_is_still_replayed() -> None:
+async def test_a_group_that_waits_for_tokens_is_still_resent() -> None:
     tokens = Tokens(100)
     async with limited_by(tokens) as (wire, pipeline, admission):
         streams = await begin_waiting_group(wire, tokens, admission)
         tokens.is_open.set()
         assert [(await wire.answer(stream)).code for stream in streams] == [OK] * 10
-    assert len(pipeline.replayed) == 10
+    assert len(pipeline.resent) == 10
 
 
 async def test_a_waiting_group_uses_the_tokens_that_are_left_and_leaves_no_cycle() -> None:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from ringward.api.headers import BACKGROUND, BATCH_SIZE
-from ringward.api.limits.background import MAX_TURN_S, MAX_WAIT_S, MIN_ITEMS_PER_S, BackgroundCalls
+from ringward.api.limits.background import MAX_PERMIT_S, MAX_WAIT_S, MIN_ITEMS_PER_S, BackgroundCalls
 from ringward.api.services import Services
 from ringward.api.settings import LimitSettings
 from ringward.model.current_call import CurrentCall, current_call, set_call, waiting_for
@@ -15,13 +15,13 @@ from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1.service_pb2 import DataWriteRequest
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
 from tests.support.leaping_loop import leaping
-from tests.support.rooms import FixedRoom
+from tests.support.pacers import FixedPacer
 
 
 class Node:
     def __init__(self, limits=None, *, lease_s=0):
-        self.room = FixedRoom()
-        self.calls = BackgroundCalls(self.room, limits)
+        self.pacer = FixedPacer()
+        self.calls = BackgroundCalls(self.pacer, limits)
         self.commit_wait = SimpleNamespace(wait=lambda: asyncio.sleep(lease_s))
 
     def write(self, **options):
@@ -31,7 +31,7 @@ class Node:
         seen = SimpleNamespace()
 
         async def write(_request):
-            seen.began_at = self.room.now()
+            seen.began_at = self.pacer.now()
             with waiting_for(phase):
                 await asyncio.sleep(work_s)
             if not items:
@@ -41,7 +41,7 @@ class Node:
         set_call(CurrentCall(SimpleNamespace(header={BACKGROUND: mark}.get)))
         current_call().set_deadline(timeout_s)
         await services.endpoints["/base.v1.Data/Write"].handler(request or DataWriteRequest(tuples=[{}] * items))
-        seen.ended_at = self.room.now()
+        seen.ended_at = self.pacer.now()
         seen.headers = dict(current_call().response_headers)
         return seen
 
@@ -75,7 +75,7 @@ def test_a_write_without_the_mark_never_waits(mark):
 def test_without_checks_marked_calls_run_together():
     async def story():
         node = Node()
-        node.room.has_checks = False
+        node.pacer.has_checks = False
         assert await starts(node.write(), last := node.write()) == [0, 0]
         assert last.result().headers == {}
 
@@ -102,7 +102,7 @@ def test_a_call_waits_for_a_quarter_of_its_time_at_most(monkeypatch):
 def test_a_blocked_call_loses_its_turn():
     async def story():
         node = Node()
-        assert await starts(node.write(work_s=30), node.write(), node.write()) == [0, MAX_TURN_S, MAX_TURN_S + 0.08]
+        assert await starts(node.write(work_s=30), node.write(), node.write()) == [0, MAX_PERMIT_S, MAX_PERMIT_S + 0.08]
         assert await starts(node.write(), node.write()) == [30, 30.08]
 
     leaping(story())
@@ -112,7 +112,7 @@ def test_a_blocked_call_loses_its_turn():
 def test_waiting_earns_no_pause(monkeypatch, phase):
     async def story():
         node = Node()
-        monkeypatch.setattr("ringward.model.current_call.perf_counter", node.room.now)
+        monkeypatch.setattr("ringward.model.current_call.perf_counter", node.pacer.now)
         assert await starts(node.write(work_s=0.1, phase=phase), node.write()) == [0, 0.1]
 
     leaping(story())

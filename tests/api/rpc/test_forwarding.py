@@ -74,7 +74,7 @@ async def node(storage):
 
 def is_idle(node):
     """Whether the node has evaluated and read nothing itself."""
-    return node.local.evaluator.rounds.count == 0 and node.local.indexes.budget.hot.size_bytes == 0
+    return node.local.evaluator.rounds.count == 0 and node.local.indexes.budget.entities.size_bytes == 0
 
 
 class Check(BatchedCall):

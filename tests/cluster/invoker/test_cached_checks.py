@@ -19,7 +19,7 @@ ANN, DOC = SubjectRef("user", "ann"), EntityRef("doc", "1")
 BOB_IS_MEMBER = Context((RelationTuple.parse("group:g#member@user:bob"),))
 
 
-@pytest.fixture(params=["loaded", "hot entities", "no index"])
+@pytest.fixture(params=["loaded", "cached entities", "no index"])
 async def pipeline(request, storage):
     pipeline = Pipeline(storage, index_bytes=0 if request.param == "no index" else 2**20)
     if request.param == "loaded":

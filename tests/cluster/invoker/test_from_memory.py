@@ -180,7 +180,7 @@ async def test_an_outage_fails_calls_from_the_first_end_that_did_not_fit(databas
     await database.grant("doc:2#viewer@user:ann", "doc:3#viewer@user:ann", times=period(end=20))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(read_ahead, "MAX_ROWS", 2)
-        patch.setattr(read_ahead, "_ROWS_PER_TURN", 1)
+        patch.setattr(read_ahead, "_ROWS_PER_SLICE", 1)
         async with FollowingNode(database).running() as node:
             await lose(database)
             await until(15)

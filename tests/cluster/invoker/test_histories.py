@@ -65,7 +65,7 @@ from ringward.model.check import NO_CONTEXT, CheckRequest, Question
 from ringward.model.current_call import EXACT
 from ringward.model.errors import AuthzError, InvalidRequest, NotFound, SnapshotExpired
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.node.check_stack import CheckStack
@@ -109,10 +109,10 @@ def runner() -> Iterator[asyncio.Runner]:
 def thresholds_for_small_data() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(placement, "SubjectSpread", partial(SubjectSpread, 100))
-        patch.setattr("ringward.engine.overlay._TURN_S", inf)  # time must not decide the course of a history
+        patch.setattr("ringward.engine.overlay._SLICE_S", inf)  # time must not decide the course of a history
         patch.setattr("ringward.cluster.invoker.invoker.CHEAP_STEPS", 3)
         patch.setattr(engine, "MIN_CACHED_COST", 1)
-        patch.setattr(part, "ROWS_PER_TURN", 3)
+        patch.setattr(part, "ROWS_PER_SLICE", 3)
         patch.setattr(loader, "_NO_ROOM_PAUSE", 0)
         patch.setattr(gaps, "_RETRY_S", 0)
         patch.setattr(gaps, "_ATTEMPTS", 2)
@@ -154,10 +154,10 @@ class Node:
             forwarding=history.forwarding,
         )
         self.local, self.routed = stack.invoker(), stack.invoker(router)
-        stack.tenants.room = SometimesBusy()
+        stack.tenants.pacer = SometimesBusy()
 
 
-class SometimesBusy(Room):
+class SometimesBusy(Pacer):
     def __init__(self) -> None:
         super().__init__()
         self._busy = cycle([False, False, True])
@@ -230,7 +230,9 @@ class History:
                     await self._ask(node, question)
                 held = node.stack.indexes
                 assert held.size_bytes <= held.budget.max_bytes
-                self.seen.update(loads=held.loader.loads, evictions=held.budget.evictions, hits=node.stack.cache.counts.given)
+                self.seen.update(
+                    loads=held.loader.loads, evictions=held.budget.evictions, hits=node.stack.cache.counts.given
+                )
                 self.seen.update(merges=held.loader.merges)
 
     # --- what nodes do when a question is somebody else's ---
@@ -471,15 +473,15 @@ def test_answers_are_exact_when_all_limits_are_tiny(runner: asyncio.Runner, case
         patch.setattr(invalidation_log, "MAX_KEYS", 8)
         patch.setattr(invalidation_log, "MAX_GAP_ROWS", 3)
         patch.setattr(gaps, "MIN_GAP_ROWS", 2)
-        patch.setattr(gaps, "_PAGES_PER_TURN", 1)
+        patch.setattr(gaps, "_PAGES_PER_SLICE", 1)
         patch.setattr(gaps, "_MAX_COUNTED_ROWS", 12)
         patch.setattr(estimates, "LIFETIME_S", 100)
         patch.setattr(cache, "MAX_ENTITIES", 1)
         patch.setattr(versioned_records, "MAX_EXPIRED", 1)
         patch.setattr(former_holders, "MAX_EXPIRED", 1)
         patch.setattr(tenant_index, "MIN_EXPIRED_ROWS", 1)
-        patch.setattr(reader, "_WORK_PER_TURN", 1)
-        patch.setattr(engine, "STEPS_PER_TURN", 5)
+        patch.setattr(reader, "_WORK_PER_SLICE", 1)
+        patch.setattr(engine, "MAX_SEARCH_STEPS", 5)
         patch.setattr(engine, "_STEPS_PER_SLICE", 2)
         for one in range(seed, seed + HISTORIES_PER_CASE):
             runner.run(History(case, case.schema, one).run())
@@ -542,7 +544,7 @@ def test_histories_notice_a_merge_that_keeps_deleted_rows(runner: asyncio.Runner
 
 
 class GapHistory(FolderHistory):
-    """Large changes of one or both types overlap with small ones. Memory is examined in each turn of the loop."""
+    """Large changes of one or both types overlap with small ones. Memory is examined in each iteration of the loop."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -588,7 +590,7 @@ class GapHistory(FolderHistory):
 
 @pytest.mark.extended
 def test_memory_is_exact_while_gaps_are_read(runner: asyncio.Runner, rounds, monkeypatch) -> None:
-    monkeypatch.setattr(gaps, "_PAGES_PER_TURN", 1)
+    monkeypatch.setattr(gaps, "_PAGES_PER_SLICE", 1)
     seen: Counter[str] = Counter()
     for seed in rounds(300):
         history = GapHistory(seed)
@@ -608,7 +610,7 @@ def test_histories_notice_a_type_that(runner: asyncio.Runner, monkeypatch, fault
 
     name, method = ("hides", hides_only_gaps) if "answers" in fault else ("next_movable", any_with_pages)
     monkeypatch.setattr(unread.UnreadChanges, name, method)
-    monkeypatch.setattr(gaps, "_PAGES_PER_TURN", 1)
+    monkeypatch.setattr(gaps, "_PAGES_PER_SLICE", 1)
     with pytest.raises((AssertionError, ExceptionGroup)) as caught:
         [runner.run(GapHistory(seed).run()) for seed in range(100)]
     assert caught.type is AssertionError or caught.group_contains(AssertionError)

@@ -7,7 +7,7 @@ from tests.support.pipeline import COSTLY, SCHEMA, Pipeline, write
 
 async def test_busy_tenants_are_in_memory_when_the_loading_returns(storage, pipeline):
     await pipeline.load()
-    assert pipeline.indexes.busy == ["t1"]
+    assert pipeline.indexes.active == ["t1"]
     newcomer = Pipeline(storage, is_placed_here=lambda name: name == "deleted")
     preloader = newcomer.stack.preloader
     newcomer.indexes.pin("t1")
@@ -17,7 +17,7 @@ async def test_busy_tenants_are_in_memory_when_the_loading_returns(storage, pipe
         await preloader.load(PATIENCE_S)
         assert newcomer.indexes.tenants == {"loading": 0, "complete": 1, "partial": 0}
     pipeline.skipped_s = 3600
-    assert pipeline.indexes.busy == []
+    assert pipeline.indexes.active == []
 
 
 async def test_a_tenant_placed_elsewhere_uses_free_memory_without_evicting(storage):
@@ -27,4 +27,4 @@ async def test_a_tenant_placed_elsewhere_uses_free_memory_without_evicting(stora
     await write(storage, *(f"doc:{n}#viewer@user:{n}" for n in range(200)), tenant="t2")
     pipeline.indexes.budget.max_bytes = (200 * 150 + held.size_bytes // 2) / 0.9  # room for either
     assert await pipeline.load("t2") is None
-    assert (pipeline.indexes.busy, pipeline.indexes.budget.evictions) == (["t1"], 0)
+    assert (pipeline.indexes.active, pipeline.indexes.budget.evictions) == (["t1"], 0)

@@ -1,4 +1,4 @@
-"""A wide check costs what its smaller side costs, from the index, from hot entities and from the store."""
+"""A wide check costs what its smaller side costs, from the index, from cached entities and from the store."""
 
 import pytest
 

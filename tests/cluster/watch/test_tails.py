@@ -105,7 +105,7 @@ async def test_a_commit_that_arrives_as_the_wait_times_out_is_not_skipped(
         writing = asyncio.ensure_future(write(storage, times=20))
         found = []
         while cursor.at.xmax - 1 != 20:
-            found.append(await cursor.next(0))  # so that a wait times out in every turn of the loop
+            found.append(await cursor.next(0))  # so that a wait times out in every iteration of the loop
         await writing
     assert [number for number in found if number is not None] == list(range(1, 21))
 

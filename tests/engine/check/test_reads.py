@@ -76,7 +76,7 @@ async def test_a_failed_read_fails_the_check(batches):
 
 
 async def test_the_memory_of_large_walks_does_not_add_up_over_a_bulk_check(monkeypatch):
-    monkeypatch.setattr("ringward.engine.check.check.STEPS_PER_TURN", 10)
+    monkeypatch.setattr("ringward.engine.check.check.MAX_SEARCH_STEPS", 10)
     monkeypatch.setattr("ringward.engine.check.walk.MAX_NODES", 400)
     rows = [RelationTuple("doc", "a", "parent", "folder", str(number)) for number in range(300)]
     gc.collect()

@@ -271,7 +271,7 @@ async def test_truncating_relationships_apart_from_their_times_warns(site, table
     (row,) = rows = tuples(BEN)
     await write_to(site.store, "t1", [Changeset(rows, periods={row: Period(None, int(time.time()) + 10_000)})])
     await site.sql.execute(f"TRUNCATE ringward.{tables}")
-    await site.sql.execute("SELECT")  # the driver reports warnings in a later turn of the loop
+    await site.sql.execute("SELECT")  # the driver reports warnings in a later iteration of the loop
     assert [warning in each for each in site.warnings] == [True] * bool(warning)
 
 

@@ -26,7 +26,7 @@ from ringward.cluster.tenants.index.packed.packer_columns import (
     zeros,
 )
 from ringward.engine.records import slot_of
-from ringward.model.room import pace_thread
+from ringward.model.pacer import pace_thread
 from ringward.storage.versions import VersionPage
 
 _Table = dict[str, Array]
@@ -99,8 +99,8 @@ class Packer:
         # A scan may bring far more expired rows than live ones. Drop the surplus now, to bound the memory.
         if self._expected_rows is not None:
             is_expired = is_kept & (expired != 0)
-            room = _max_expired(self._expected_rows, self.live_rows) - self.expired_rows
-            is_surplus = is_expired & (np.cumsum(is_expired) > room)
+            pacer = _max_expired(self._expected_rows, self.live_rows) - self.expired_rows
+            is_surplus = is_expired & (np.cumsum(is_expired) > pacer)
             self._dropped = max(self._dropped, int(expired.max(where=is_surplus, initial=0)))
             is_kept &= ~is_surplus
         if not is_kept.any():

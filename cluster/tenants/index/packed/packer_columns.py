@@ -11,7 +11,7 @@ from numpy.typing import DTypeLike, NDArray
 
 from ringward.cluster.tenants.index.packed.packed_keys import KEYS_PER_BLOCK, KeyRun, PackedKeys, width_of, zeroed
 from ringward.cluster.tenants.index.versioned_records import untrack
-from ringward.model.room import pace_thread
+from ringward.model.pacer import pace_thread
 
 Array = NDArray[Any]
 
@@ -138,22 +138,22 @@ class GrowingArray:
 
     def __init__(self, kind: DTypeLike) -> None:
         self.count = 0
-        self._room = np.empty(0, kind)
+        self._pacer = np.empty(0, kind)
 
     @property
     def values(self) -> Array:
         """The values that were added, without a copy."""
-        return self._room[: self.count]
+        return self._pacer[: self.count]
 
     def extend(self, more: Array) -> None:
         """Append values."""
         end = self.count + len(more)
-        kind = np.promote_types(self._room.dtype, more.dtype)
-        if end > len(self._room) or kind != self._room.dtype:
+        kind = np.promote_types(self._pacer.dtype, more.dtype)
+        if end > len(self._pacer) or kind != self._pacer.dtype:
             before = self.values
-            self._room = zeros(2 * end, kind)
-            _copy(before, self._room)
-        _copy(more, self._room[self.count :])
+            self._pacer = zeros(2 * end, kind)
+            _copy(before, self._pacer)
+        _copy(more, self._pacer[self.count :])
         self.count = end
 
 

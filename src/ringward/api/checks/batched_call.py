@@ -201,7 +201,7 @@ class BatchedCall(ABC):
         if isinstance(results, CheckResults):
             self._reply(results, arrived)
         else:
-            # The call is about to wait, so it must count in its flow even if the node is not busy.
+            # The call is about to wait, so it must count in its flow even without contention.
             self._enter()
             self._task = asyncio.get_running_loop().create_task(self._reply_later(results))
 
@@ -246,7 +246,7 @@ class ClientCheck(BatchedCall):
         """Observe, admit and parse the call, and join a batch.
 
         Args:
-            tenant: The tenant of its flow, not validated yet; empty unless the node is busy.
+            tenant: The tenant of its flow, not validated yet; empty unless calls contend.
             waited_s: How long the call has waited in the transport.
             group: The record of a group with which the call was observed, but not admitted.
         """
@@ -269,7 +269,7 @@ class ClientCheck(BatchedCall):
         self._entered = None
         self._context.run(self._prepare)
         # The group passed the rate and concurrency limits, but not overload control, which works per flow.
-        if route.admission.overload.is_busy:
+        if route.admission.overload.is_contended:
             if route.admission.overload.refuses(flow_key(self._request.tenant, route.rpc, self._time_left_s())):
                 self.cancel(OVERLOADED.error)
                 return
@@ -325,7 +325,7 @@ class ClientCheck(BatchedCall):
         """
 
     def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
-        """Cache a response for replay, if the transport supports that.
+        """Cache a response for resending, if the transport supports that.
 
         Called only for a response without headers that came from the check cache without I/O.
         """
@@ -357,13 +357,13 @@ class ClientCheck(BatchedCall):
             # The call's time includes the wait in the transport. _began_s does not, or the batch would count it again.
             self._call.began_s -= waited_s
             self._call.add_wait("queue", waited_s)
-            route.admission.overload.note_busy()
+            route.admission.overload.note_contention()
         try:
             token = route.admission.admit(route.rpc, caller, tenant)
         except AuthzError as error:
             if isinstance(error, LimitExceeded):
-                # The limits are fair only if they know the tenants, which are read only while the node is busy.
-                route.admission.overload.note_busy()
+                # The limits are fair only if they know the tenants, which are read only while calls contend.
+                route.admission.overload.note_contention()
             self._note_named_tenant()
             # Not _fail(): the call never took a slot, so it must not release one.
             self._send_error(error, self._call)
@@ -408,7 +408,7 @@ class ClientCheck(BatchedCall):
             self._refuse(error)
         else:
             # Counting every check in its flow is measurably slow, so an idle node counts only those that wait.
-            if route.admission.overload.is_busy:
+            if route.admission.overload.is_contended:
                 self._enter()
             self._batch = route.handler.batches.join(self, (self._request.tenant,), self._call.bound)
 
@@ -436,7 +436,7 @@ class ClientCheck(BatchedCall):
         response = self._handler.encode(results)
         note_state(results.state)
         headers = self._call.response_headers
-        # A replay sends only the bytes, so a response with headers cannot be replayed. Nor can one that took I/O
+        # Only the bytes are kept, so a response with headers cannot be resent. Nor can one that took I/O
         # (arrived is None): the tenant's revision may have changed since its state was chosen.
         if arrived is not None and not headers and results.cached and all(results.cached):
             self._remember(response, results, arrived)

@@ -30,7 +30,7 @@ from ringward.api.limits.overload import NOTED_WAIT_S, FlowKey, flow_key
 from ringward.cluster.tenants import HeadNeed
 from ringward.model import turns
 from ringward.model.current_call import CurrentCall, StalenessBound, current_call
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from ringward.model.turns import as_check, give_way, note_checks
 from ringward.telemetry.spans import Span, current_span, set_span
 
@@ -151,12 +151,12 @@ class CheckBatches:
     The task of a batch or a backlog ends with its last entry.
 
     Args:
-        room: Gets the longest wait of each batch, and of each slice of a backlog.
+        pacer: Gets the longest wait of each batch, and of each slice of a backlog.
     """
 
-    def __init__(self, heads: HeadRefresher, room: Room) -> None:
+    def __init__(self, heads: HeadRefresher, pacer: Pacer) -> None:
         self._heads = heads
-        self._room = room
+        self._pacer = pacer
         self._gathering: dict[BatchKey, Batch] = {}
         self._running: dict[BatchKey, asyncio.Task[None]] = {}
         # For each flow: its waiting entries with their batches, oldest first, and the task that runs them.
@@ -223,7 +223,7 @@ class CheckBatches:
             if (batch := self._gathering.pop(key)).entries:
                 await batch.read_head(self._heads, key)
                 await self._run_entries(batch)
-                self._room.note_wait(perf_counter() - batch.began_s)
+                self._pacer.note_wait(perf_counter() - batch.began_s)
         finally:
             del self._running[key]
             if key in self._gathering:
@@ -236,7 +236,7 @@ class CheckBatches:
         backlog_task = None
         yield_at_s = batch.read_until_s + turns.CHECK_SLICE_S
         until_s = batch.read_until_s + turns.BATCH_S
-        # Look again after each pass: a group of replayed calls may add its single calls while it runs.
+        # Look again after each pass: a group of repeated calls may add its single calls while it runs.
         while entries := [each for each in batch.entries if each not in deferred]:
             for entry in entries:
                 if (now_s := perf_counter()) > yield_at_s:
@@ -275,7 +275,7 @@ class CheckBatches:
                     await give_way()
                 until_s = perf_counter() + turns.CHECK_SLICE_S
                 oldest_batch, _ = waiting[0]
-                self._room.note_wait(perf_counter() - oldest_batch.began_s)
+                self._pacer.note_wait(perf_counter() - oldest_batch.began_s)
                 while waiting:
                     Batch.run(*waiting.popleft())
                     if perf_counter() > until_s:

@@ -51,8 +51,8 @@ class CheckPipeline(Protocol):
         Returns None if no head is exact for a call that arrived then.
         """
 
-    def count_replayed(self, requests: Sequence[CheckRequest], arrived: float) -> None:
-        """Count requests whose responses were replayed."""
+    def count_resent(self, requests: Sequence[CheckRequest], arrived: float) -> None:
+        """Count requests whose responses were resent."""
 
 
 class CheckRecorder(Protocol):
@@ -78,7 +78,7 @@ class CheckRecorder(Protocol):
     def record_cached(
         self, request: CheckRequest, results: CheckResults, *, call: CallHeaders, caller: Caller, began_s: float
     ) -> bool:
-        """Record a Check whose response is replayed, like ``try_record``."""
+        """Record a Check whose response is resent, like ``try_record``."""
 
 
 class CheckHandler:
@@ -94,7 +94,7 @@ class CheckHandler:
 
     method: ClassVar[str] = "Check"
     response_type: ClassVar[type[Message]] = PermissionCheckResponse
-    is_replayable: ClassVar[bool] = True
+    can_be_resent: ClassVar[bool] = True
 
     def __init__(
         self,
@@ -207,7 +207,7 @@ class BulkCheckHandler(CheckHandler):
 
     method = "BulkCheck"
     response_type: ClassVar[type[Message]] = PermissionBulkCheckResponse
-    is_replayable = False
+    can_be_resent = False
 
     def encode(self, results: CheckResults) -> bytes:
         """Return the serialized response.

@@ -1,4 +1,4 @@
-"""Brings the checks of the native gRPC transport into batches, and replays the responses to repeated requests.
+"""Brings the checks of the native gRPC transport into batches, and resends the responses to repeated requests.
 
 A response that came from the cache is remembered by the bytes of its request, with the tenant's revision
 (``native/src/known.rs``). Later calls with such bytes arrive as one group, which waits in a batch like any call. If the
@@ -52,7 +52,7 @@ class GrpcChecks:
     """The ``BatchHandler`` of one RPC.
 
     Attributes:
-        answers: The transport's cache of responses to replay; None if this RPC cannot be replayed.
+        answers: The transport's cache of responses to resend; None if this RPC has none.
     """
 
     def __init__(self, route: CheckRoute, reader: RequestReader, transport: NativeTransport) -> None:
@@ -61,7 +61,7 @@ class GrpcChecks:
         self.transport = transport
         self.answers = None
         self._refused: list[native.Call] = []
-        if route.handler.is_replayable and route.records.may_begin_together:
+        if route.handler.can_be_resent and route.records.may_begin_together:
             self.answers = transport.known_answers(_GROUP_HEADERS, MAX_CACHED_REQUESTS)
 
     def handle(self, call: native.Call, message: bytes) -> None:
@@ -77,7 +77,7 @@ class GrpcChecks:
         tenant = ""
         parsed = None
         # Overload control needs the tenant. Validating and converting the request cost far more, and come later.
-        if route.admission.overload.is_busy:
+        if route.admission.overload.is_contended:
             try:
                 parsed = self.reader.parse(message)
                 tenant = getattr(parsed, "tenant_id", "")
@@ -122,7 +122,7 @@ class GrpcChecks:
     def _call_of_group(self, parts: Sequence[native.KnownCalls]) -> CurrentCall | None:
         """Return the call that stands for all of a group; None if each must get an error or a header of its own.
 
-        Responses are cached by request alone, so the caller of a replay must be checked like any other.
+        Responses are cached by request alone, so the caller of a repeated call must be checked like any other.
         """
         admission = self.route.admission
         caller = admission.known_caller(parts[0])
@@ -167,7 +167,7 @@ class GrpcChecks:
             return
         record = route.records.begin_together(count)
         if tokens is None:
-            self.transport.groups.add(_ReplayedCalls(self, parts, call=call, record=record))
+            self.transport.groups.add(_RepeatedCalls(self, parts, call=call, record=record))
         else:
             self.transport.groups.add(_CallsAwaitingTokens(self, parts, tokens=tokens, call=call, record=record))
 
@@ -229,13 +229,14 @@ class _GrpcCheck(ClientCheck):
         if answers is None or len(self._message) > MAX_CACHED_REQUEST_BYTES:
             return
         if (revision := handler.pipeline.revision(request.tenant, arrived)) is not None:
-            # A replay is not parsed. The transport returns this mark with it, for the counters and the decision log.
+            # A repeated call is not parsed. The transport returns this mark with it, for the counters and the decision
+            # log.
             mark = request if handler.recorder is None else (request, results)
             answers.put(self._message, response, request.tenant, revision, mark)
 
 
 class _CallsAwaitingTokens:
-    """Repeated calls that wait for tokens of the cluster's rate limit, and then become ``_ReplayedCalls``.
+    """Repeated calls that wait for tokens of the cluster's rate limit, and then become ``_RepeatedCalls``.
 
     Implements ``CallGroup``.
     """
@@ -280,7 +281,7 @@ class _CallsAwaitingTokens:
         # The tokens can also arrive between a split and the cancellation of this task.
         if self._task is not None:
             self._end()
-            group = _ReplayedCalls(self._checks, self.parts, call=self._call, record=self._record)
+            group = _RepeatedCalls(self._checks, self.parts, call=self._call, record=self._record)
             self._checks.transport.groups.add(group)
 
     def _end(self) -> None:
@@ -288,8 +289,8 @@ class _CallsAwaitingTokens:
         self._checks.transport.groups.discard(self)
 
 
-class _ReplayedCalls:
-    """Admitted calls whose responses may be replayed.
+class _RepeatedCalls:
+    """Admitted calls whose responses may be resent.
 
     Implements ``BatchEntry`` and ``CallGroup``.
 
@@ -321,9 +322,9 @@ class _ReplayedCalls:
     def run(self, arrived: float) -> None:
         """See ``BatchEntry``."""
         try:
-            self._replay(arrived)
+            self._resend(arrived)
         finally:
-            # The calls that were not replayed continue as ordinary checks.
+            # The calls that got no response continue as ordinary checks.
             self.split()
             self._checks.transport.release_known()
 
@@ -347,7 +348,7 @@ class _ReplayedCalls:
         if waiting := sum(map(len, self.parts)):
             self._checks.transport.hold_known(waiting)
 
-    def _replay(self, arrived: float) -> None:
+    def _resend(self, arrived: float) -> None:
         route = self._checks.route
         pipeline = route.handler.pipeline
         recorder = route.handler.recorder
@@ -355,24 +356,24 @@ class _ReplayedCalls:
         revisions = [(calls, pipeline.revision(calls.tenant, arrived)) for calls in self.parts]
         requests: list[CheckRequest] = []
         by_tenant = []
-        # A revision of None replays nothing, since no response is cached for it.
+        # A revision of None resends nothing, since no response is cached for it.
         for calls, revision in revisions:
-            replayed = calls.reply(revision) if recorder is None else self._replay_recorded(calls, revision, recorder)
-            if replayed:
-                requests += replayed
-                by_tenant.append((replayed[0].tenant, len(replayed)))
+            resent = calls.reply(revision) if recorder is None else self._resend_recorded(calls, revision, recorder)
+            if resent:
+                requests += resent
+                by_tenant.append((resent[0].tenant, len(resent)))
         if requests:
             route.admission.calls.release(len(requests))
             if perf_counter() - self._record.began_s < NOTED_WAIT_S:
                 self._record.answered(len(requests), by_tenant)
             else:
                 Context().run(self._end_late, requests, by_tenant)
-            pipeline.count_replayed(requests, arrived)
+            pipeline.count_resent(requests, arrived)
 
-    def _replay_recorded(
+    def _resend_recorded(
         self, calls: native.KnownCalls, revision: object | None, recorder: CheckRecorder
     ) -> list[CheckRequest]:
-        """Replay the calls of one tenant if the decision log has room for them, and return their requests."""
+        """Resend the responses of one tenant if the decision log has room, and return the requests."""
         if not recorder.has_room_for(len(calls)):
             return []
         requests = []
@@ -382,7 +383,7 @@ class _ReplayedCalls:
         return requests
 
     def _end_late(self, requests: Sequence[CheckRequest], by_tenant: CallsByTenant) -> None:
-        """End replayed calls that have waited noticeably.
+        """End answered calls that have waited noticeably.
 
         The first of them stands for all in the log of slow calls.
         """

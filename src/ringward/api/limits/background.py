@@ -1,7 +1,7 @@
 """Paces the calls that clients mark as background work, such as those of an import (docs/adr/0037).
 
-While the node has checks, marked calls take *turns*. A turn covers a call's handler and the pause after it, so the
-response is not delayed, and a waiting call holds no lock or connection:
+While the node has checks, a marked call needs the one *permit*. It holds that for its handler and the pause after it,
+so the response is not delayed, and a waiting call holds no lock or connection:
 
     call 1   handler ──▸ response
                          pause ────▸
@@ -23,15 +23,15 @@ from google.protobuf.message import Message
 from ringward.api.headers import BATCH_SIZE, is_background
 from ringward.api.settings import LimitSettings
 from ringward.model.current_call import current_call, waiting_for
-from ringward.model.room import Room, idle_s
+from ringward.model.pacer import Pacer, idle_s
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
 from ringward.storage.versions import MAX_CHANGED_ROWS
 
 MAX_WAIT_S = 5.0
-"""After this long, or a quarter of its timeout, a call runs without a turn."""
+"""After this long, or a quarter of its timeout, a call runs without the permit."""
 
-MAX_TURN_S = 1.0
-"""A call that takes longer loses its turn: it may wait for a lock, which must not stop the jobs of other tenants."""
+MAX_PERMIT_S = 1.0
+"""A call that takes longer loses the permit: it may wait for a lock, which must not stop the jobs of other tenants."""
 
 MIN_ITEMS_PER_S = 1_000
 """Writes keep this rate if they can. The share alone does not ensure a twentieth, since small writes cost more."""
@@ -46,10 +46,10 @@ _Handler = Callable[[Any], Awaitable[Message]]
 class BackgroundCalls:
     """Runs marked calls one at a time, with pauses, in order of arrival."""
 
-    def __init__(self, room: Room, limits: LimitSettings | None = None) -> None:
+    def __init__(self, pacer: Pacer, limits: LimitSettings | None = None) -> None:
         limits = limits or LimitSettings()
-        self._room = room
-        self._turns = asyncio.Lock()
+        self._pacer = pacer
+        self._lock = asyncio.Lock()
         self._write_s = 0.0  # the average duration of recent writes
         # A waiting call holds a slot and memory, of which calls without the mark must find enough.
         self._free_slots = limits.calls_at_once // 4 if limits.calls_at_once > 0 else inf
@@ -65,58 +65,58 @@ class BackgroundCalls:
         return min(max(needed, MAX_CHANGED_ROWS), _MAX_BATCH_SIZE)
 
     def paced(self, handler: _Handler, *, writes: bool) -> _Handler:
-        """Return a handler whose marked calls wait for their turns."""
+        """Return a handler whose marked calls wait for the permit."""
 
         @wraps(handler)  # keeps the conversion that ``takes`` has declared
         async def handle(request: Any) -> Message:
-            if not is_background() or not self._room.has_checks:
+            if not is_background() or not self._pacer.has_checks:
                 return await handler(request)
             current_call().set_header(BATCH_SIZE, str(self.batch_size))
-            if not await self._wait_for_turn(request.ByteSize() if writes else 0, _max_wait_s(request)):
+            if not await self._wait_for_permit(request.ByteSize() if writes else 0, _max_wait_s(request)):
                 return await handler(request)
-            return await self._run_turn(handler, request, items=_count_items(request) if writes else 0)
+            return await self._run_with_permit(handler, request, items=_count_items(request) if writes else 0)
 
         return handle
 
-    async def _wait_for_turn(self, size_bytes: int, max_wait_s: float) -> bool:
-        """Return whether the call has got a turn; if not, it must run without one."""
-        if self._turns.locked() and (self._free_slots < 1 or self._free_bytes < size_bytes):
+    async def _wait_for_permit(self, size_bytes: int, max_wait_s: float) -> bool:
+        """Return whether the call has got the permit; if not, it must run without it."""
+        if self._lock.locked() and (self._free_slots < 1 or self._free_bytes < size_bytes):
             return False
         self._free_slots -= 1
         self._free_bytes -= size_bytes
         try:
             with waiting_for("room"):
                 async with asyncio.timeout(max_wait_s):
-                    return await self._turns.acquire()
+                    return await self._lock.acquire()
         except TimeoutError:
             return False
         finally:
             self._free_slots += 1
             self._free_bytes += size_bytes
 
-    async def _run_turn(self, handler: _Handler, request: Any, *, items: int) -> Message:
-        turn = _BackgroundTurn(self._turns)
-        began_at = self._room.now()
+    async def _run_with_permit(self, handler: _Handler, request: Any, *, items: int) -> Message:
+        permit = _BackgroundPermit(self._lock)
+        began_at = self._pacer.now()
         idle_before_s = idle_s()
         try:
             return await handler(request)
         finally:
-            took_s = self._room.now() - began_at
+            took_s = self._pacer.now() - began_at
             worked_s = max(0.0, took_s - (idle_s() - idle_before_s))
             min_share = 0.0
             if items:
-                self._write_s += (min(took_s, MAX_TURN_S) - self._write_s) / _AVERAGED_WRITES
+                self._write_s += (min(took_s, MAX_PERMIT_S) - self._write_s) / _AVERAGED_WRITES
                 min_share = worked_s * MIN_ITEMS_PER_S / items
-            turn.end_after(self._room.pauses_s(worked_s, began_at=began_at, min_share=lambda: min_share))
+            permit.end_after(self._pacer.pauses_s(worked_s, began_at=began_at, min_share=lambda: min_share))
 
 
-class _BackgroundTurn:
-    """Releases an acquired lock after a call's pause, or once the call has taken ``MAX_TURN_S``."""
+class _BackgroundPermit:
+    """Releases an acquired lock after a call's pause, or once the call has taken ``MAX_PERMIT_S``."""
 
     def __init__(self, lock: asyncio.Lock) -> None:
         self._lock = lock
         self._loop = asyncio.get_running_loop()
-        self._timer: asyncio.TimerHandle | None = self._loop.call_later(MAX_TURN_S, self._release)
+        self._timer: asyncio.TimerHandle | None = self._loop.call_later(MAX_PERMIT_S, self._release)
 
     def end_after(self, pauses_s: Iterator[float]) -> None:
         if self._timer is None:

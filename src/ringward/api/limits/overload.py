@@ -221,18 +221,18 @@ class OverloadControl:
 
     Attributes:
         refused: How many calls were refused.
-        is_busy: Whether calls have recently waited or hit a limit. Otherwise a check need not ``enter`` until it waits
-            itself, which saves a twentieth of its cost.
+        is_contended: Whether calls have recently waited or hit a limit. Otherwise a check need not ``enter`` until it
+            waits itself, which saves a twentieth of its cost.
         unentered: How many checks have ended without entering, and are not in ``waits_s`` yet.
     """
 
     def __init__(self) -> None:
         self.refused = self.unentered = 0
-        self.is_busy = False
+        self.is_contended = False
         self._waits_s = Histogram([bound for bound in SECONDS if bound >= NOTED_WAIT_S])
         self._flows: dict[FlowKey, Flow] = {}
         self._shared = Flow(("", "", False), None)
-        self._busy_until_s = self._swept_at_s = self._logged_at_s = -inf
+        self._contended_until_s = self._swept_at_s = self._logged_at_s = -inf
 
     def __repr__(self) -> str:
         return f"<OverloadControl {len(self._flows)} flows>"
@@ -244,10 +244,10 @@ class OverloadControl:
         self.unentered = 0
         return self._waits_s
 
-    def note_busy(self) -> None:
-        """Set ``is_busy`` for a while."""
-        self.is_busy = True
-        self._busy_until_s = perf_counter() + 2 * _CALM_S
+    def note_contention(self) -> None:
+        """Set ``is_contended`` for a while."""
+        self.is_contended = True
+        self._contended_until_s = perf_counter() + 2 * _CALM_S
 
     def refuses(self, key: FlowKey) -> bool:
         """Return whether an arriving call must be refused with ``OVERLOADED``, and count it if so."""
@@ -297,7 +297,7 @@ class OverloadControl:
         """
         limited = flow.shared or flow
         now_s = perf_counter()
-        self.is_busy = now_s < self._busy_until_s
+        self.is_contended = now_s < self._contended_until_s
         if limited.limit is None and now_s - began_s < NOTED_WAIT_S:
             self._waits_s.observe(0.0)
         else:
@@ -318,7 +318,7 @@ class OverloadControl:
                 return
             flow.limit = QueueLimit(now_s, min_calls=2 * _SHARING_CALLS if flow is self._shared else 1)
             self._sweep(now_s)
-        self.note_busy()
+        self.note_contention()
         was_unlimited = flow.limit.max_calls == inf
         flow.limit.observe(now_s, took_s=took_s, waited_s=waited_s, left_s=left_s, in_progress=flow.calls)
         if was_unlimited and flow.limit.max_calls < inf and now_s - self._logged_at_s >= _LOG_EVERY_S:

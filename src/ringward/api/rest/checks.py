@@ -84,7 +84,7 @@ class RestChecks:
         if caller is None:
             return self._in_task(exchange)
         tenant = ""
-        if self._route.admission.overload.is_busy:
+        if self._route.admission.overload.is_contended:
             try:
                 tenant, _, _ = flow = flow_of(self._route.rpc, caller, exchange.tenant, exchange.timeout_s())
             except InvalidRequest:

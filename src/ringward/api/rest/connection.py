@@ -233,7 +233,7 @@ class HttpConnection(asyncio.Protocol):
             if self._queued:
                 self._answering = self._queued.popleft()
                 self._close_at_s = math.inf
-                self._connections.set_busy(self)
+                self._connections.set_in_use(self)
                 self._handle(self._answering)
             elif self._refusal is not None:
                 status, body = self._refusal

@@ -1,4 +1,4 @@
-"""Accepts HTTP connections: a bounded number of them, and one TLS handshake in each turn of the event loop."""
+"""Accepts HTTP connections: a bounded number of them, and one TLS handshake in each iteration of the event loop."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ BACKLOG = 2048
 """How many connections may wait to be accepted."""
 
 _ACCEPT_PAUSE_S = 0.1  # after a connection could not be accepted
-_ACCEPTS_PER_TURN = 32  # a busy loop turns slowly, and health checks wait in the backlog too
+_ACCEPTS_PER_ITERATION = 32  # under load an iteration is long, and health checks wait in the backlog too
 _POLL_S = 0.01
 _WARN_EVERY_S = 60.0
 
@@ -46,7 +46,7 @@ class OpenConnections:
         self._all.add(protocol)
         self._idle[protocol] = close
 
-    def set_busy(self, protocol: asyncio.Protocol) -> None:
+    def set_in_use(self, protocol: asyncio.Protocol) -> None:
         """Note that a request has arrived."""
         self._idle.pop(protocol, None)
 
@@ -68,14 +68,14 @@ class HttpListener:
     """Accepts connections on a socket and gives each a protocol, until ``close``.
 
     A connection beyond the limit replaces the one that has been idle longest, so health is answered whatever idle
-    clients do. If all are busy, the new one is closed at once, so that its client goes elsewhere rather than wait.
+    clients do. If all are in use, the new one is closed at once, so that its client goes elsewhere rather than wait.
 
     One step of a TLS handshake blocks the event loop for about a millisecond. Clients that connect at the same moment
-    would block it for the sum of their steps. So each handshake has a turn of its own, once its client has sent the
-    first message.
+    would block it for the sum of their steps. So each handshake has an iteration of its own, once its client has sent
+    the first message.
 
     Args:
-        connections: The connections of this listener. The protocols report there when they are idle, busy and closed.
+        connections: The connections of this listener. The protocols report there when they are idle, in use and closed.
         max_connections: The limit on open connections.
     """
 
@@ -123,9 +123,9 @@ class HttpListener:
         while True:
             # Wait first: without a free file descriptor, accept fails even if no client is connecting.
             await _readable(self._socket)
-            is_near_limit = len(self._connections) + _ACCEPTS_PER_TURN >= self._max_connections
+            is_near_limit = len(self._connections) + _ACCEPTS_PER_ITERATION >= self._max_connections
             try:
-                for _ in range(1 if is_near_limit else _ACCEPTS_PER_TURN):
+                for _ in range(1 if is_near_limit else _ACCEPTS_PER_ITERATION):
                     self._accept(group)
             except BlockingIOError:
                 continue
@@ -144,7 +144,7 @@ class HttpListener:
             self._open(connection, group)
         else:
             connection.close()
-            self._warn_all_busy()
+            self._warn_all_in_use()
 
     def _open(self, connection: socket.socket, group: asyncio.TaskGroup) -> None:
         def close_if_cancelled(opening: asyncio.Task[None]) -> None:
@@ -165,7 +165,7 @@ class HttpListener:
                 return
             async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
                 await _readable(connection)
-                # The lock lets one handshake through in each turn of the event loop.
+                # The lock lets one handshake through in each iteration of the event loop.
                 async with self._handshakes:
                     await asyncio.sleep(0)
                 await loop.connect_accepted_socket(lambda: protocol, connection, ssl=self._ssl_context)
@@ -180,7 +180,7 @@ class HttpListener:
         connection.close()
         self._connections.remove(protocol)
 
-    def _warn_all_busy(self) -> None:
+    def _warn_all_in_use(self) -> None:
         now_s = asyncio.get_running_loop().time()
         if now_s - self._warned_at_s >= _WARN_EVERY_S:
             self._warned_at_s = now_s

@@ -27,7 +27,7 @@ from ringward.convert import attribute_to_proto, fill_period, fill_tuple, varint
 from ringward.model.periods import Relationship
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import RelationTuple
-from ringward.model.turns import give_way, in_turns
+from ringward.model.turns import give_way, in_slices
 from ringward.proto.base.v1.base_pb2 import DataChanges
 from ringward.proto.base.v1.service_pb2 import WatchResponse
 from ringward.proto.ringward.v1.feed_pb2 import FeedCommit, FeedResponse
@@ -209,7 +209,7 @@ async def _stretch_from(part: Commit, *, read_until_bytes: int) -> _Stretch:
     size_bytes = 0
     while True:
         for chunks, kind, changes in ((watch, WatchResponse, part.changes), (feed, FeedResponse, part.with_times)):
-            async for some in in_turns(changes or (), _CHANGES_PER_CHUNK):
+            async for some in in_slices(changes or (), _CHANGES_PER_CHUNK):
                 encoded = _encoded(kind, some)
                 chunks.extend(encoded)
                 size_bytes += sum(map(len, encoded))

@@ -46,7 +46,7 @@ from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, N
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import WILDCARD, RelationTuple
-from ringward.model.turns import in_turns
+from ringward.model.turns import in_slices
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.proto.base.v1.service_pb2 import (
     AttributeReadRequest,
@@ -77,7 +77,7 @@ log = structlog.get_logger(__name__)
 M = TypeVar("M")
 T = TypeVar("T")
 
-_ITEMS_PER_TURN = 100
+_ITEMS_PER_SLICE = 100
 _MAX_FILTERS = 10_000
 _MAX_SMALL_WRITE = 100
 
@@ -343,7 +343,7 @@ def deletion_of(request: DataDeleteRequest | RelationshipDeleteRequest) -> Atomi
 
 async def _converted(messages: Sequence[M], convert: Callable[[M], T]) -> Sequence[T]:
     items: list[T] = []
-    async for some in in_turns(messages, _ITEMS_PER_TURN):
+    async for some in in_slices(messages, _ITEMS_PER_SLICE):
         items += map(convert, some)
     return items
 
@@ -351,7 +351,7 @@ async def _converted(messages: Sequence[M], convert: Callable[[M], T]) -> Sequen
 async def _admit(tenant: str, schema: CompiledSchema, change: AtomicChange) -> None:
     """Raise for the first tuple, or else attribute, that the schema does not admit."""
     admitted: set[tuple[str, str, str, str]] = set()
-    async for rows in in_turns(change.tuples_written, _ITEMS_PER_TURN):
+    async for rows in in_slices(change.tuples_written, _ITEMS_PER_SLICE):
         for row in rows:
             entity_type, entity_id, relation, subject_type, subject_id, subject_relation = row
             # Ids matter only in a wildcard, and where entity and subject may be the same. Other rows are alike.
@@ -363,7 +363,7 @@ async def _admit(tenant: str, schema: CompiledSchema, change: AtomicChange) -> N
             admit_tuple(schema, row)
             if row.looks_like_wildcard and is_undeclared_wildcard(schema, row):
                 _warn_of_plain_id(tenant, row._replace(entity_id="…"))
-    async for attributes in in_turns([each for w in change.writes for each in w.attributes_written], _ITEMS_PER_TURN):
+    async for attributes in in_slices([each for w in change.writes for each in w.attributes_written], _ITEMS_PER_SLICE):
         for attribute in attributes:
             admit_attribute(schema, attribute)
 

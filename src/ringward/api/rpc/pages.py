@@ -18,7 +18,7 @@ from google.protobuf.message import Message
 
 from ringward.cluster.invoker.lookups import Lookup
 from ringward.model.current_call import current_call
-from ringward.model.turns import in_turns
+from ringward.model.turns import in_slices
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
@@ -26,7 +26,7 @@ MAX_ITEMS = 10_000
 MAX_RESPONSE_BYTES = 4_000_000  # of the items; with a token the response stays below 4 MiB
 ITEM_BYTES = 5  # the tag and the length before an item
 _DEFAULT_ITEMS = 50
-_ITEMS_PER_TURN = 100
+_ITEMS_PER_SLICE = 100
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 Fill = Callable[[M, T], None]
@@ -94,7 +94,7 @@ class ResponseSpace:
 
         The first item always fits.
         """
-        async for some in in_turns(items, _ITEMS_PER_TURN):
+        async for some in in_slices(items, _ITEMS_PER_SLICE):
             for item in some:
                 message = messages.add()
                 fill(message, item)

@@ -183,7 +183,7 @@ class _IncomingCall(BatchedCall):
         if not (must_wait or backlog_s):
             known = calls.tenants.head(tenant)
             if known and has_reached(known, terms, request.snap_token):
-                calls.tenants.room.note_wait(0.0)
+                calls.tenants.pacer.note_wait(0.0)
                 self._submit(None)
                 return
         # If the called node has chosen the snapshot, only a fresh head read can catch up with it. If it could not read

@@ -70,7 +70,7 @@ Such a call filters a list, and an item that ran out of depth would read as DENI
 lookup, which needs no depth.
 """
 _ANY_DEPTH = 2**31 - 1
-_VALUES_PER_TURN = 2_000
+_VALUES_PER_SLICE = 2_000
 
 
 def check_request_of(request: PermissionCheckRequest | ExplainRequest) -> CheckRequest:
@@ -203,7 +203,7 @@ class PermissionService:
     ) -> None:
         self._invoker = invoker
         self._recorder = recorder
-        batches = CheckBatches(invoker.resolver, invoker.tenants.room)
+        batches = CheckBatches(invoker.resolver, invoker.tenants.pacer)
         self.check = CheckHandler(check_request_of, batches=batches, pipeline=invoker, recorder=recorder)
         self.bulk_check = BulkCheckHandler(
             _bulk_request, batches=batches, pipeline=invoker, recorder=recorder, bulks=bulks
@@ -408,5 +408,5 @@ async def _fill(message: lookup_pb2.Condition, condition: Condition) -> None:
     message.values.extend(sorted(condition.values))
     for operand in condition.operands:
         await _fill(message.operands.add(), operand)
-    if condition.size > _VALUES_PER_TURN:
+    if condition.size > _VALUES_PER_SLICE:
         await give_way()

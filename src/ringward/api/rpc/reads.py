@@ -104,7 +104,7 @@ class ReadHandler(Generic[R, M]):
         )
 
     async def _work(self, request: R, at: ResolvedRequest) -> ReadResult[M]:
-        # Without this, all lookups that have shared a head read would begin in one turn of the event loop.
+        # Without this, all lookups that have shared a head read would begin in one iteration of the event loop.
         await give_way()
         return ReadResult(await self.work(request, at), at.state)
 

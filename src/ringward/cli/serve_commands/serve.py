@@ -26,7 +26,7 @@ from ringward.cli.serve_commands.stdin import on_end_of_stdin
 from ringward.cli.terminal import give_up, require_unix, say, takes_colour
 from ringward.config.loading import Configuration, InvalidConfiguration, node_settings
 from ringward.config.security_checks import open_to_all
-from ringward.node.memory import memory_trimmed, short_thread_turns
+from ringward.node.memory import memory_trimmed, short_thread_slices
 from ringward.node.node import Node, open_node
 from ringward.node.settings import NodeSettings
 from ringward.node.transports import chosen, describe_transport
@@ -176,6 +176,6 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
             transport=chosen(settings.grpc_transport).value,
         )
         async with memory_trimmed(), node.collector:
-            with short_thread_turns():
+            with short_thread_slices():
                 await node.serve_until(stop)
     log.info("node stopped")

@@ -42,7 +42,7 @@ _POLLS_PER_HEARTBEAT = 4  # empty polls between two heartbeats
 _READ_TIME_S = 0.05  # how long a thread reads before it hands over its matches
 _PAUSE_S = 0.0005  # between blocks, or the thread would hold the GIL for most of that time
 _BLOCK_BYTES = 64 * 1024
-_PARSED_PER_TURN = 20  # records parsed before other tasks may run; each takes about 40 µs
+_PARSED_PER_SLICE = 20  # records parsed before other tasks may run; each takes about 40 µs
 
 
 class DecisionFile:
@@ -160,7 +160,7 @@ class DecisionFile:
                         yield as_decision(line)
                     except ParseError:  # cut by a crash, or written by another program
                         log.warning("skipped a damaged line of the decision log", path=str(self._path))
-                    if number % _PARSED_PER_TURN == 0:
+                    if number % _PARSED_PER_SLICE == 0:
                         await give_way()
         except OSError as error:
             reason = (error.strerror or "").lower()

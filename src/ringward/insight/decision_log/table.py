@@ -21,7 +21,7 @@ log = structlog.get_logger(__name__)
 
 _VERDICTS = {result: verdict for verdict, result in RESULT_NAMES.items()}
 _PER_PAGE = 500
-_PER_TURN = 50  # records parsed before other tasks may run; each takes about 10 µs
+_PER_SLICE = 50  # records parsed before other tasks may run; each takes about 10 µs
 _POLL_S = 1.0
 _LATE_S = 5.0  # how long after its time a record is usually written, at most
 _SWEEP = timedelta(seconds=60)  # more than a node pauses after a failed write; followers miss records that are later
@@ -70,7 +70,7 @@ class DecisionTable:
         rows = []
         for number, record in enumerate(records, 1):
             rows.append(_stored(record))
-            if number % _PER_TURN == 0:
+            if number % _PER_SLICE == 0:
                 # Not ``give_way``, which would put this behind the checks that are waiting for a durable log.
                 await asyncio.sleep(0)
         try:

@@ -35,7 +35,7 @@ NOTHING_NEEDED: Sets = (frozenset(),)
 IMPOSSIBLE: Sets = ()
 
 _MAX_ROUNDS = 50
-_MAX_TURNS = 8  # each resolves one more level of nested exclusions
+_MAX_PASSES = 8  # each resolves one more level of nested exclusions
 
 
 _Goal = tuple[Place, bool]  # a member, and whether it is to be true or false
@@ -100,7 +100,7 @@ class Search:
         """
         false_goals = [(place, wanted) for place, wanted in goals if not wanted]
         true_goals = [(place, wanted) for place, wanted in goals if wanted]
-        for _ in range(_MAX_TURNS if false_goals else 1):
+        for _ in range(_MAX_PASSES if false_goals else 1):
             for one in false_goals:
                 self._found.pop(one, None)
             self._settle(false_goals)

@@ -19,8 +19,8 @@ from ringward.node.metrics.parts import MeasuredParts
 from ringward.node.metrics.store import (
     declare_collection,
     declare_lease,
+    declare_pacer,
     declare_postgres,
-    declare_room,
     declare_sizes,
     declare_store,
 )
@@ -53,7 +53,7 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
     if store := as_postgres(parts.storage, settings.database):
         declare_postgres(metrics, store, lambda: measured.replica_lag_s)
         declare_lease(metrics, parts.check_stack.heads.lease)
-    declare_room(metrics, parts.check_stack.tenants.room)
+    declare_pacer(metrics, parts.check_stack.tenants.pacer)
     declare_watching(metrics, parts.tails)
     declare_health(metrics, parts.health)
     declare_findings(metrics, parts.own_verdict)

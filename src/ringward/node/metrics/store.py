@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from ringward.api.health import Health
 from ringward.cluster.tenants.heads.lease import LeaseTracker
-from ringward.model.room import Room
+from ringward.model.pacer import Pacer
 from ringward.node.housekeeping import CollectionCounts, TableSampler
 from ringward.telemetry.metrics import Metrics, Numbers
 
@@ -118,14 +118,14 @@ def declare_lease(metrics: Metrics, lease: LeaseTracker) -> None:
     )
 
 
-def declare_room(metrics: Metrics, room: Room) -> None:
+def declare_pacer(metrics: Metrics, pacer: Pacer) -> None:
     """Declare the metrics of background and optional work."""
-    metrics.gauge("ringward_busy", "1 while the node leaves out optional work.", lambda: room.is_busy)
+    metrics.gauge("ringward_busy", "1 while the node leaves out optional work.", lambda: pacer.is_busy)
     metrics.gauge(
-        "ringward_background_share_ratio", "The part of the time in which a job may work.", lambda: room.share
+        "ringward_background_share_ratio", "The part of the time in which a job may work.", lambda: pacer.share
     )
     metrics.counter(
-        "ringward_background_paused_seconds_total", "How long jobs have paused for checks.", lambda: room.paused_s
+        "ringward_background_paused_seconds_total", "How long jobs have paused for checks.", lambda: pacer.paused_s
     )
 
 

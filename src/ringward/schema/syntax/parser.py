@@ -103,12 +103,12 @@ def _parse(source: SchemaText, start: str, tokens: Iterator[Token], faults: Faul
     try:
         # Build the parser under the lock too, or each thread that arrives meanwhile would build its own.
         with _LOCK:
-            return _parser().parse(source, start, _in_turns(tokens), faults or Faults(all_errors=False))
+            return _parser().parse(source, start, _in_slices(tokens), faults or Faults(all_errors=False))
     finally:
         _parsing.remove(me)
 
 
-def _in_turns(tokens: Iterator[Token]) -> Iterator[Token]:
+def _in_slices(tokens: Iterator[Token]) -> Iterator[Token]:
     """Yield the tokens, and pause for checks in between.
 
     There are no pauses while another thread waits for the parser, since checks may be waiting for that thread's schema.

@@ -129,6 +129,6 @@ async def test_a_tenant_stays_pinned_while_peers_ask_about_its_load(storage):
     pipeline.skipped_s = 3600
     assert handover.holdings(["t1"]).loading == {"t1"}
     await finish_loading(pipeline)
-    assert (pipeline.indexes.busy, len(pipeline.indexes.budget._evictable())) == (["t1"], 0)
+    assert (pipeline.indexes.active, len(pipeline.indexes.budget._evictable())) == (["t1"], 0)
     pipeline.skipped_s = 7200
-    assert (pipeline.indexes.busy, len(pipeline.indexes.budget._evictable())) == ([], 1)
+    assert (pipeline.indexes.active, len(pipeline.indexes.budget._evictable())) == ([], 1)

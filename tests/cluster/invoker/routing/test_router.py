@@ -63,7 +63,7 @@ async def unshare(storage: SqliteStorage, user: str, doc: str = "plan") -> None:
 
 async def may_view(node: TwoStacks, *users: str, doc: str = "plan", version: str = "", token: str = "") -> list[bool]:
     questions = tuple(_question(user, doc) for user in users)
-    arrived = await CheckBatches(node.invoker.resolver, node.invoker.tenants.room).run("t1", lambda arrived: arrived)
+    arrived = await CheckBatches(node.invoker.resolver, node.invoker.tenants.pacer).run("t1", lambda arrived: arrived)
     answered = await node.permission.check.results(CheckRequest("t1", questions, 20, token, version), 0.0, arrived)
     return [answer.verdict() is Verdict.ALLOWED for answer in answered.answers]
 
@@ -173,7 +173,7 @@ async def test_a_node_that_cannot_read_the_head_asks_the_owner(
     await unshare(storage, user)
     with monkeypatch.context() as patch:
         patch.setattr(outage, "PATIENCE_S", 0.01)
-        await CheckBatches(node.invoker.resolver, node.invoker.tenants.room).run("t1", lambda arrived: arrived)
+        await CheckBatches(node.invoker.resolver, node.invoker.tenants.pacer).run("t1", lambda arrived: arrived)
     assert [await may_view(node, user) for _ in range(3)] == [[False]] * 3
     assert len(node.asked) == asked + 3
     assert node.store.reads <= reads + 1, "only the first batch waits for the database"
@@ -325,7 +325,7 @@ async def test_auto_answers_cheap_checks_here_only_while_the_node_is_busy(storag
         async with kept_running(node.local.indexes.run):
             await node.local.indexes.settled()
         for is_busy in (False, True, False):
-            node.room.is_busy = is_busy
+            node.pacer.is_busy = is_busy
             with node.traces.call():
                 assert await may_view(node, node.user_of(PEER)) == [False]
         assert [span.attributes["ringward.route"] for span in node.traces.ended if span.name == "call"] == reasons
@@ -335,6 +335,6 @@ async def test_auto_answers_cheap_checks_here_only_while_the_node_is_busy(storag
 
 @pytest.mark.usefixtures("version")
 async def test_a_busy_node_loads_no_further_tenant(node):
-    node.room.is_busy = True
+    node.pacer.is_busy = True
     await may_view(node, node.user_of(PEER))
     assert (node.asked, node.local.indexes.loading) == ([PEER], [])

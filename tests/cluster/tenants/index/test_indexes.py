@@ -8,7 +8,7 @@ from structlog.testing import capture_logs
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants.index import budget, loaded_tenant
 from ringward.cluster.tenants.index.indexes import IDLE_S
-from ringward.cluster.tenants.index.part import ROWS_PER_TURN
+from ringward.cluster.tenants.index.part import ROWS_PER_SLICE
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import Unavailable
 from tests.support.current_call import in_call
@@ -52,15 +52,15 @@ async def test_the_first_check_starts_loading_and_writes_meanwhile_are_applied(s
 
 
 async def test_pending_changes_are_applied_in_order(storage, pipeline, monkeypatch):
-    force_gaps(monkeypatch, rows=2 * ROWS_PER_TURN)
+    force_gaps(monkeypatch, rows=2 * ROWS_PER_SLICE)
     await pipeline.load()
-    await write(storage, *viewers(ROWS_PER_TURN), "doc:1#viewer@user:bob")
+    await write(storage, *viewers(ROWS_PER_SLICE), "doc:1#viewer@user:bob")
     assert await pipeline.can("bob") == [True]
     assert pipeline.indexes.find(pipeline.heads.known("t1")).shared.journal.pending
     await write(storage, deleted=["doc:1#viewer@user:bob"])
     assert await pipeline.load()
     assert await pipeline.can("bob") == [False]
-    assert (pipeline.indexes.loader.loads, pipeline.indexes.budget.relationships) == (1, ROWS_PER_TURN + 2)
+    assert (pipeline.indexes.loader.loads, pipeline.indexes.budget.relationships) == (1, ROWS_PER_SLICE + 2)
 
 
 async def test_a_load_is_abandoned_if_its_backlog_exceeds_the_budget(storage):
@@ -115,7 +115,7 @@ async def test_a_tenant_that_outgrows_the_budget_does_not_evict_one_in_use(stora
     assert (loaded(room_for_two), room_for_two.indexes.budget.evictions) == (["b"], 1)
 
 
-async def test_a_tenant_that_is_too_large_keeps_hot_entities_within_the_budget(storage):
+async def test_a_tenant_that_is_too_large_keeps_cached_entities_within_the_budget(storage):
     await write(storage, *viewers(100))
     pipeline = Pipeline(storage, index_bytes=10_000)
     assert await pipeline.load() is None

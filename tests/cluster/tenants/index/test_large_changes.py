@@ -231,7 +231,7 @@ async def test_entities_that_were_read_during_a_load_are_freed_after_it(storage,
     await write(storage, *viewers(250))
     for number in range(250):
         await pipeline.can("ann", member=f"doc:d{number}#view")
-    assert pipeline.indexes.budget.hot.size_bytes > 0
+    assert pipeline.indexes.budget.entities.size_bytes > 0
     assert (await pipeline.load()).size_bytes == pipeline.indexes.size_bytes
 
 
@@ -286,9 +286,9 @@ async def test_an_index_outlasts_a_restart_only_if_nothing_was_lost(meanwhile, l
 
 async def test_scans_and_the_packing_thread_ask_for_room(storage, pipeline, monkeypatch):
     threads = set()
-    monkeypatch.setattr("ringward.model.room._MIN_THREAD_STEP_S", 0)
+    monkeypatch.setattr("ringward.model.pacer._MIN_THREAD_STEP_S", 0)
     monkeypatch.setattr(
-        pipeline.stack.tenants.room, "pauses_s", lambda *_, **__: threads.add(current_thread().name) or ()
+        pipeline.stack.tenants.pacer, "pauses_s", lambda *_, **__: threads.add(current_thread().name) or ()
     )
     await write(storage, *viewers(300))
     await pipeline.load()

@@ -6,9 +6,9 @@ import pytest
 
 from ringward.cluster.tenants.index.pacing import URGENT_SHARE, LoadPacing
 from ringward.model.errors import SnapshotExpired
-from ringward.model.room import MIN_SHARE, paced_step
+from ringward.model.pacer import MIN_SHARE, paced_step
 from tests.support.leaping_loop import leaping
-from tests.support.rooms import FixedRoom
+from tests.support.pacers import FixedPacer
 
 
 async def share_of_a_step():
@@ -21,7 +21,7 @@ async def share_of_a_step():
 
 def test_all_jobs_hurry_while_a_call_waits_for_a_load():
     async def story():
-        pacing = LoadPacing(FixedRoom(), 3600)
+        pacing = LoadPacing(FixedPacer(), 3600)
         for job in (pacing.scan("t1"), pacing.merge(lambda: False)):
             with job:
                 pacing.note_demand()
@@ -34,7 +34,7 @@ def test_all_jobs_hurry_while_a_call_waits_for_a_load():
 
 def test_a_scan_stops_pausing_long_before_its_snapshot_expires():
     async def story():
-        with LoadPacing(FixedRoom(), 100).scan("t1"):
+        with LoadPacing(FixedPacer(), 100).scan("t1"):
             await asyncio.sleep(10)
             assert await share_of_a_step() == 1
 
@@ -43,7 +43,7 @@ def test_a_scan_stops_pausing_long_before_its_snapshot_expires():
 
 def test_a_scan_that_has_expired_is_repeated_without_pauses():
     async def story():
-        pacing = LoadPacing(FixedRoom(), 3600)
+        pacing = LoadPacing(FixedPacer(), 3600)
         with pytest.raises(SnapshotExpired), pacing.scan("t1"):
             raise SnapshotExpired("collected by another node")
         for tenant, share in (("t1", 1), ("t2", MIN_SHARE)):
@@ -55,7 +55,7 @@ def test_a_scan_that_has_expired_is_repeated_without_pauses():
 
 def test_an_overdue_merge_does_not_pause():
     async def story():
-        with LoadPacing(FixedRoom(), 3600).merge(is_overdue=lambda: True):
+        with LoadPacing(FixedPacer(), 3600).merge(is_overdue=lambda: True):
             assert await share_of_a_step() == 1
 
     leaping(story())

@@ -3,7 +3,7 @@
 The *share* is the part of the time in which a job may work. With a share of a quarter, a step of 10 ms is followed by a
 pause of 30 ms. Ten times a second, the share falls if a check has waited too long, and otherwise rises a little:
 
-    with room.job():
+    with pacer.job():
         for page in pages:
             async with paced_step():
                 await load(page)
@@ -61,7 +61,7 @@ _MAX_PAUSE_S = 2.0  # a step can also be long because the database stalled
 _MIN_PAUSE_S = 0.001  # timers are no finer
 
 
-class Room:
+class Pacer:
     """Measures how much time the checks of a node leave for background work.
 
     Args:
@@ -187,11 +187,11 @@ async def paced_step() -> AsyncIterator[None]:
     if job is None:
         yield
         return
-    began_at = job.room.now()
+    began_at = job.pacer.now()
     idle_before_s = idle_s()
     yield
-    worked_s = job.room.now() - began_at - (idle_s() - idle_before_s)
-    for pause_s in job.room.pauses_s(worked_s, began_at=began_at, min_share=job.min_share):
+    worked_s = job.pacer.now() - began_at - (idle_s() - idle_before_s)
+    for pause_s in job.pacer.pauses_s(worked_s, began_at=began_at, min_share=job.min_share):
         if job.timeout is not None:
             _extend(job.timeout, pause_s)
         await asyncio.sleep(pause_s)
@@ -212,15 +212,15 @@ def pace_thread() -> None:
         worked_s = time.thread_time() - _thread.cpu_s
         if worked_s < _MIN_THREAD_STEP_S:
             return
-        for pause_s in job.room.pauses_s(worked_s, began_at=_thread.began_at, min_share=job.min_share):
+        for pause_s in job.pacer.pauses_s(worked_s, began_at=_thread.began_at, min_share=job.min_share):
             time.sleep(pause_s)
     _thread.job = job
     _thread.cpu_s = time.thread_time()
-    _thread.began_at = job.room.now()
+    _thread.began_at = job.pacer.now()
 
 
 class _PacedJob(NamedTuple):
-    room: Room
+    pacer: Pacer
     min_share: Callable[[], float]
     timeout: asyncio.Timeout | None
 

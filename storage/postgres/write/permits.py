@@ -1,10 +1,10 @@
 """Limits how many write transactions use the pool at once, so that those of one tenant hold up no other.
 
-A transaction needs a *turn*, a permit of a semaphore. To wait for a lock, or to delete without a time limit, it also
-needs a *long turn*. A pool of 20 connections has 10 turns and 5 long turns, which leaves connections for reading heads.
+A transaction needs a *permit*. To wait for a lock, or to delete without a time limit, it also needs a *long permit*. A
+pool of 20 connections has 10 permits and 5 long permits, which leaves connections for reading heads.
 
-A transaction that gets no long turn runs anyway, with short time limits, since most are quick. If it exceeds them, it
-is rolled back, and waits for a long turn without holding a connection.
+A transaction that gets no long permit runs anyway, as a *short attempt* with short time limits, since most are quick.
+If it exceeds them, it is rolled back, and waits for a long permit without holding a connection.
 """
 
 from __future__ import annotations
@@ -49,15 +49,15 @@ class TransactionKind(NamedTuple):
     is_unbounded: bool = False
 
 
-class _LockBusy(Exception):
-    """A short turn did not get its locks."""
+class _LockHeld(Exception):
+    """A short attempt did not get its locks."""
 
 
 class _WorkTooLong(Exception):
-    """A short turn did not finish its deletion."""
+    """A short attempt did not finish its deletion."""
 
 
-class WriteTurns:
+class WritePermits:
     """Runs transactions on a pool, in order of arrival."""
 
     def __init__(self, pool: Pool, settings: PostgresSettings) -> None:
@@ -65,8 +65,8 @@ class WriteTurns:
         self._pool = pool
         self._max_waiting = settings.max_waiting
         self._patience_s = settings.statement_timeout_s
-        self._turns = asyncio.Semaphore(max(1, settings.max_connections // 2))
-        self._long_turns = asyncio.Semaphore(max(1, settings.max_connections // 4))
+        self._permits = asyncio.Semaphore(max(1, settings.max_connections // 2))
+        self._long_permits = asyncio.Semaphore(max(1, settings.max_connections // 4))
         self._waiting = 0
         self.close = self._stalled.close
 
@@ -74,7 +74,7 @@ class WriteTurns:
         """Run ``work`` in a transaction that holds the locks, and commit it.
 
         Raises as ``Pool.transaction`` and the work do, LimitExceeded if too many are waiting, and Unavailable if it
-        gets no turn or no lock in the time of a statement.
+        gets no permit or no lock in the time of a statement.
         """
         clock = asyncio.get_running_loop().time
         began_s = clock()
@@ -83,22 +83,22 @@ class WriteTurns:
             try:
                 return await self._attempt(kind, work, pause_s)
             except _WorkTooLong:
-                # Another short turn would time out too, so wait for a long one without a limit.
+                # Another short attempt would time out too, so wait for a long permit without a limit.
                 pause_s = None
-            except _LockBusy:
+            except _LockHeld:
                 if clock() - began_s > self._patience_s:
                     raise not_begun(self._patience_s) from None
-                # The lock may be free again before a long turn is. So wait for one only for a time that grows, and then
-                # try another short turn.
+                # The lock may be free again before a long permit is. So wait for one only for a time that grows, and
+                # then try another short attempt.
                 pause_s = min(clock() - began_s, _MAX_PAUSE_S)
 
     async def _attempt(self, kind: TransactionKind, work: Work[T], pause_s: float | None) -> T:
-        """Run the transaction once, in a long turn if one becomes free and otherwise in a short one.
+        """Run the transaction once, with a long permit if one becomes free, and otherwise as a short attempt.
 
-        Raises _LockBusy or _WorkTooLong if a short turn was not enough.
+        Raises _LockHeld or _WorkTooLong if a short attempt was not enough.
 
         Args:
-            pause_s: How long to wait for a long turn; None for as long as it takes.
+            pause_s: How long to wait for a long permit; None for as long as it takes.
         """
         locks = lock_statement(kind.locks, self._stalled.node_lock)
         is_locked = False
@@ -106,15 +106,15 @@ class WriteTurns:
             is_long = False
             if locks:
                 until_locked.callback(self._stalled.watch(kind.locks.keys))
-                is_long = await self._take_long_turn(pause_s)
+                is_long = await self._take_long_permit(pause_s)
                 if not is_long:
                     locks = _SHORT_LOCK.format(locks)
                 elif kind.is_unbounded:
-                    until_end.callback(self._long_turns.release)
+                    until_end.callback(self._long_permits.release)
                     locks += _NO_TIME_LIMIT
                 else:
-                    # Only the wait for the locks can be long, so the long turn ends once they are held.
-                    until_locked.callback(self._long_turns.release)
+                    # Only the wait for the locks can be long, so the long permit ends once they are held.
+                    until_locked.callback(self._long_permits.release)
             try:
                 async with self._transaction(kind.setup + locks) as connection:
                     is_locked = True
@@ -124,51 +124,51 @@ class WriteTurns:
                     run = _without_limit if is_long else _with_short_limit
                     return await run(connection, work)
             except Unavailable as error:
-                # A lock timeout during the work, as from the fence, is not one that a long turn would avoid.
+                # A lock timeout during the work, as from the fence, is not one that a long permit would avoid.
                 if not is_locked and isinstance(error.__cause__, asyncpg.LockNotAvailableError):
-                    raise _LockBusy from error
+                    raise _LockHeld from error
                 raise
 
     @asynccontextmanager
     async def _transaction(self, first: str) -> AsyncIterator[PooledConnection]:
-        """Take a turn, and yield a connection in a transaction."""
-        await self._take_turn()
+        """Take a permit, and yield a connection in a transaction."""
+        await self._take_permit()
         connection: PooledConnection | None = None
         try:
             async with self._pool.transaction(first) as connection:
                 yield connection
         finally:
-            # An unanswered COMMIT still occupies its connection after the caller has left. It keeps its turn, or such
+            # An unanswered COMMIT still occupies its connection after the caller has left. It keeps its permit, or such
             # commits would fill the pool and leave no connection for head reads.
             if connection is not None and connection.commit is not None:
-                connection.commit.add_done_callback(lambda _: self._turns.release())
+                connection.commit.add_done_callback(lambda _: self._permits.release())
             else:
-                self._turns.release()
+                self._permits.release()
 
-    async def _take_long_turn(self, within_s: float | None) -> bool:
+    async def _take_long_permit(self, within_s: float | None) -> bool:
         with waiting_for("lock"):
-            return await _acquire(self._long_turns, within_s)
+            return await _acquire(self._long_permits, within_s)
 
-    async def _take_turn(self) -> None:
-        if self._turns.locked() and self._waiting >= self._max_waiting:
+    async def _take_permit(self) -> None:
+        if self._permits.locked() and self._waiting >= self._max_waiting:
             raise queue_full(self._waiting)
         self._waiting += 1
         try:
             with waiting_for("queue"):
-                if not await _acquire(self._turns, self._patience_s):
+                if not await _acquire(self._permits, self._patience_s):
                     raise not_begun(self._patience_s)
         finally:
             self._waiting -= 1
 
 
-async def _acquire(turns: asyncio.Semaphore, within_s: float | None) -> bool:
-    """Acquire a turn within a time, and return whether that succeeded; 0 does not wait, and None has no limit."""
-    if not turns.locked():
-        return await turns.acquire()  # does not wait, so it needs no timer
+async def _acquire(permits: asyncio.Semaphore, within_s: float | None) -> bool:
+    """Acquire a permit within a time, and return whether that succeeded; 0 does not wait, and None has no limit."""
+    if not permits.locked():
+        return await permits.acquire()  # does not wait, so it needs no timer
     if within_s != 0:
         with suppress(TimeoutError):
             async with asyncio.timeout(within_s):
-                return await turns.acquire()
+                return await permits.acquire()
     return False
 
 

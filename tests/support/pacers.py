@@ -2,10 +2,10 @@
 
 import asyncio
 
-from ringward.model.room import MIN_SHARE, Room
+from ringward.model.pacer import MIN_SHARE, Pacer
 
 
-class FixedRoom(Room):
+class FixedPacer(Pacer):
     """Uses the clock of the running loop."""
 
     has_checks = True

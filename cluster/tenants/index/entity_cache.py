@@ -17,7 +17,7 @@ _KEYS_PER_STEP = 200
 _SUBJECT_BYTES = 56  # a key without its characters
 
 
-class _HotEntity(NamedTuple):
+class _CachedEntity(NamedTuple):
     """A cached entity.
 
     Attributes:
@@ -30,7 +30,7 @@ class _HotEntity(NamedTuple):
     size_bytes: int
 
 
-class HotEntities:
+class EntityCache:
     """An LRU cache of whole entities, for all tenants.
 
     A tenant is identified by its invalidation log.
@@ -42,7 +42,7 @@ class HotEntities:
     def __init__(self) -> None:
         self.size_bytes = 0
         self.tenants: Counter[InvalidationLog] = Counter()
-        self._entries: OrderedDict[tuple[InvalidationLog, EntityKey], _HotEntity] = OrderedDict()
+        self._entries: OrderedDict[tuple[InvalidationLog, EntityKey], _CachedEntity] = OrderedDict()
 
     def record(self, log: InvalidationLog, step: int, entity: EntityKey) -> Record | None:
         """Return an entity's record at a step of the log; None if it is not cached, or may differ at that step."""
@@ -71,7 +71,7 @@ class HotEntities:
         if (before := self._entries.get((log, entity))) is None:
             self.tenants[log] += 1
         self.size_bytes += size - (before.size_bytes if before else 0)
-        self._entries[log, entity] = _HotEntity(record, step, size)
+        self._entries[log, entity] = _CachedEntity(record, step, size)
         return record
 
     def shrink(self, max_bytes: int) -> None:
