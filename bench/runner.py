@@ -50,9 +50,9 @@ from ringward.local.programs import NotStarted
 _MAX_DIFFERENCES = 5  # shown for each workload
 _CALLERS_BESIDE = 4  # for the unmeasured operations of ``Workload.beside``
 _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
-# A lane is one workload on one system, and gives one row. The number is the position of the workload in its series.
-_Lane: TypeAlias = tuple[BenchSystem, int]
-_Lanes: TypeAlias = Mapping[_Lane, Workload]
+# A track is one workload on one system, and gives one row. The number is the position of the workload in its series.
+_Track: TypeAlias = tuple[BenchSystem, int]
+_Tracks: TypeAlias = Mapping[_Track, Workload]
 _Generator: TypeAlias = LoadGenerator | H2load | NeighbourLoad
 _FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded, CpuLimitUnavailable)
 
@@ -93,7 +93,7 @@ class Runner:
         self._progress = progress
         self._folder = folder
         self._running: dict[BenchSystem, RunningSystem] = {}
-        self._generators: dict[_Lane, LoadGenerator] = {}  # kept, so that later series reuse their processes
+        self._generators: dict[_Track, LoadGenerator] = {}  # kept, so that later series reuse their processes
         self._overhead: Mapping[str, int] = {}  # processes whose CPU time counts for no system
         self._stack = AsyncExitStack()  # systems and load generators
 
@@ -226,78 +226,80 @@ class Runner:
 
     async def _measure(self, series: Sequence[Workload], endpoints: _Endpoints) -> None:
         """Take all samples of a series."""
-        lanes = {
+        tracks = {
             (system, place): workload
             for system in endpoints
             for place, workload in enumerate(series)
             if system in self._systems_for(workload)
         }
-        generators = {lane: await self._generator(lane, each, endpoints[lane[0]]) for lane, each in lanes.items()}
+        generators = {track: await self._generator(track, each, endpoints[track[0]]) for track, each in tracks.items()}
         if self._options.curve:
-            await self._measure_curve(lanes, generators, endpoints)
+            await self._measure_curve(tracks, generators, endpoints)
         else:
-            await self._take_turns(lanes, generators, endpoints)
+            await self._take_turns(tracks, generators, endpoints)
 
-    async def _measure_curve(self, lanes: _Lanes, generators: dict[_Lane, _Generator], endpoints: _Endpoints) -> None:
+    async def _measure_curve(
+        self, tracks: _Tracks, generators: dict[_Track, _Generator], endpoints: _Endpoints
+    ) -> None:
         """Measure at rising rates, each system up to the first rate that overloads it.
 
         All rates share the generators, since a new one would ask the same new checks again.
         """
         for rate_per_s in CURVE_RATES:
-            at_rate = {lane: replace(workload, rate_per_s=rate_per_s) for lane, workload in lanes.items()}
+            at_rate = {track: replace(workload, rate_per_s=rate_per_s) for track, workload in tracks.items()}
             rows = await self._take_turns(at_rate, generators, endpoints)
-            generators = {lane: each for lane, each in generators.items() if not is_overloaded(rows[lane])}
+            generators = {track: each for track, each in generators.items() if not is_overloaded(rows[track])}
 
     async def _take_turns(
-        self, lanes: _Lanes, generators: dict[_Lane, _Generator], endpoints: _Endpoints
-    ) -> Mapping[_Lane, ResultRow]:
-        """Sample each lane, rotating the order with each turn; remove a lane that fails from ``generators``."""
-        rows = {lane: self._row(workload, lane[0]) for lane, workload in lanes.items()}
-        places = sorted({place for _, place in lanes})
+        self, tracks: _Tracks, generators: dict[_Track, _Generator], endpoints: _Endpoints
+    ) -> Mapping[_Track, ResultRow]:
+        """Sample each track, rotating the order with each turn; remove a track that fails from ``generators``."""
+        rows = {track: self._row(workload, track[0]) for track, workload in tracks.items()}
+        places = sorted({place for _, place in tracks})
         for turn in range(self._options.runs):
             order = product(_rotated(endpoints, turn), _rotated(places, turn))
-            for lane in order:
-                if lane not in lanes:  # the system cannot run this workload
+            for track in order:
+                if track not in tracks:  # the system cannot run this workload
                     continue
-                if lane not in generators:  # it has failed in an earlier turn, or is overloaded
+                if track not in generators:  # it has failed in an earlier turn, or is overloaded
                     self._progress.advance()
                     continue
-                system = lane[0]
-                workload = lanes[lane]
+                system = track[0]
+                workload = tracks[track]
                 where = f"{workload} on {system_label(system)}"
                 self._show_status(f"{where}, {turn + 1} of {self._options.runs}")
                 try:
                     async with _load_beside(workload, endpoints[system]):
-                        sample = await self._sample(system, generators[lane], workload=workload, turn=turn)
+                        sample = await self._sample(system, generators[track], workload=workload, turn=turn)
                 except _FAILURES as error:
                     self._problems.append(f"{where}: {error}")
-                    del generators[lane]
+                    del generators[track]
                     # Its processes may be in the middle of a measurement, so they cannot be reused.
-                    if failed := self._generators.pop(lane, None):
+                    if failed := self._generators.pop(track, None):
                         failed.kill()
                 else:
-                    self._add_sample(rows[lane], sample)
+                    self._add_sample(rows[track], sample)
             add_carried(list(rows.values()), turn)
         return rows
 
-    async def _generator(self, lane: _Lane, workload: Workload, endpoint: BenchEndpoint) -> _Generator:
-        system, _ = lane
+    async def _generator(self, track: _Track, workload: Workload, endpoint: BenchEndpoint) -> _Generator:
+        system, _ = track
         endpoint = styled_endpoint(endpoint, workload)
         folder_name = f"{workload} {system_label(system)}"
         if workload.uses_h2load:
             return H2load(endpoint, next(workload.source.warm_up()), self._new_folder(folder_name))
         running = self._running[system]
-        if lane in self._generators:
-            self._generators[lane].assign(workload.source, endpoint)
+        if track in self._generators:
+            self._generators[track].assign(workload.source, endpoint)
         else:
             started = LoadGenerator.start(workload.source, endpoint, self._options.generators)
-            self._generators[lane] = await self._stack.enter_async_context(started)
+            self._generators[track] = await self._stack.enter_async_context(started)
         if workload.neighbour:
             # An empty load waits for the processes, whose start would otherwise slow down the first quiet sample.
-            await self._generators[lane].warm_up(Schedule(0.0, callers=1), 0.0)
-            await self._generators[lane].measure()
-            return NeighbourLoad(workload, running=running, endpoint=endpoint, flood=self._generators[lane])
-        return self._generators[lane]
+            await self._generators[track].warm_up(Schedule(0.0, callers=1), 0.0)
+            await self._generators[track].measure()
+            return NeighbourLoad(workload, running=running, endpoint=endpoint, flood=self._generators[track])
+        return self._generators[track]
 
     async def _sample(self, system: BenchSystem, generator: _Generator, *, workload: Workload, turn: int) -> Sample:
         """Warm up, and take one sample.

@@ -15,7 +15,7 @@ from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 from hypothesis.internal.entropy import deterministic_PRNG
 
-from ringward.model import room, turns
+from ringward.model import pacer, turns
 from tests.support.postgres import Databases
 
 # A busy machine is no failure, and the same commit gives the same result. --hypothesis-profile=random looks for more.
@@ -34,7 +34,7 @@ with deterministic_PRNG():
 turns.SLICE_S, turns.QUIET_S = 0, -1
 turns.CHECK_SLICE_S = turns.BEGINNING_S = turns.BATCH_S = 3600
 # For the same reason, background work pauses only in tests that ask for it (support/rooms.py).
-room.RECENT_S = -1
+pacer.RECENT_S = -1
 
 # Tests start Python hundreds of times, and without cached bytecode each start compiles every library again.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)

@@ -6,7 +6,7 @@ Start at router.py.
     router.py          has the whole policy, in ``Router.route``
     route.py           defines a route, and sends a call along it
     placement.py       places tenants on the ring, and finds the owner of a question
-    subject_spread.py  divides busy subjects and tenants among several owners
+    subject_spread.py  divides popular subjects and tenants among several owners
     recent_counts.py   counts keys among the most recent requests
     handover.py        finds a substitute for an owner that is still loading a tenant
 """

@@ -5,7 +5,7 @@ sub-checks have one owner, and a tenant is on at most three nodes, however many 
 
 Two bounds keep load even (``subject_spread.py``). A tenant with a large share of the requests gets 6, 12 or more
 placement keys, and finally none: its subjects are then keys on the ring themselves, as are all in a ring of up to three
-members. The questions about a busy subject are divided into parts by entity, and each part is placed like a subject.
+members. The questions about a popular subject are divided into parts by entity, and each part is placed like a subject.
 Doubling placement keys or parts leaves half of the questions where they are.
 """
 

@@ -1,4 +1,4 @@
-"""Spreads the questions about a busy subject over several nodes, according to its share of the requests.
+"""Spreads the questions about a popular subject over several nodes, according to its share of the requests.
 
 Normally one node answers all questions about a subject, since they share sub-checks. A subject that is asked about very
 often, such as a service account, would overload that node. Its questions are therefore divided into parts, each small
@@ -9,7 +9,7 @@ sends more than a certain part of its requests to the owner of one part, neither
 callers are connected. Nodes that see different shares may divide a subject differently. They then ask different owners
 about some of its questions, which costs cache hits and nothing else.
 
-``placement.py`` divides busy tenants by the same rule, with a second instance.
+``placement.py`` divides popular tenants by the same rule, with a second instance.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ MAX_PART_SHARE = 1 / 8
 """The most that one part of a subject may add to a node's load, relative to the node's fair share of all requests.
 
 Smaller parts balance better, larger ones share more sub-checks. It is no setting, since the size of the cluster and how
-busy its subjects are have been taken into account already.
+popular its subjects are have been taken into account already.
 """
 EVERYWHERE = 1 << 16
 """A number of parts so large that each node owns its fair share of them."""

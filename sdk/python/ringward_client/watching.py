@@ -18,7 +18,7 @@ from .values import Commit
 
 log = logging.getLogger("ringward_client")
 
-_CHANGES_PER_TURN = 500  # how many are decoded before other tasks of the event loop may run
+_CHANGES_PER_SLICE = 500  # how many are decoded before other tasks of the event loop may run
 _OPERATIONS = (1, 2, 3)  # of FeedChange: create, delete, schedule
 
 
@@ -88,7 +88,7 @@ def _commit_of(snap_token: str, changes: list[Any]) -> Steps[Commit]:
         if change.operation not in facts:
             raise CallFailed(f"a change has the unknown operation {change.operation}", grpc.StatusCode.DATA_LOSS)
         facts[change.operation].append(encoding.changed_fact_of(change))
-        if number % _CHANGES_PER_TURN == 0:
+        if number % _CHANGES_PER_SLICE == 0:
             yield Pause(0)  # a million deletions would block the application's event loop for seconds
     return Commit(snap_token, *map(tuple, facts.values()))
 

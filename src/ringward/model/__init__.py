@@ -11,7 +11,7 @@ This package imports no other layer.
     history.py, decision_log.py                            entries and queries of the two audit trails
     erasure.py, undo.py                                    erasing a subject, and what an undo does with a row
     turns.py                                               sharing the event loop among tenants
-    pacer.py                                                pacing background work by how long checks wait
+    pacer.py                                               pacing background work by how long checks wait
     client_tls.py                                          the TLS context of outgoing connections
     backoff.py, suggestions.py                             retry pauses, and "did you mean"
 

@@ -100,7 +100,7 @@ class BatchedCall(ABC):
     @property
     def flow(self) -> FlowKey:
         """See ``BatchEntry``."""
-        return flow_key(self._request.tenant, "", self._time_left_s())
+        return flow_key(self._request.tenant, "", self._call.time_left_s())
 
     def run(self, arrived: float) -> None:
         """See ``BatchEntry``."""
@@ -126,10 +126,6 @@ class BatchedCall(ABC):
     @abstractmethod
     def _fail(self, error: Exception) -> None:
         """Send an error and end the call, unless it has ended."""
-
-    def _time_left_s(self) -> float | None:
-        """Return the seconds until the transport cancels the call, or None if it has no deadline."""
-        return None
 
     def _enter(self) -> Flow | None:
         """Count a client's call in its flow, unless it is counted already."""
@@ -179,7 +175,7 @@ class BatchedCall(ABC):
                 self._sent = results.peer
                 # Wait for the peer with a callback, so that a forwarded check needs no task either.
                 self._sent.send(
-                    partial(self._context.run, self._continue, results.after_peer), self._time_left_s(), message
+                    partial(self._context.run, self._continue, results.after_peer), self._call.time_left_s(), message
                 )
             else:
                 self._deliver(results, arrived)
@@ -207,7 +203,6 @@ class BatchedCall(ABC):
 
     async def _reply_later(self, pending: Awaitable[CheckResults]) -> None:
         try:
-            self._call.set_deadline(self._time_left_s())
             results = await pending
             # _stop cancels this task one loop iteration late, so the results can arrive after the call has ended.
             if self._is_open:
@@ -270,7 +265,7 @@ class ClientCheck(BatchedCall):
         self._context.run(self._prepare)
         # The group passed the rate and concurrency limits, but not overload control, which works per flow.
         if route.admission.overload.is_contended:
-            if route.admission.overload.refuses(flow_key(self._request.tenant, route.rpc, self._time_left_s())):
+            if route.admission.overload.refuses(flow_key(self._request.tenant, route.rpc, self._call.time_left_s())):
                 self.cancel(OVERLOADED.error)
                 return
             self._enter()
@@ -318,8 +313,9 @@ class ClientCheck(BatchedCall):
     def _release(self) -> None:
         """Remove the ended call from its transport."""
 
-    def _start_timer(self) -> None:
-        """Start enforcing the call's timeout before ``_read``, unless the transport enforces it.
+    @abstractmethod
+    def _set_deadline(self) -> None:
+        """Set the call's deadline, and enforce it unless the transport does.
 
         Raises InvalidRequest if the timeout is malformed.
         """
@@ -333,7 +329,7 @@ class ClientCheck(BatchedCall):
     def _enter(self) -> Flow:
         if self._entered is None:
             route = self._route
-            left_s = self._time_left_s()
+            left_s = self._call.time_left_s()
             key = flow_key(self._request.tenant, route.rpc, left_s)
             self._entered = route.admission.overload.enter(key, self._call.began_s)
             self._deadline_s = inf if left_s is None else perf_counter() + left_s
@@ -377,8 +373,8 @@ class ClientCheck(BatchedCall):
             self._join_batch()
         else:
             self._task = asyncio.get_running_loop().create_task(self._join_batch_later(token))
-            with suppress(InvalidRequest):  # _read() raises it again, if the call is admitted
-                self._start_timer()
+            with suppress(InvalidRequest):  # _prepare() raises it again, if the call is admitted
+                self._set_deadline()
 
     async def _join_batch_later(self, token: Awaitable[None]) -> None:
         """Wait for a token of the cluster's rate limit, and then continue without a task."""
@@ -426,6 +422,7 @@ class ClientCheck(BatchedCall):
         """Read the headers and the request of an admitted call."""
         call = self._call
         read_headers(call, self._route.admission.staleness)
+        self._set_deadline()
         self._request = self._read()
         call.tenant = self._request.tenant
         call.caller.require_tenant(call.tenant)

@@ -204,8 +204,8 @@ class _GrpcCheck(ClientCheck):
     def _named_tenant(self) -> str:
         return tenant_in(self._message)
 
-    def _time_left_s(self) -> float | None:
-        return self.native.time_left_s()
+    def _set_deadline(self) -> None:
+        self._call.set_deadline(self.native.time_left_s())
 
     def _received_message(self) -> bytes:
         return self._message

@@ -112,7 +112,7 @@ class RestChecks:
 
 
 class _RestCheck(ClientCheck):
-    __slots__ = ("_checks", "_exchange", "_timer", "_timer_at_s")
+    __slots__ = ("_checks", "_exchange", "_timer")
 
     def __init__(self, checks: RestChecks, exchange: Exchange) -> None:
         self._checks = checks
@@ -122,24 +122,19 @@ class _RestCheck(ClientCheck):
         checks.limits.running.add(self)
 
     def _read(self) -> CheckRequest:
-        self._start_timer()
         return self._checks.read(self._exchange)
 
-    def _start_timer(self) -> None:
+    def _set_deadline(self) -> None:
         timeout_s = self._exchange.timeout_s()
         if timeout_s is not None and self._timer is None:
-            loop = asyncio.get_running_loop()
-            self._timer_at_s = loop.time() + timeout_s
-            self._timer = loop.call_later(timeout_s, self._time_out)
+            self._call.set_deadline(timeout_s)
+            self._timer = asyncio.get_running_loop().call_later(timeout_s, self._time_out)
 
     def _named_tenant(self) -> str:
         return self._exchange.tenant
 
     def _time_out(self) -> None:
         self.cancel(timed_out())
-
-    def _time_left_s(self) -> float | None:
-        return None if self._timer is None else max(0.0, self._timer_at_s - asyncio.get_running_loop().time())
 
     def _send(self, response: bytes, headers: Metadata) -> None:
         self._exchange.respond(self._checks.json_of(response), 200, headers)
