@@ -298,13 +298,13 @@ async def test_a_tenant_overtakes_the_burst_of_another_in_the_transport():
     assert begun == [0, 5, 1, 3, 4]
 
 
-@pytest.mark.parametrize(("noted_s", "is_busy"), [(0, True), (3600, False)])
-async def test_a_call_that_waits_makes_the_node_busy(monkeypatch, noted_s, is_busy):
+@pytest.mark.parametrize(("noted_s", "is_contended"), [(0, True), (3600, False)])
+async def test_a_call_that_waits_makes_the_node_busy(monkeypatch, noted_s, is_contended):
     for module in ("checks.batches", "checks.batched_call", "limits.overload"):
         monkeypatch.setattr(f"ringward.api.{module}.NOTED_WAIT_S", noted_s)
     async with serving(FakePipeline()) as (wire, _, admission):
         assert await ask(wire, "new", "stored") == [OK, OK]
-    assert (admission.overload.is_contended, admission.overload.waits_s.count) == (is_busy, 2)
+    assert (admission.overload.is_contended, admission.overload.waits_s.count) == (is_contended, 2)
 
 
 async def test_calls_are_submitted_after_a_failed_head_read() -> None:

@@ -115,7 +115,7 @@ def test_overload_is_refused_and_the_capacity_answered_quickly(simulated, load, 
     assert simulated.control.refused == simulated.codes()["refused"]
     assert set(simulated.codes(from_s=16)) == {"ok"}
     assert simulated.latency_s(from_s=16) < 0.01
-    assert not simulated.control.is_busy
+    assert not simulated.control.is_contended
 
 
 def test_the_limit_does_not_shrink_with_the_load_after_an_overload(simulated):
@@ -202,7 +202,7 @@ def test_a_caller_cannot_use_up_the_share_of_a_tenant_that_is_not_its_own():
 @pytest.mark.both_transports
 async def test_an_overloaded_node_refuses_checks_and_lookups_but_not_writes_or_health(transport, monkeypatch):
     monkeypatch.setattr(OverloadControl, "refuses", lambda _, key: key[0] == "t1")
-    monkeypatch.setattr(OverloadControl, "is_busy", property(lambda _: True, lambda *_: None), raising=False)
+    monkeypatch.setattr(OverloadControl, "is_contended", property(lambda _: True, lambda *_: None), raising=False)
     settings = NodeSettings(
         host="127.0.0.1", grpc_port=0, grpc_transport=transport, grace_s=0.1, http=RestSettings(port=0)
     )
@@ -237,7 +237,7 @@ async def test_an_overloaded_node_refuses_checks_and_lookups_but_not_writes_or_h
 async def test_a_retry_policy_waits_for_the_pushback_instead_of_its_backoff(node_settings, monkeypatch, name):
     refusals = [True, True]
     monkeypatch.setattr(OverloadControl, "refuses", lambda *_: bool(refusals) and refusals.pop())
-    monkeypatch.setattr(OverloadControl, "is_busy", property(lambda _: True, lambda *_: None), raising=False)
+    monkeypatch.setattr(OverloadControl, "is_contended", property(lambda _: True, lambda *_: None), raising=False)
     backoff = {"initialBackoff": f"{NEVER_S}s", "maxBackoff": f"{NEVER_S}s", "backoffMultiplier": 1}
     policy = {"maxAttempts": 3, "retryableStatusCodes": ["RESOURCE_EXHAUSTED"], **backoff}
     options = [("grpc.service_config", json.dumps({"methodConfig": [{"name": [{}], "retryPolicy": policy}]}))]

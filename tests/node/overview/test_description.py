@@ -95,7 +95,7 @@ async def test_calls_that_are_refused_for_overload_count_for_their_tenant(transp
 
     def begin_busy(self):
         begin(self)
-        self.is_busy = True
+        self.is_contended = True
 
     monkeypatch.setattr(OverloadControl, "__init__", begin_busy)
     monkeypatch.setattr(OverloadControl, "refuses", lambda *_: True)
