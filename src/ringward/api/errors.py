@@ -19,7 +19,7 @@ from google.rpc.error_details_pb2 import ErrorInfo, RequestInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
-from ringward.api.observation.observation import ServedCall
+from ringward.api.observation.observation import RecordedCall
 from ringward.model.current_call import current_call
 from ringward.model.errors import (
     AuthzError,
@@ -203,7 +203,7 @@ def details_of(refusal: LimitRefusal) -> bytes:
     return _refusal_status(refusal)[1]
 
 
-def fail_call(rpc: str, call: ServerCall, record: ServedCall, error: Exception) -> None:
+def fail_call(rpc: str, call: ServerCall, record: RecordedCall, error: Exception) -> None:
     """End a gRPC call with the status of an error.
 
     A bug is logged, and its traceback is not sent to the client.

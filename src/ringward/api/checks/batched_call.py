@@ -33,7 +33,7 @@ from ringward.api.headers import (
 from ringward.api.limits.admission import AdmissionControl, usable_tenant
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED, Flow, FlowKey, flow_key
 from ringward.api.limits.time_limits import known_timeout_s
-from ringward.api.observation.observation import GroupRecord, RpcRecords, ServedCall
+from ringward.api.observation.observation import GroupRecord, RecordedCall, RpcRecords
 from ringward.api.observation.traces import describe
 from ringward.cluster.invoker.results import Checked, CheckResults, PeerCall, PendingResult
 from ringward.cluster.invoker.state.state import PeerTerms
@@ -225,7 +225,7 @@ class ClientCheck(BatchedCall):
 
     __slots__ = ("_deadline_s", "_entered", "_route")
 
-    _call: ServedCall
+    _call: RecordedCall
     _entered: Flow | None
 
     def begin(
@@ -306,7 +306,7 @@ class ClientCheck(BatchedCall):
         """Send a response, given as serialized protobuf."""
 
     @abstractmethod
-    def _send_error(self, error: Exception, record: ServedCall) -> None:
+    def _send_error(self, error: Exception, record: RecordedCall) -> None:
         """Send the status of an error, and note it in the record."""
 
     @abstractmethod

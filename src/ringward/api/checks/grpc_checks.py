@@ -31,7 +31,7 @@ from ringward.api.headers import (
 from ringward.api.limits.admission import flow_of, tenant_in
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED
 from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
-from ringward.api.observation.observation import CallsByTenant, GroupRecord, ServedCall
+from ringward.api.observation.observation import CallsByTenant, GroupRecord, RecordedCall
 from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS
 from ringward.api.services import RequestReader
 from ringward.cluster.invoker.results import CheckResults
@@ -216,7 +216,7 @@ class _GrpcCheck(ClientCheck):
         else:
             self._checks.transport.reply_soon(self.native, response)
 
-    def _send_error(self, error: Exception, record: ServedCall) -> None:
+    def _send_error(self, error: Exception, record: RecordedCall) -> None:
         fail_call(self._route.rpc, NativeCall(self.native, None), record, error)
 
     def _release(self) -> None:

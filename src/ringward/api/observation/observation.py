@@ -95,9 +95,9 @@ class Observation:
     def __repr__(self) -> str:
         return f"<Observation by {len(self._observers)}>"
 
-    def of(self, transport: EdgeTransport, rpc: str) -> Callable[[CallHeaders], ServedCall]:
+    def of(self, transport: EdgeTransport, rpc: str) -> Callable[[CallHeaders], RecordedCall]:
         """Return a function that starts the record of a call to this RPC."""
-        return partial(ServedCall, tuple(observer.of(transport, rpc).began for observer in self._observers))
+        return partial(RecordedCall, tuple(observer.of(transport, rpc).began for observer in self._observers))
 
     def records_of(self, transport: EdgeTransport, rpc: str) -> RpcRecords:
         """Return the record factory of an RPC whose calls may also begin in groups."""
@@ -113,7 +113,7 @@ class RpcRecords:
     """
 
     def __init__(self, observers: Sequence[RpcObserver]) -> None:
-        self.begin = partial(ServedCall, tuple(observer.began for observer in observers))
+        self.begin = partial(RecordedCall, tuple(observer.began for observer in observers))
         self._group_observers = cast("Sequence[GroupObserver]", observers)
         self.may_begin_together = all(hasattr(each, "began_together") for each in observers)
         """False if an observer has to see each call."""
@@ -158,14 +158,14 @@ class GroupRecord:
         for observer in self._observers:
             observer.answered_together(calls, taken_s, by_tenant)
 
-    def of_one(self, call: CallHeaders) -> ServedCall:
+    def of_one(self, call: CallHeaders) -> RecordedCall:
         """Return the record of a call that continues alone."""
         # The observers have already seen this call begin, so only hand their callbacks to the new record.
         begins = [lambda _call, ended=ended: ended for ended in self._endings]
-        return ServedCall(begins, call, self.began_s)
+        return RecordedCall(begins, call, self.began_s)
 
 
-class ServedCall(CurrentCall):
+class RecordedCall(CurrentCall):
     """The call of a client, which becomes the current call, and notifies the observers of its start and its end.
 
     As a context manager, it ends with its block. It chains tuples rather than filling a list, which costs 0.5 µs.

@@ -13,7 +13,7 @@ from ringward.api.limits.admission import flow_of
 from ringward.api.limits.overload import OVERLOADED
 from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.limits.time_limits import timed_out
-from ringward.api.observation.observation import EdgeTransport, Observation, ServedCall
+from ringward.api.observation.observation import EdgeTransport, Observation, RecordedCall
 from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, RequestCache
 from ringward.api.rest.calls import Binding, HttpCall, HttpCallContext, UnaryCall, parse_request
 from ringward.api.rest.exchange import Exchange, PathFields
@@ -139,7 +139,7 @@ class _RestCheck(ClientCheck):
     def _send(self, response: bytes, headers: Metadata) -> None:
         self._exchange.respond(self._checks.json_of(response), 200, headers)
 
-    def _send_error(self, error: Exception, record: ServedCall) -> None:
+    def _send_error(self, error: Exception, record: RecordedCall) -> None:
         self._exchange.refuse(error, self._route.rpc, record)
 
     def _release(self) -> None:

@@ -16,7 +16,7 @@ from ringward.api.errors import LimitRefusal, code_of, refusal_of, rich_status, 
 from ringward.api.ignored_input import warn_ignored
 from ringward.api.limits.request_memory import Reservation
 from ringward.api.limits.time_limits import parse_timeout
-from ringward.api.observation.observation import ServedCall
+from ringward.api.observation.observation import RecordedCall
 from ringward.api.rest.json_form import print_json, to_object
 from ringward.api.rest.request import HttpRequest, encode_headers
 from ringward.model.current_call import MAX_CHARACTERS, REQUEST_ID, current_call, usable_id
@@ -93,7 +93,7 @@ class Exchange:
         """Send a whole response."""
         self.request.respond(http_status, self._encoded(headers), body)
 
-    def refuse(self, error: Exception, rpc: str, record: ServedCall) -> None:
+    def refuse(self, error: Exception, rpc: str, record: RecordedCall) -> None:
         """Send the response for an error, and note it in the record."""
         if limited := refusal_of(error):
             record.failed(StatusCode.RESOURCE_EXHAUSTED, error)

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from math import ceil
 
 from ringward.api.errors import LimitRefusal, code_of, explanation_of, shorten, status_of
-from ringward.api.observation.observation import ServedCall
+from ringward.api.observation.observation import RecordedCall
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.json_form import print_json
 from ringward.api.rest.request import encode_headers
@@ -82,7 +82,7 @@ class AuthzenExchange(Exchange):
         """See ``Exchange``."""
         return super().tenant or DEFAULT_TENANT
 
-    def refuse(self, error: Exception, rpc: str, record: ServedCall) -> None:
+    def refuse(self, error: Exception, rpc: str, record: RecordedCall) -> None:
         """See ``Exchange``."""
         if isinstance(error, Unanswerable):
             record.failed(code_of(error.reason), error.reason)
