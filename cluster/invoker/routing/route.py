@@ -39,7 +39,7 @@ _MAX_LAG_S = 2.0  # of a holder that follows the database, behind this node's la
 
 
 class Route(NamedTuple):
-    """Where to try a call: on each of the peers in order, and last on this node.
+    """Where to try a call: on a peer, and last on this node. Only in an outage does it have several peers.
 
     Attributes:
         tries_cheaply_first: Whether to search a few steps in this node's memory before asking a peer.

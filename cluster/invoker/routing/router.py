@@ -104,7 +104,7 @@ class Router:
         self._forwarding = forwarding
         self._passed_on_recently = RecentCounts[int]()
 
-    def route(  # noqa: C901, PLR0911, PLR0912 - the whole policy, on one screen
+    def route(  # noqa: C901, PLR0911, PLR0912 - the policy, on one screen
         self, request: RoutedRequest, bound: StalenessBound, at: ResolvedRequest | None = None
     ) -> Route:
         """Return where to try a call, and why. Pass the route that is taken to ``record``.
