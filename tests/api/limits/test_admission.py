@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from dataclasses import replace
+from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -57,6 +58,21 @@ async def test_place_is_held_only_during_the_call() -> None:
     async with admission.admitted(call()):
         pass
     assert "0 of 1 calls" in repr(admission)
+
+
+async def test_the_deadline_runs_while_the_caller_is_authenticated(client_call) -> None:
+    admission = admission_control()
+    authenticate = admission.authenticator.authenticate
+    left = []
+
+    async def noting(authorization):
+        left.append(client_call.time_left_s())
+        return await authenticate(authorization)
+
+    admission.authenticator = SimpleNamespace(authenticate=noting)
+    async with admission.admitted(call()._replace(left_s=100.0)):
+        assert left != [None]
+        assert client_call.time_left_s() <= left[0]
 
 
 async def test_streams_and_calls_have_separate_places() -> None:

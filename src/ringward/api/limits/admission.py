@@ -195,6 +195,8 @@ class Admission:
         now_s = time.perf_counter()
         self._began_s = now_s - waited_s
         self._deadline_s = inf if left_s is None else now_s + left_s
+        call = current_call()
+        call.set_deadline(left_s)
         try:
             caller = await control.authenticator.authenticate(authorization)
         except Unauthenticated:
@@ -202,9 +204,7 @@ class Admission:
             raise
         # Ahead of admit(), so that a caller without the role is not told to retry by overload control.
         authorize(caller, rpc)
-        call = current_call()
         call.caller = caller
-        call.set_deadline(left_s)
         if waited_s:
             call.add_wait("queue", waited_s)
         flow = flow_of(rpc, caller, tenant, left_s)
