@@ -89,7 +89,7 @@ class CheckRun:
         wants_reasons: bool = False,
     ) -> None:
         context = request.context
-        self.tally = Tally(1)  # the first round of searches, before any read
+        self.tally = Tally(rounds=1)  # the first round of searches, before any read
         self.overlay = overlay_of(context, plan.schema)
         self.contextual = _NO_RECORDS if context is NO_CONTEXT else contextual_records(context)
         self.wants_reasons = wants_reasons

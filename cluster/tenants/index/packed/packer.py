@@ -99,8 +99,8 @@ class Packer:
         # A scan may bring far more expired rows than live ones. Drop the surplus now, to bound the memory.
         if self._expected_rows is not None:
             is_expired = is_kept & (expired != 0)
-            pacer = _max_expired(self._expected_rows, self.live_rows) - self.expired_rows
-            is_surplus = is_expired & (np.cumsum(is_expired) > pacer)
+            room = _max_expired(self._expected_rows, self.live_rows) - self.expired_rows
+            is_surplus = is_expired & (np.cumsum(is_expired) > room)
             self._dropped = max(self._dropped, int(expired.max(where=is_surplus, initial=0)))
             is_kept &= ~is_surplus
         if not is_kept.any():

@@ -138,22 +138,22 @@ class GrowingArray:
 
     def __init__(self, kind: DTypeLike) -> None:
         self.count = 0
-        self._pacer = np.empty(0, kind)
+        self._room = np.empty(0, kind)
 
     @property
     def values(self) -> Array:
         """The values that were added, without a copy."""
-        return self._pacer[: self.count]
+        return self._room[: self.count]
 
     def extend(self, more: Array) -> None:
         """Append values."""
         end = self.count + len(more)
-        kind = np.promote_types(self._pacer.dtype, more.dtype)
-        if end > len(self._pacer) or kind != self._pacer.dtype:
+        kind = np.promote_types(self._room.dtype, more.dtype)
+        if end > len(self._room) or kind != self._room.dtype:
             before = self.values
-            self._pacer = zeros(2 * end, kind)
-            _copy(before, self._pacer)
-        _copy(more, self._pacer[self.count :])
+            self._room = zeros(2 * end, kind)
+            _copy(before, self._room)
+        _copy(more, self._room[self.count :])
         self.count = end
 
 
