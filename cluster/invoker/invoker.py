@@ -25,7 +25,6 @@ from ringward.cluster.invoker.evaluator import Evaluator, results_of
 from ringward.cluster.invoker.lookups import Lookups
 from ringward.cluster.invoker.own_writes import OwnWrites
 from ringward.cluster.invoker.results import (
-    REQUEST_ERRORS,
     Checked,
     CheckResults,
     PeerCall,
@@ -42,6 +41,7 @@ from ringward.engine.decisions import Decision
 from ringward.engine.plan import Plan
 from ringward.model.check import NO_CONTEXT, CheckRequest, PermissionsRequest, Question
 from ringward.model.current_call import EXACT, StalenessBound, current_call
+from ringward.model.errors import REQUEST_ERRORS
 from ringward.model.turns import as_check, give_way
 from ringward.telemetry.spans import current_span, set_attribute
 

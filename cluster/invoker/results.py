@@ -12,7 +12,7 @@ from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision, Reason
 from ringward.model.check import CheckAnswer, CheckRequest
 from ringward.model.current_call import current_call
-from ringward.model.errors import AuthzError, InvalidRequest, NotFound
+from ringward.model.errors import AuthzError
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -135,10 +135,3 @@ class PeerChecks(Protocol):
 
 class NoAnswer(Exception):
     """A peer gave no answer: it is gone, refuses this node, is overloaded or too slow."""
-
-
-REQUEST_ERRORS = (InvalidRequest, NotFound)
-"""The errors that any node would raise for a request.
-
-All other errors mean that this node could not answer, and another one may.
-"""

@@ -24,7 +24,7 @@ from ringward.cluster.tenants.index.reader import IndexReader
 from ringward.cluster.tenants.index.unread import UnreadGap
 from ringward.cluster.tenants.preload import Preloader
 from ringward.engine.schema_catalog import SchemaCatalog
-from ringward.model.errors import InvalidRequest, NotFound
+from ringward.model.errors import REQUEST_ERRORS
 from ringward.model.pacer import Pacer
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.base import ScheduleStore
@@ -194,7 +194,7 @@ class Tenants:
                 # The gap reader retries for as long as an outage lasts. This read raises in one, which ends the wait.
                 await self.read_heads(name)
         # The tenant may have been deleted since, which is no failure of this write.
-        with suppress(InvalidRequest, NotFound):
+        with suppress(*REQUEST_ERRORS):
             await self._indexes.schedules.read(name)
             if tenant.schema_version:
                 await self.catalog.plan(name, tenant.schema_version, tenant.log)

@@ -1,14 +1,14 @@
 """Caches parsed requests, since reading a check costs more than answering it from the cache.
 
 The result of parsing depends on the bytes alone, and common checks arrive in the same bytes again and again. But most
-checks are never repeated, and keeping each of them for a while costs a tenth of its CPU. So a request is kept only when
-it comes for the second time.
+checks are never repeated, and keeping them would only make work for the garbage collector. So a request is kept only
+when it comes for the second time.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import Generic, TypeVar
 
 from ringward.text.value_forms import usable_memory_bytes
@@ -20,20 +20,27 @@ MAX_CACHED_REQUESTS = min(10_000, usable_memory_bytes() // 100_000)
 MAX_CACHED_REQUEST_BYTES = 512  # larger requests carry contexts, which rarely repeat
 
 
-class RequestCache(OrderedDict[Hashable, T], Generic[T]):
-    """The parsed requests of one RPC, oldest first; read it with ``get``."""
+class RequestCache(Generic[T]):
+    """Remembers the results of a parser, and evicts the least recently used."""
 
-    def __init__(self) -> None:
-        super().__init__()
-        self._seen: set[int] = set()
+    def __init__(self, parse: Callable[..., T]) -> None:
+        self._parse = parse
+        self._requests: OrderedDict[Hashable, T] = OrderedDict()
+        self._seen: set[int] = set()  # the hashes of recent keys
 
-    def offer(self, key: Hashable, request: T) -> None:
-        """Keep a request if its key was offered recently."""
+    def read(self, key: Hashable, *arguments: object) -> T:
+        """Return the request that is kept for a key, or else parse the arguments."""
+        request = self._requests.get(key)
+        if request is not None:
+            self._requests.move_to_end(key)
+            return request
+        request = self._parse(*arguments)
         if hash(key) in self._seen:
-            self[key] = request
-            if len(self) > MAX_CACHED_REQUESTS:
-                self.popitem(last=False)
+            self._requests[key] = request
+            if len(self._requests) > MAX_CACHED_REQUESTS:
+                self._requests.popitem(last=False)
         elif len(self._seen) < 2 * MAX_CACHED_REQUESTS:
             self._seen.add(hash(key))
         else:
             self._seen.clear()
+        return request

@@ -125,7 +125,7 @@ class RequestReader:
         self.parse = rpc.parse
         self._tenant_field = tenant_field_of(rpc.name)
         self._form: Form | None = getattr(handler, "form", None)
-        self._cache = RequestCache[ParsedRequest]()
+        self._cache = RequestCache(self._read)
 
     def of_bytes(self, raw: bytes, parsed: Message | None = None) -> ParsedRequest:
         """Parse and validate a serialized request.
@@ -136,12 +136,8 @@ class RequestReader:
             parsed: The result of ``parse``, if the caller has it already.
         """
         if self._form is None or len(raw) > MAX_CACHED_REQUEST_BYTES:
-            return self.of_message(parsed or self.parse(raw))
-        request = self._cache.get(raw)
-        if request is None:
-            request = self.of_message(parsed or self.parse(raw))
-            self._cache.offer(raw, request)
-        return request
+            return self._read(raw, parsed)
+        return self._cache.read(raw, raw, parsed)
 
     def of_message(self, message: Message) -> ParsedRequest:
         """Validate a parsed request, and convert it for the handler.
@@ -151,6 +147,9 @@ class RequestReader:
         check_fields(message)
         tenant = getattr(message, self._tenant_field) if self._tenant_field else None
         return tenant, message if self._form is None else self._form(message)
+
+    def _read(self, raw: bytes, parsed: Message | None) -> ParsedRequest:
+        return self.of_message(parsed or self.parse(raw))
 
 
 async def parsed_off_loop(given: T, form: Callable[[T], R], size_bytes: int) -> R:

@@ -292,6 +292,13 @@ class RulesUnavailable(Misconfigured):
     """
 
 
+REQUEST_ERRORS = (InvalidRequest, NotFound)
+"""The errors that any node would raise for a request.
+
+All other errors mean that this node could not answer, and another one may.
+"""
+
+
 def drop_tracebacks(error: BaseException) -> None:
     """Remove the tracebacks of an error that has been handled, and those of its causes.
 

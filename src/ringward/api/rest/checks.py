@@ -52,7 +52,7 @@ class RestChecks:
         self._in_task = in_task
         self._max_bytes = min(SMALL_REQUEST_BYTES, context.max_message_bytes)
         self._parse = parse
-        self._cache = RequestCache[CheckRequest]()
+        self._cache = RequestCache(parse)
 
     @staticmethod
     def of(endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation) -> RestChecks:
@@ -103,12 +103,11 @@ class RestChecks:
         warn_of_head(self._route.rpc, exchange.request)
         body = bytes(exchange.request.body)
         fields = exchange.path_fields
-        request = self._cache.get((body, fields))
-        if request is None:
-            request = self._parse(body, fields)
-            if len(body) <= MAX_CACHED_REQUEST_BYTES and body.count(b"{") + body.count(b"[") <= _MAX_NESTED:
-                self._cache.offer((body, fields), request)
-        return request
+        # A body near the size limit is cached only if it has few objects and lists; see _MAX_NESTED.
+        is_small = len(body) <= MAX_CACHED_REQUEST_BYTES // 2 or (
+            len(body) <= MAX_CACHED_REQUEST_BYTES and body.count(b"{") + body.count(b"[") <= _MAX_NESTED
+        )
+        return self._cache.read((body, fields), body, fields) if is_small else self._parse(body, fields)
 
 
 class _RestCheck(ClientCheck):

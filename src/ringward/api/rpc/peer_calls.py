@@ -27,19 +27,18 @@ from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, RequestCache
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.reads import ReadHandler
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.results import REQUEST_ERRORS, CheckResults
+from ringward.cluster.invoker.results import CheckResults
 from ringward.cluster.invoker.state.state import State, has_reached
 from ringward.cluster.peers.forwarding import READ_BACK_S
 from ringward.cluster.peers.request_handler import Reply
 from ringward.cluster.peers.wire import decode_terms
 from ringward.cluster.tenants import ClockUncertain
-from ringward.model.check import CheckRequest
 from ringward.model.current_call import (
     EXACT,
     CurrentCall,
     set_call,
 )
-from ringward.model.errors import AuthzError, LimitExceeded, Unavailable, drop_tracebacks
+from ringward.model.errors import REQUEST_ERRORS, AuthzError, LimitExceeded, Unavailable, drop_tracebacks
 from ringward.model.lookup import PageOf
 from ringward.proto.base.v1 import service_pb2 as public
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
@@ -97,20 +96,15 @@ class PeerCalls:
         self.new_call = partial(_IncomingCall, self)
         self._me = me
         self._tracer = tracer
-        self._checks = RequestCache[CheckRequest]()
+        self._checks = RequestCache(self._parse)
 
     def read(self, method: int, raw: bytes) -> Any:
         """Parse a request into the argument of its method's handler.
 
         Small checks are cached.
         """
-        request = self._checks.get(raw) if method == pb.METHOD_CHECK else None
-        if request is None:
-            request_type, handler = self.methods[method]
-            request = handler.form(request_type.FromString(raw))
-            if method == pb.METHOD_CHECK and len(raw) <= MAX_CACHED_REQUEST_BYTES:
-                self._checks.offer(raw, request)
-        return request
+        is_small_check = method == pb.METHOD_CHECK and len(raw) <= MAX_CACHED_REQUEST_BYTES
+        return self._checks.read(raw, method, raw) if is_small_check else self._parse(method, raw)
 
     def span_of(self, options: pb.AskOptions) -> Span | None:
         """Start the span in which this node answers a traced call."""
@@ -120,6 +114,10 @@ class PeerCalls:
         if span is not None:
             span.set_attribute("ringward.node", self._me)
         return span
+
+    def _parse(self, method: int, raw: bytes) -> Any:
+        request_type, handler = self.methods[method]
+        return handler.form(request_type.FromString(raw))
 
 
 class _IncomingCall(BatchedCall):
