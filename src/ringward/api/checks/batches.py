@@ -19,6 +19,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from contextvars import Context, copy_context
 from math import inf
 from time import perf_counter
@@ -121,28 +122,25 @@ class Batch:
                 # A bug in one entry must not leave the others waiting.
                 log.exception("a call failed in its batch")
 
-    async def read_head(self, heads: HeadRefresher, key: BatchKey) -> None:
-        """Read the head for the tenants of all entries, if they need that.
+    async def read_head(self, heads: HeadRefresher, bound: StalenessBound) -> None:
+        """Read the head for the tenants of all entries.
 
         Errors are ignored: each call then gets the error itself, or falls back to an older head.
         """
-        bound, need = key
         self._arrived = heads.now()
-        if need is not HeadNeed.KNOWN:
-            self._reader = asyncio.current_task()
-            set_span(self.span)
-            try:
+        self._reader = asyncio.current_task()
+        set_span(self.span)
+        try:
+            with suppress(Exception):
                 await heads.refresh(set().union(*self.entries.values()), bound)
-            except asyncio.CancelledError:
-                # Unless this task is being cancelled, only a shared read was, and the entries must still run.
-                if self._reader is None or self._reader.cancelling():
-                    raise
-            except Exception:  # noqa: S110 - see above
-                pass
-            finally:
-                self._reader = None
-                set_span(None)
-        self.read_until_s = perf_counter()
+        except asyncio.CancelledError:
+            # Unless this task is being cancelled, only a shared read was, and the entries must still run.
+            if self._reader is None or self._reader.cancelling():
+                raise
+        finally:
+            self._reader = None
+            self.read_until_s = perf_counter()
+            set_span(None)
 
 
 class CheckBatches:
@@ -221,7 +219,7 @@ class CheckBatches:
         try:
             # Stop gathering before the read starts: a call that arrives later needs a later head.
             if (batch := self._gathering.pop(key)).entries:
-                await batch.read_head(self._heads, key)
+                await batch.read_head(self._heads, bound=key[0])
                 await self._run_entries(batch)
                 self._pacer.note_wait(perf_counter() - batch.began_s)
         finally:
