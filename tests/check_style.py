@@ -72,6 +72,13 @@ def test_no_two_classes_share_a_name(modules):
     assert {name: paths for name, paths in places.items() if len(paths) > 1} == {}
 
 
+def test_the_server_has_at_most_six_context_variables(modules):
+    """The state of a call belongs in ``CurrentCall``."""
+    nodes = (node for path, tree in modules.items() if not path.is_relative_to(CLIENT) for node in ast.walk(tree))
+    names = [node.func.id for node in nodes if isinstance(node, ast.Call) and isinstance(node.func, ast.Name)]
+    assert 0 < names.count("ContextVar") <= 6
+
+
 def test_only_a_swap_assigns_several_values_at_once(modules):
     packed = []
     for path, tree in modules.items():

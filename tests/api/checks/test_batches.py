@@ -7,6 +7,7 @@ from collections.abc import Collection, Sequence
 from itertools import count
 from types import SimpleNamespace
 from typing import cast
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -305,6 +306,16 @@ async def test_a_call_that_waits_makes_the_node_busy(monkeypatch, noted_s, is_co
     async with serving(FakePipeline()) as (wire, _, admission):
         assert await ask(wire, "new", "stored") == [OK, OK]
     assert (admission.overload.is_contended, admission.overload.waits_s.count) == (is_contended, 2)
+
+
+async def test_a_request_is_parsed_once_while_calls_contend(monkeypatch):
+    pipeline = FakePipeline()
+    parse = pipeline.endpoint.reader.parse = Mock(wraps=pipeline.endpoint.reader.parse)
+    monkeypatch.setattr("ringward.api.checks.grpc_checks.tenant_in", parse)
+    async with serving(pipeline) as (wire, _, admission):
+        admission.overload.note_contention()
+        assert await ask(wire, "new") == [OK]
+    assert parse.call_count == 1
 
 
 async def test_calls_are_submitted_after_a_failed_head_read() -> None:

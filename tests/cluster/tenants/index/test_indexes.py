@@ -36,6 +36,15 @@ def loaded(pipeline):
     return [name for name in "abc" if pipeline.is_complete(name)]
 
 
+async def test_asking_about_a_tenant_starts_no_load_and_wanting_it_does(pipeline):
+    tenants = pipeline.tenants
+    (head,) = await tenants.read_heads("t1")
+    assert (tenants.residency("t1"), tenants.newest_gap(head), pipeline.indexes.find(head)) == (0, None, None)
+    assert not tenants.is_loading("t1")
+    tenants.want("t1")
+    assert tenants.is_loading("t1")
+
+
 async def test_the_first_check_starts_loading_and_writes_meanwhile_are_applied(storage, pipeline):
     indexes = pipeline.indexes
     async with kept_running(indexes.run):
