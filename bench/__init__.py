@@ -12,7 +12,7 @@ and a *turn* takes one sample of every system. A *new* check was not asked befor
     systems/        starts each system, and encodes operations as its requests
     load/           sends requests on a schedule; generator.py runs that in separate processes
     report/         figures, tables, plots, and the comparison with targets.toml
-    suites/         benchmarks with their own set-up: --large, --jobs, --tenants and ``ringward bench application``
+    suites/         benchmarks with their own set-up, such as --large, --aged and ``ringward bench application``
 
     shared types    operations.py, options.py, results.py; typed_values.py reads JSON and TOML into dataclasses
     special loads   write_loads.py (a busy neighbour, an import), tenant_index.py (loading and limiting the index);

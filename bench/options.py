@@ -52,6 +52,7 @@ class BenchOptions:
     jobs: bool = False
     lease: bool = False
     telemetry: bool = False
+    aged: bool = False
     tenants: int = 0
     keep: Path | None = None
     cpu_limit: float = 0.0
@@ -74,6 +75,7 @@ class BenchOptions:
             "jobs": self.jobs,
             "lease": self.lease,
             "telemetry": self.telemetry,
+            "aged": self.aged,
             "tenants": bool(self.tenants),
         }
         return next((name for name, is_chosen in chosen.items() if is_chosen), None)

@@ -495,6 +495,13 @@ class AppliedUndo(NamedTuple):
     rows: Sequence[RowUndo]
 
 
+@dataclass(slots=True)
+class RetentionReport:
+    """What a removal of old history has done so far."""
+
+    entries_removed: int = 0
+
+
 class HistoryStore(Protocol):
     """Keeps an entry for each item that a transaction changed.
 
@@ -509,12 +516,17 @@ class HistoryStore(Protocol):
         (INVALID_CONTINUOUS_TOKEN) for a malformed token.
         """
 
-    async def remove(self, retention_s: float) -> int:
+    async def remove(self, retention_s: float, report: RetentionReport | None = None) -> int:
         """Remove the entries of all tenants that are older than ``retention_s``; return how many were removed.
 
         These entries are kept at any age: deletions of tenants, all entries of a relationship that still holds or is
         pending, and the writes of an attribute's present value. Once that relationship or value is deleted, its old
         entries may stay for another day, or for ``retention_s`` if that is shorter.
+
+        After a call that failed or was cancelled, the next one continues where that call stopped.
+
+        Args:
+            report: Updated after each step, so that the caller also knows what such a call has removed.
         """
 
     async def complete_since(self) -> datetime | None:
@@ -557,17 +569,17 @@ async def newest_entry(store: HistoryStore, tenant: str, where: HistoryFilter) -
 # --- the store as a whole ---
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class CollectionReport:
-    """The result of a garbage collection.
+    """The result of a garbage collection, or what it has done so far.
 
     Attributes:
         horizon: Snapshots older than this are rejected from now on.
     """
 
-    horizon: Snapshot
-    tuples_removed: int
-    attributes_removed: int
+    horizon: Snapshot = Snapshot(1, 1)  # noqa: RUF009 - immutable
+    tuples_removed: int = 0
+    attributes_removed: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -626,11 +638,20 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
         FailedPrecondition if changes that the undo relies on are gone.
         """
 
-    async def collect_garbage(self, window_s: float) -> CollectionReport:
+    async def collect_garbage(self, window_s: float, report: CollectionReport | None = None) -> CollectionReport:
         """Move the horizon to the newest commit older than ``window_s`` seconds, and remove the rows expired by then.
 
         No snapshot from the horizon on can see those rows. Reads and writes may run at the same time. The horizon never
         moves back.
+
+        Args:
+            report: Updated after each step, so that the caller also knows what a failed or cancelled call has removed.
+        """
+
+    async def release_space(self) -> int:
+        """Give free space back to the file system if there is much, and return how many bytes that were.
+
+        Reads go on meanwhile. A database server manages its files itself, so its store does nothing.
         """
 
     async def measure_tables(self, window_s: float | None) -> TableSizes:

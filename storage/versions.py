@@ -157,7 +157,7 @@ class VersionPage(NamedTuple):
         """Return a page with only the rows of these entity types."""
         is_kept = [each in entity_types for each in self.texts(0)]
         texts = (b"\0".join((*compress(column.split(b"\0"), is_kept), b"")) for column in self[:6])
-        return VersionPage(*texts, *(_pack_ids([*compress(_unpack_ids(column), is_kept)]) for column in self[6:]))
+        return VersionPage(*texts, *(_pack_ids([*compress(unpack_ids(column), is_kept)]) for column in self[6:]))
 
     def entities(self) -> set[str]:
         """Return the entities that occur in the page, each as ``type:id``."""
@@ -165,7 +165,7 @@ class VersionPage(NamedTuple):
 
     def versions(self) -> Versions:
         """Return the rows."""
-        rows: list[Any] = [*zip(*map(self.texts, range(6)), *map(_unpack_ids, self[6:]), strict=True)]
+        rows: list[Any] = [*zip(*map(self.texts, range(6)), *map(unpack_ids, self[6:]), strict=True)]
         # Only attributes have an empty subject type.
         attributes = [(*row[:3], value_of_text(row[4]), *row[6:]) for row in rows if not row[3]]
         return Versions([row for row in rows if row[3]] if attributes else rows, attributes)
@@ -175,7 +175,7 @@ class VersionPage(NamedTuple):
         if not by:
             return self
         # An expiry of 0 stands for none, and stays 0.
-        created, expired = (_pack_ids([xid and xid + by for xid in _unpack_ids(column)]) for column in self[6:])
+        created, expired = (_pack_ids([xid and xid + by for xid in unpack_ids(column)]) for column in self[6:])
         return self._replace(created=created, expired=expired)
 
 
@@ -199,7 +199,8 @@ def _pack_ids(ids: Sequence[int]) -> bytes:
     return struct.pack(f">{len(ids)}Q", *ids)
 
 
-def _unpack_ids(column: bytes) -> Sequence[int]:
+def unpack_ids(column: bytes) -> Sequence[int]:
+    """Return the transaction ids in a column of a ``VersionPage``."""
     return struct.unpack(f">{len(column) // 8}Q", column)
 
 
@@ -369,11 +370,23 @@ class VersionReader(IndexedStore, Protocol):
     async def count_versions(self, tenant: str, limit: int, types: TypeRange = ALL_TYPES) -> Mapping[str, int]:
         """Count the live tuples and attributes of each entity type that has any, each up to the limit."""
 
+    def scan_expiries(self, tenant: str, types: TypeRange, *, per_entity: int) -> AsyncGenerator[Sequence[int]]:
+        """Yield in pages the transaction that expired each stored version, in any order.
+
+        This reads at no snapshot, so it is only an estimate of what ``scan_versions`` finds.
+
+        Args:
+            per_entity: How many of an entity's expiries are enough. The others may be left out.
+        """
+
     def scan_versions(
-        self, tenant: str, snapshot: Snapshot, size: int = 2000, types: TypeRange = ALL_TYPES
+        self, tenant: str, snapshot: Snapshot, size: int = 2000, types: TypeRange = ALL_TYPES, *, expired_from: int = 0
     ) -> AsyncGenerator[VersionPage]:
-        """Yield all versions whose creation a snapshot sees, expired ones included, in pages of up to ``size``.
+        """Yield the versions whose creation a snapshot sees, expired ones included, in pages of up to ``size``.
 
         Tuples are sorted by entity type, entity id, relation, subject relation, subject type and subject id; attributes
         by entity type and entity id. Versions that expired behind the horizon may be missing.
+
+        Args:
+            expired_from: Versions are left out if the snapshot sees their expiry, and its id is lower than this.
         """

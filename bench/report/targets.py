@@ -105,7 +105,7 @@ class MeasureTarget:
     measure: str
     at_most: float
     source: str
-    benchmark: Literal["large", "jobs", "tenants", "lease", "telemetry"] | None = None
+    benchmark: Literal["large", "jobs", "tenants", "lease", "telemetry", "aged"] | None = None
 
 
 @dataclass(frozen=True, slots=True)

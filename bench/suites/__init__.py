@@ -11,5 +11,6 @@ Start at large_tenant.py, beside_jobs.py, many_tenants.py, read_lease.py or appl
     --lease      read_lease.py compares checks with and without the read lease, at three distances from the database
     both         loaded_tenants.py runs nodes that hold small tenants in memory
     --telemetry  telemetry.py compares a bare node with nodes that trace, encrypt, authenticate and log their checks
+    --aged       aged_database.py compares a database that has a long past with a young one; aged_calls.py has the calls
     application  application.py measures a SQLAlchemy application; application_writer.py is its writing process
 """

@@ -105,6 +105,10 @@ class RingwardSystem:
         """Run the nodes over the existing tables of a server, or raise NotStarted."""
         return self._nodes(folder, f"--database-uri={server.uri()}", None, {"database": server.pid})
 
+    def start_on_file(self, folder: Path) -> AbstractAsyncContextManager[RunningSystem]:
+        """Run a node over the existing file ``ringward.db`` in a folder, or raise NotStarted."""
+        return self._nodes(folder, f"--database-uri={folder / 'ringward.db'}", None, {})
+
     @asynccontextmanager
     async def _nodes(
         self, folder: Path, store: str, database: BenchDatabase | None, processes: dict[str, int]

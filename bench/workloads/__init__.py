@@ -7,7 +7,7 @@ Start at workload.py, which defines a workload, then catalogue.py, which lists a
 
     the drive       drive.py generates a document store; drive_operations.py and sessions.py send requests to it
     its variants    expiring.py adds grants that expire; large.py copies it into a tenant of any size;
-                    small_tenants.py copies a tiny one to many tenants
+                    small_tenants.py copies a tiny one to many tenants; aged.py gives it a long past
     request shapes  applications.py has three schemas with data; requests.py and questions.py send requests to them
     extreme shapes  shapes.py: deep nesting, wide groups and fan-out; company.py: nested groups of 20 000 people;
                     long_lists.py: lookups with thousands of results

@@ -29,7 +29,12 @@ from ringward.storage.history.retention import IS_MARK, IS_REMOVABLE
 from ringward.storage.history.scans import Sql, SqlRunner, windows
 from ringward.storage.tables import TUPLES
 
-MARKS = f"SELECT DISTINCT entity_type, entity_id FROM ringward.history WHERE tenant = $1 AND {IS_MARK}"
+# With DISTINCT in the same SELECT, SQLite would read all of the tenant's entries, in the order of the index by entity.
+MARKS = f"""
+SELECT DISTINCT entity_type, entity_id FROM (
+    SELECT entity_type, entity_id FROM ringward.history WHERE tenant = $1 AND {IS_MARK} LIMIT {2**63 - 1}
+) AS marks
+"""
 """SQL for the subjects of a tenant's unfinished erasures."""
 
 _ERASURES = f"""
@@ -286,7 +291,7 @@ class SubjectEraser:
     ) -> AsyncIterator[tuple[Sql, Sequence[Sequence[Any]]]]:
         """Yield each window of a table with the rows in it that may mention the subject."""
         contains = " OR ".join(map(self._runner.contains, searched))
-        async for window in windows(self._runner, table, self._tenant):
+        async for window, _ in windows(self._runner, table, self._tenant):
             query = window.then(f"AND ({contains})", self._mentions.needle)
             yield window, await self._runner.fetch(query.after(f"SELECT {columns} FROM ringward.{table} WHERE"))
 

@@ -10,10 +10,14 @@ entries for changes by SQL (migration 9). The retention raises the value of them
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
 from datetime import datetime
+from typing import Protocol
 
 from ringward.model.history import ItemKind
+from ringward.model.pacer import paced_step
+from ringward.storage.base import RetentionReport
 from ringward.storage.history.entries import IS_HIDDEN, time_in, time_of
 from ringward.storage.history.scans import Sql, SqlRunner, windows
 from ringward.storage.tables import TUPLES
@@ -23,10 +27,12 @@ WATERMARK_TENANT = "(watermark)"  # no tenant's id has parentheses
 IS_MARK = "(subject_type = '(erasure)' AND subject_id = '')"  # no type has parentheses
 """SQL for the entries that are marks of unfinished erasures."""
 
-# OFFSET keeps PostgreSQL from hashing the whole table for each window.
+# OFFSET keeps PostgreSQL from hashing the whole table for each window. Only the index by entity has this order, so with
+# sorting disabled each test is one descent to the live version. Another index would pass over all versions of the key.
 _IS_STORED = f"""EXISTS (
     SELECT 1 FROM ringward.{{}} AS stored
-    WHERE stored.expired = '{2**63 - 1}' AND stored.tenant = history.tenant AND {{}} LIMIT 1 OFFSET 0
+    WHERE stored.expired >= '{2**63 - 1}' AND stored.tenant = history.tenant AND {{}}
+    ORDER BY stored.expired LIMIT 1 OFFSET 0
 )"""
 _SAME_TUPLE = " AND ".join(f"stored.{column} = history.{column}" for column in TUPLES.columns)
 _SAME_VALUE = """stored.entity_type = history.entity_type AND stored.entity_id = history.entity_id
@@ -60,31 +66,94 @@ WATERMARK = f"SELECT max(value) FROM ringward.history WHERE {_OF_WATERMARK}"
 """SQL for the value that ``watermark_of`` takes."""
 
 
-class RetentionProgress:
-    """Remembers up to which time old entries were examined, since the retention may keep millions of them.
+class OldEntries(Protocol):
+    """Finds and removes the old entries of one store. Times are microseconds since 1970."""
 
-    All entries are examined again once a day, or after the retention if that is shorter. Times are microseconds since
-    1970.
+    def stored_time(self, time_us: int) -> object:
+        """Return a time as statements take it."""
+
+    def tenants_with_entries(self, start_us: int, end_us: int) -> AsyncIterator[str]:
+        """Yield the tenants that have entries between two times, in byte order; the end is exclusive."""
+
+    async def hide_schema_entries(self, tenant: str, end_us: int) -> int:
+        """Hide the ``OLD_SCHEMA_ENTRIES``; return how many there were."""
+
+    async def remove_window(self, window: Sql, end_us: int) -> int | None:
+        """Remove the entries of a window that are ``IS_REMOVABLE``; return how many, or None if the pass must stop."""
+
+
+@dataclass(slots=True)
+class _Pass:
+    """A pass over the entries between two times.
+
+    Attributes:
+        tenant: The tenants before this one are done.
+        after: The time and id of that tenant's last examined entry; empty if there is none.
     """
 
-    def __init__(self) -> None:
+    start_us: int
+    end_us: int
+    tenant: str = ""
+    after: Sequence[object] = ()
+
+
+class Retention:
+    """Removes old entries, and remembers which it has examined, since it may keep millions of them.
+
+    All entries are examined again once a day, or after the retention if that is shorter. A pass that has failed
+    continues where it stopped. Otherwise, on a database that is often too slow, it would never reach the last tenants.
+    """
+
+    def __init__(self, entries: OldEntries, runner: SqlRunner) -> None:
+        self._entries = entries
+        self._runner = runner
         self._examined_us = self._full_pass_us = 0
+        self._unfinished: _Pass | None = None
 
-    def start_of_pass(self, end_us: int, retention_s: float) -> int:
-        """Return the time from which a pass has to examine entries."""
+    async def remove(self, end_us: int, retention_s: float, report: RetentionReport) -> None:
+        """Remove the entries from before a time in microseconds since 1970; see ``HistoryStore.remove``."""
+        # If the clock has gone back, the unfinished pass would remove entries that are not old enough.
+        unfinished = self._unfinished
+        if unfinished and unfinished.end_us <= end_us and not await self._finish(unfinished, report):
+            return
         is_due = abs(end_us - self._full_pass_us) >= min(retention_s, _FULL_PASS_S) * 1e6
-        return 0 if is_due else self._examined_us
+        await self._finish(_Pass(0 if is_due else self._examined_us, end_us), report)
 
-    def finish_pass(self, start_us: int, end_us: int) -> None:
-        """Record a complete pass."""
-        self._examined_us = end_us
-        if not start_us:
-            self._full_pass_us = end_us
+    async def _finish(self, current: _Pass, report: RetentionReport) -> bool:
+        """Run a pass from its position on, and return whether it has reached its end."""
+        self._unfinished = current
+        is_marked = False
+        async for tenant in self._entries.tenants_with_entries(current.start_us, current.end_us):
+            if tenant == WATERMARK_TENANT or tenant < current.tenant:
+                continue
+            if not is_marked:
+                await raise_watermark(self._runner, current.end_us)
+                is_marked = True
+            if tenant != current.tenant:
+                current.tenant = tenant
+                current.after = ()
+            if not await self._finish_tenant(current, report):
+                return False
+        self._unfinished = None
+        self._examined_us = current.end_us
+        if not current.start_us:
+            self._full_pass_us = current.end_us
+        return True
 
-
-def windows_between(runner: SqlRunner, tenant: str, start: object, end: object) -> AsyncIterator[Sql]:
-    """Yield the windows of a tenant's entries between two times, given as the store has them; the end is exclusive."""
-    return windows(runner, "history", tenant, after=(start, 0), until=(end, 0))  # ids begin at 1
+    async def _finish_tenant(self, current: _Pass, report: RetentionReport) -> bool:
+        entries = self._entries
+        report.entries_removed += await entries.hide_schema_entries(current.tenant, current.end_us)
+        start, end = ((entries.stored_time(each), 0) for each in (current.start_us, current.end_us))  # ids begin at 1
+        async for window, last in windows(
+            self._runner, "history", current.tenant, after=current.after or start, until=end
+        ):
+            async with paced_step():
+                removed = await entries.remove_window(window, current.end_us)
+            if removed is None:
+                return False
+            report.entries_removed += removed
+            current.after = last
+        return True
 
 
 async def raise_watermark(runner: SqlRunner, end_us: int) -> None:

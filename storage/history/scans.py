@@ -71,8 +71,8 @@ class SqlRunner(Protocol):
 
 async def windows(
     runner: SqlRunner, table: str, tenant: str, *, after: Sequence[object] = (), until: Sequence[object] = ()
-) -> AsyncIterator[Sql]:
-    """Yield conditions that divide a tenant's rows into windows, in the order of an index.
+) -> AsyncIterator[tuple[Sql, Sequence[object]]]:
+    """Yield conditions that divide a tenant's rows into windows, in the order of an index, each with its last key.
 
     Args:
         after: The key after which the scan begins, if given.
@@ -91,6 +91,6 @@ async def windows(
     select = f"SELECT {key} FROM ringward.{table} WHERE"  # noqa: S608 - names are constants
     last = f"ORDER BY {key} LIMIT 1 OFFSET {runner.window_rows - 1:d}"
     while ends := await runner.fetch(between(after, until).after(select).then(last)):
-        yield between(after, ends[0])
+        yield between(after, ends[0]), ends[0]
         after = ends[0]
-    yield between(after, until)
+    yield between(after, until), until

@@ -125,7 +125,11 @@ def visible(at: str, row: str = "") -> str:
         at: SQL for the snapshot.
         row: The table's alias with its dot, if any.
     """
-    return f"pg_visible_in_snapshot({row}created, {at}) AND NOT pg_visible_in_snapshot({row}expired, {at})"
+    # The last condition implies the first. But an index can test the first, and so skips the old versions of a key.
+    return (
+        f"{row}expired >= pg_snapshot_xmin({at})"
+        f" AND pg_visible_in_snapshot({row}created, {at}) AND NOT pg_visible_in_snapshot({row}expired, {at})"
+    )
 
 
 def ensure_readable(snapshot: Snapshot, *, view: Snapshot, horizon: Snapshot, is_lost: bool = False) -> None:

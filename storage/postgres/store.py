@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from math import inf
 from typing import Self
@@ -134,6 +134,7 @@ class PostgresStorage:
         self.list_ids = PostgresListReader(reads).list_ids
         self.scan_timed = PostgresTimedScanner(reads).scan
         self.count_versions = versions.count
+        self.scan_expiries = versions.scan_expiries
         self.scan_versions = versions.scan
         self.read_versions = versions.read
         self.read_changes = versions.read_changes
@@ -201,11 +202,17 @@ class PostgresStorage:
         selection = pages.PostgresSelection(ATTRIBUTES, tenant, snapshot, restriction_of(where))
         return await pages.read_page(self._reads, selection=selection, page=page, make=attribute_of)
 
-    async def collect_garbage(self, window_s: float) -> CollectionReport:
+    async def collect_garbage(self, window_s: float, report: CollectionReport | None = None) -> CollectionReport:
         """See Storage; if several nodes collect at once, one does the work."""
+        report = report or CollectionReport()
         await self._heads.ensure_usable()
-        report = await self._collector.collect(window_s)
-        return replace(report, horizon=raised(report.horizon, self._heads.id_offset))
+        await self._collector.collect(window_s, report)
+        report.horizon = raised(report.horizon, self._heads.id_offset)
+        return report
+
+    async def release_space(self) -> int:
+        """See Storage."""
+        return 0
 
     async def erase(self, erasure: Erasure, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """See Storage."""

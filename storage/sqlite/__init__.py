@@ -9,7 +9,7 @@ Garbage collection publishes a higher horizon before it removes rows, and a read
 after it runs, so it misses nothing. With a file, reads and writes have a connection each and do not block each other.
 In memory they share one, and a read may wait for the write in progress, about 10 µs per tuple written.
 
-    the file      connection.py, layout.py (tables and triggers), settings.py
+    the file      connection.py, layout.py (tables and triggers), free_space.py, settings.py
     writes        commits.py → writer.py (the thread and the transaction) → changes.py (the statements)
     reads         versions.py, entities.py, lists.py, pages.py, key_scans.py, timed_scan.py, times.py and feed.py,
                   all through reader.py

@@ -2,28 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from datetime import datetime
 from typing import Any
 
 from ringward.model.erasure import PastErasure
 from ringward.model.history import HistoryEntry, HistoryFilter
-from ringward.model.pacer import paced_step
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo
+from ringward.storage.base import RetentionReport
 from ringward.storage.history.entries import HIDE, microseconds_of, time_of
 from ringward.storage.history.erasure import add_mark, read_erasures, read_unfinished
 from ringward.storage.history.pages import read_history
 from ringward.storage.history.retention import (
     IS_REMOVABLE,
     OLD_SCHEMA_ENTRIES,
-    WATERMARK_TENANT,
-    RetentionProgress,
-    raise_watermark,
+    Retention,
     read_oldest_time,
     read_watermark,
-    windows_between,
 )
 from ringward.storage.history.scans import Sql, SqlRunner
 from ringward.storage.reads import Page, PageRequest
@@ -38,7 +35,7 @@ _REMOVE = f"DELETE FROM history WHERE {IS_REMOVABLE} AND"  # noqa: S608 - a cons
 
 
 class SqliteHistory:
-    """Implements ``HistoryStore`` and ``HistoryTable``.
+    """Implements ``HistoryStore``, ``HistoryTable`` and ``OldEntries``.
 
     Raises as ``Reader.rows`` and ``SqliteWriter.run``.
     """
@@ -50,7 +47,7 @@ class SqliteHistory:
         self._clock = clock
         self._reader = reader
         self._runner = runner
-        self._progress = RetentionProgress()
+        self._retention = Retention(self, runner)
 
     def source(self, index: str) -> str:
         """See HistoryTable."""
@@ -66,27 +63,32 @@ class SqliteHistory:
         """See HistoryStore."""
         return await read_history(self, tenant, where, page)
 
-    async def remove(self, retention_s: float) -> int:
+    async def remove(self, retention_s: float, report: RetentionReport | None = None) -> int:
         """See HistoryStore."""
-        end_us = microseconds(self._clock() - retention_s)
-        start_us = self._progress.start_of_pass(end_us, retention_s)
-        removed = 0
-        is_marked = False
+        report = report or RetentionReport()
+        await self._retention.remove(microseconds(self._clock() - retention_s), retention_s, report)
+        return report.entries_removed
+
+    def stored_time(self, time_us: int) -> int:
+        """See OldEntries."""
+        return time_us
+
+    async def tenants_with_entries(self, start_us: int, end_us: int) -> AsyncIterator[str]:
+        """See OldEntries."""
         tenant = ""
         while rows := self._reader.rows(_NEXT_TENANT, (tenant,)):
             ((tenant, oldest_us),) = rows
-            is_old = oldest_us < end_us and tenant != WATERMARK_TENANT
-            if is_old and self._reader.rows(_HAS_ENTRY, (tenant, start_us, end_us)):
-                if not is_marked:
-                    await raise_watermark(self._runner, end_us)
-                    is_marked = True
-                removed += await self._runner.execute(Sql(_HIDE, (tenant, end_us)))
-                async for window in windows_between(self._runner, tenant, start_us, end_us):
-                    async with paced_step():
-                        removed += await self._runner.execute(window.after(_REMOVE))
+            if oldest_us < end_us and self._reader.rows(_HAS_ENTRY, (tenant, start_us, end_us)):
+                yield tenant
             await give_way()
-        self._progress.finish_pass(start_us, end_us)
-        return removed
+
+    async def hide_schema_entries(self, tenant: str, end_us: int) -> int:
+        """See OldEntries."""
+        return await self._runner.execute(Sql(_HIDE, (tenant, end_us)))
+
+    async def remove_window(self, window: Sql, end_us: int) -> int:  # noqa: ARG002 - no watermark is ever lost
+        """See OldEntries."""
+        return await self._runner.execute(window.after(_REMOVE))
 
     async def complete_since(self) -> datetime | None:
         """See HistoryStore."""

@@ -216,6 +216,9 @@ def ensure_layout(connection: sqlite3.Connection, *, place: str, now_us: int) ->
 
     Raises StorageFailed, naming the place and what to do, for a database of another program or another layout.
     """
+    # See ``free_space.py``. It takes effect only before the first page is written, which BEGIN does.
+    if not _pragma(connection, "page_count"):
+        connection.execute("PRAGMA auto_vacuum = INCREMENTAL")
     connection.execute("BEGIN IMMEDIATE")
     try:
         if _is_empty(connection):

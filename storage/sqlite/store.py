@@ -39,6 +39,7 @@ from ringward.storage.sqlite.commits import SqliteCommitter
 from ringward.storage.sqlite.connection import FileOwnership, SqliteConnections, open_file, open_memory
 from ringward.storage.sqlite.entities import SqliteEntityReader
 from ringward.storage.sqlite.feed import SqliteChangeReader, SqliteCommitNotifier
+from ringward.storage.sqlite.free_space import release_space
 from ringward.storage.sqlite.history import SqliteHistory
 from ringward.storage.sqlite.key_scans import SqliteKeyScanner
 from ringward.storage.sqlite.layout import microseconds
@@ -111,6 +112,7 @@ class SqliteStorage:
 
         self.read_head = versions.read_head
         self.count_versions = versions.count
+        self.scan_expiries = versions.scan_expiries
         self.scan_versions = versions.scan
         self.read_versions = versions.read
         self.read_changes = versions.read_changes
@@ -201,21 +203,25 @@ class SqliteStorage:
         self._reader.ensure_open()
         return Head(self._commit_range.snapshot_at(self._commit_range.head), self._schemas.latest_version(tenant))
 
-    async def collect_garbage(self, window_s: float) -> CollectionReport:
+    async def collect_garbage(self, window_s: float, report: CollectionReport | None = None) -> CollectionReport:
         """See Storage; if it is cancelled or fails, it only leaves expired rows for the next pass."""
+        report = report or CollectionReport()
         until_us = microseconds(self._clock() - window_s)
         horizon = await self._writer.run(
             partial(changes.raise_horizon, until_us=until_us), publish=self._commit_range.publish_horizon
         )
-        tuples_removed = attributes_removed = 0
+        report.horizon = Snapshot.at_commit(horizon)
         while True:
             async with paced_step():
                 removed = await self._remove_expired(horizon)
             if not any(removed):
-                break
-            tuples_removed += removed.tuples
-            attributes_removed += removed.attributes
-        return CollectionReport(Snapshot.at_commit(horizon), tuples_removed, attributes_removed)
+                return report
+            report.tuples_removed += removed.tuples
+            report.attributes_removed += removed.attributes
+
+    async def release_space(self) -> int:
+        """See Storage and ``free_space.py``."""
+        return await release_space(self._reader, self._writer)
 
     async def measure_tables(self, window_s: float | None) -> TableSizes:  # noqa: ARG002 - no rows are estimated
         """See Storage; only the whole size is known, since SQLite reads all of a table to measure or count it."""
@@ -240,12 +246,14 @@ class SqliteStorage:
             erasure.report.remaining.append(f"the free space of the database file has the id: {error}; erase again")
 
     async def ping(self) -> None:
-        """See Storage; it waits in the writer thread's queue."""
+        """See Storage; it waits in the writer thread's queue, unless the file is being rewritten."""
         self._writer.ensure_open()
         if self._ownership is not None:
             self._ownership.ensure_in_place()
         self._reader.rows("SELECT number FROM horizon")
-        await self._writer.run(lambda _: None)
+        # A rewrite can take longer than a node waits for this, and the node would stop getting checks.
+        if not self._writer.is_rewriting:
+            await self._writer.run(lambda _: None)
 
     async def close(self) -> None:
         """See Storage."""

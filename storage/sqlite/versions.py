@@ -36,6 +36,7 @@ from ringward.storage.versions import (
     VersionPage,
     Versions,
     attribute_version_of,
+    unpack_ids,
 )
 
 _ROWS_PER_STATEMENT = 500  # about a millisecond
@@ -51,7 +52,7 @@ _SCHEMA_VERSION = "SELECT version FROM schemas WHERE tenant = ? AND sequence <= 
 class _Statements:
     """The statements for one table.
 
-    In each, ?1 is the tenant. ?2 is the commit to read at, except in ``count``.
+    In each, ?1 is the tenant. ?2 is the commit to read at, if there is one.
     """
 
     def __init__(self, table: Table) -> None:
@@ -59,12 +60,20 @@ class _Statements:
         key = table.indexes[0].columns
         order = f"{', '.join(key)}, expired"
         select = f"SELECT {', '.join(table.columns)}, {CREATED}, CASE WHEN expired <= ?2 THEN expired ELSE 0 END"
-        self.key_places = [table.columns.index(column) for column in key]
-        self.page = f"""
-        {select}, expired FROM {name} INDEXED BY {name}_by_entity
-        WHERE tenant = ?1 AND entity_type < ?3
-            AND ({order}) > ({", ".join(f"?{4 + place}" for place in range(len(key) + 1))})
-        ORDER BY {order} LIMIT {_ROWS_PER_STATEMENT}"""
+        # ?3 the type to end before, ?4 a number. From ?5 on the key to start after, and then the key to end at.
+        self.key_length = length = len(key) + 1
+        after, last = (", ".join(f"?{first + place}" for place in range(length)) for first in (5, 5 + length))
+        following = f"FROM {name} INDEXED BY {name}_by_entity WHERE tenant = ?1 AND ({order}) > ({after})"
+        entries = f"{following} AND ({order}) <= ({last})"
+        self.last_key = f"SELECT {order} {following} AND entity_type < ?3 ORDER BY {order} LIMIT 1 OFFSET ?4 - 1"
+        self.page = f"{select} {entries} AND {CREATED} <= ?2 AND +expired >= ?4 ORDER BY {order}"
+        self.count = f"SELECT entity_type, count(*) {entries} AND +expired = {LIVE} GROUP BY entity_type"
+        # The ids are joined as 16 hexadecimal digits each, since a row for each would cost twice as much.
+        self.expiries = f"""
+        SELECT group_concat(expiries, '') FROM (
+            SELECT substr(group_concat(printf('%016x', expired), ''), 1, 16 * ?4) AS expiries
+            {entries} AND +expired < {LIVE} GROUP BY entity_type, entity_id
+        )"""
         self.entity = f"""
         {select} FROM {name} INDEXED BY {name}_by_entity
         WHERE tenant = ?1 AND entity_type = ?3 AND entity_id = ?4 AND {CREATED} <= ?2 AND expired > ?2
@@ -74,11 +83,6 @@ class _Statements:
         self.created = f"{select}, id FROM {name} WHERE {by_id}"
         self.expired = f"""
         {select}, id FROM {name} INDEXED BY {name}_by_expiry WHERE expired = ?3 AND expired < {LIVE} AND {by_id}"""
-        self.count = f"""
-        SELECT max(id), entity_type, sum(expired = {LIVE}) FROM (
-            SELECT id, entity_type, expired FROM {name} INDEXED BY {name}_by_tenant WHERE tenant = ?1 AND id > ?2
-            ORDER BY id LIMIT {_ROWS_PER_COUNT}
-        ) GROUP BY entity_type"""  # noqa: S608 - names are constants
 
 
 _TABLES = _TUPLES, _ATTRIBUTES = _Statements(TUPLES), _Statements(ATTRIBUTES)
@@ -122,30 +126,46 @@ class SqliteVersionReader:
         """See ``VersionReader.count_versions``."""
         counts: Counter[str] = Counter()
         for table in _TABLES:
-            after = -1
-            while rows := self._reader.rows(table.count, (_or_null(tenant), after)):
-                counts.update({name: live for _, name, live in rows if live and types.first <= name < types.end})
-                after = max(row[0] for row in rows)
+            for keys in self._ranges(table, tenant, types, size=_ROWS_PER_COUNT):
+                counts.update(dict(self._reader.rows(table.count, (_or_null(tenant), None, None, None, *keys))))
                 await give_way()
         return {name: min(count, limit) for name, count in counts.items()}
 
+    async def scan_expiries(self, tenant: str, types: TypeRange, *, per_entity: int) -> AsyncGenerator[Sequence[int]]:
+        """See ``VersionReader.scan_expiries``."""
+        scope = (_or_null(tenant), None, None, min(per_entity, _ROWS_PER_COUNT))
+        for table in _TABLES:
+            for keys in self._ranges(table, tenant, types, size=_ROWS_PER_COUNT):
+                ((expiries,),) = self._reader.rows(table.expiries, (*scope, *keys))
+                yield unpack_ids(bytes.fromhex(expiries or ""))
+                await give_way()
+
     async def scan(
-        self, tenant: str, snapshot: Snapshot, size: int = 2000, types: TypeRange = ALL_TYPES
+        self, tenant: str, snapshot: Snapshot, size: int = 2000, types: TypeRange = ALL_TYPES, *, expired_from: int = 0
     ) -> AsyncGenerator[VersionPage]:
         """See ``VersionReader.scan_versions``."""
         number = self._commit_range.number_of(snapshot)
+        # The snapshot does not see the expiries after its commit, so those rows are needed in any case.
+        scope = (_or_null(tenant), number, None, min(expired_from, number + 1))
         for table in _TABLES:
-            after: list[object] = [types.first, *("" for _ in table.key_places[1:]), 0]
-            while True:
-                rows = self._reader.rows(table.page, (_or_null(tenant), number, types.end, *after))
+            for keys in self._ranges(table, tenant, types, size=_ROWS_PER_STATEMENT):
+                rows = self._reader.rows(table.page, (*scope, *keys))
                 await self._ensure_complete(tenant, snapshot)
-                # The statement also returns rows of later commits, so that its cost stays bounded. Drop them here.
-                for page in VersionPage.split(_versions_in(table, [row for row in rows if row[-3] <= number]), size):
+                for page in VersionPage.split(_versions(rows, ()) if table is _TUPLES else _versions((), rows), size):
                     yield page
-                if len(rows) < _ROWS_PER_STATEMENT:
-                    break
-                after = [rows[-1][place] for place in (*table.key_places, -1)]
                 await give_way()
+
+    def _ranges(self, table: _Statements, tenant: str, types: TypeRange, *, size: int) -> Iterator[Row]:
+        """Divide the index by entity into ranges of ``size`` entries, which bounds the cost of a statement.
+
+        Each is the key to start after, followed by the key to end at. The key ends with the expiry, which may be set
+        during the scan: see ``postgres/read/versions.py``.
+        """
+        after, end = ((name, *[""] * (table.key_length - 2), 0) for name in types)
+        while last := self._reader.rows(table.last_key, (_or_null(tenant), None, types.end, size, *after)):
+            yield (*after, *last[0])
+            after = last[0]
+        yield (*after, *end)
 
     async def read_changes(
         self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int, types: Collection[str] | None = None

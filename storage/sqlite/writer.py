@@ -27,6 +27,9 @@ class SqliteWriter:
     Args:
         gate: The connection's lock.
         ensure_in_place: Raises if the file has been removed or replaced.
+
+    Attributes:
+        is_rewriting: Whether the thread is rewriting the file.
     """
 
     def __init__(
@@ -38,6 +41,7 @@ class SqliteWriter:
         max_waiting: int,
         ensure_in_place: Callable[[], None],
     ) -> None:
+        self.is_rewriting = False
         self._connection = connection
         self._gate = gate
         self._place = place
@@ -75,6 +79,14 @@ class SqliteWriter:
         self.ensure_open()
         await asyncio.wrap_future(self._thread.submit(self._rewrite_file))
 
+    async def empty_log(self) -> None:
+        """Write the log into the file and cut both to their size, unless another process is reading them.
+
+        Raises as ``run``.
+        """
+        self.ensure_open()
+        await asyncio.wrap_future(self._thread.submit(self._empty_log))
+
     def ensure_open(self) -> None:
         """Raise Unavailable once ``stop`` was called."""
         if self._stopped is not None:
@@ -108,18 +120,30 @@ class SqliteWriter:
 
     def _rewrite_file(self) -> None:
         execute = self._connection.execute
-        with self._gate:
-            try:
+        self.is_rewriting = True
+        try:
+            with self._gate:
+                execute("PRAGMA auto_vacuum = INCREMENTAL")  # see ``free_space.py``
                 execute("PRAGMA temp_store = FILE")  # the copy is as large as the database
                 try:
                     execute("VACUUM")
                 finally:
                     execute("PRAGMA temp_store = MEMORY")
-                ((is_busy, _, _),) = execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
-            except DRIVER_ERRORS as error:
-                raise translated(error, place=self._place, code=ErrorCode.DATASTORE) from error
-        if is_busy:
-            raise Unavailable(f"the store {self._place} is being read by another process", ErrorCode.DATASTORE)
+            if not self._empty_log():
+                raise Unavailable(f"the store {self._place} is being read by another process", ErrorCode.DATASTORE)
+        except DRIVER_ERRORS as error:
+            raise translated(error, place=self._place, code=ErrorCode.DATASTORE) from error
+        finally:
+            self.is_rewriting = False
+
+    def _empty_log(self) -> bool:
+        """Return whether the log could be emptied."""
+        try:
+            with self._gate:
+                ((is_busy, _, _),) = self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+        except DRIVER_ERRORS as error:
+            raise translated(error, place=self._place, code=ErrorCode.DATASTORE) from error
+        return not is_busy
 
     def _roll_back(self) -> None:
         with suppress(sqlite3.Error):  # the caller gets the first error; the next BEGIN reports a broken connection

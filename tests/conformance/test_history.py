@@ -12,6 +12,7 @@ from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.model.periods import Period
 from ringward.storage.base import Bundle, Changeset, RequiredSchema, SchemaRecord, Tenant
 from ringward.storage.history import pages
+from ringward.storage.history.retention import Retention
 from ringward.storage.postgres.write.history import PostgresHistory
 from ringward.storage.reads import PageRequest, TupleFilter
 from ringward.storage.sqlite.history import SqliteHistory
@@ -201,11 +202,11 @@ async def test_the_deletion_of_a_tenant_outlasts_the_retention(store):
 
 async def test_later_passes_of_the_retention_skip_the_entries_that_were_kept(store, monkeypatch):
     await write_to(store, "t", [Changeset(tuples("doc:1#viewer@user:1"))])
-    progress = store.history._progress
+    retention = store.history._retention
     assert await store.history.remove(0) == 0
     await write_to(store, "t", [Changeset(tuples_deleted=tuples("doc:1#viewer@user:1"))])
     with monkeypatch.context() as patch:  # as within a day of a full pass
-        patch.setattr(progress, "start_of_pass", lambda end_us, _: type(progress).start_of_pass(progress, end_us, 1e9))
+        patch.setattr(retention, "remove", lambda end_us, _, report: Retention.remove(retention, end_us, 1e9, report))
         assert await store.history.remove(0) == 1
     assert await changes(store) == ["+doc:1#viewer@user:1"]
     assert await store.history.remove(0) == 1

@@ -165,12 +165,21 @@ class ConcurrentStore:
         found = (name for name in counts if types.first <= name < types.end and self._chance.random() < 0.9)
         return {name: min(limit, counts[name]) for name in found}
 
-    async def scan_versions(self, _tenant, snapshot, size=2000, types=ALL_TYPES):
+    async def scan_expiries(self, _tenant, types, *, per_entity):
+        """Sometimes counts rows many times, so that a load leaves out old ones."""
+        await self._pause()
+        expiries = [row.expired for row in self._kept() if row.expired and types.first <= row.item[0] < types.end]
+        yield expiries[-per_entity:] * self._chance.choice((1, 2_000))
+
+    async def scan_versions(self, _tenant, snapshot, size=2000, types=ALL_TYPES, *, expired_from=0):
         self._ensure_readable(snapshot)
         for entity in sorted({row.item[:2] for row in self._rows if types.first <= row.item[0] < types.end}):
             await self._pause()
             self._ensure_readable(snapshot)
             rows = [row for row in self._kept() if row.item[:2] == entity and snapshot.sees(row.created)]
+            rows = [
+                row for row in rows if not (row.expired and row.expired < expired_from and snapshot.sees(row.expired))
+            ]
             for page in VersionPage.split(_versions(rows, snapshot), size):
                 yield page
 

@@ -71,6 +71,9 @@ class RecordingStore:
             await self._record("scan_versions")
             yield page
 
+    def scan_expiries(self, *arguments, **options):
+        return self._store.scan_expiries(*arguments, **options)
+
     def scan_timed(self, *arguments, **options):
         self.calls.append("scan_timed")
         return self._store.scan_timed(*arguments, **options)

@@ -12,7 +12,8 @@ rows are fetched later. A *lane* is a queue of background jobs, and *chores* is 
     tenants    indexes.py has all tenants, loaded_tenant.py one of them, and part.py some of its types;
                type_table.py has the state of each type
     rows       tenant_index.py, versioned_records.py and former_holders.py as Python objects; packed/ as arrays
-    loading    loader.py decides what to load, part_builder.py scans it, and building.py packs it on a thread
+    loading    loader.py decides what to load, part_builder.py scans it, and building.py packs it on a thread;
+               old_versions.py chooses the expired rows to load
     changes    gaps.py fetches large ones, unread.py keeps them in order, and journal.py queues them for a part;
                read_ahead.py fetches the next starts and ends
     resources  budget.py and estimates.py account for memory; lanes.py runs the background jobs, and pacing.py

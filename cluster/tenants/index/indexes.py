@@ -8,7 +8,7 @@ the database, and minutes of packing delay no small tenant:
     packing    loads the other types, packs one that has grown, or merges changes; the old index answers meanwhile
     gaps       reads the changes that a head read did not bring (``gaps.py``)
     schedules  reads the next starts and ends (``read_ahead.py``)
-    chores     applies pending changes, and frees indexes
+    chores     applies pending changes, and frees old versions and indexes
 """
 
 from __future__ import annotations
@@ -49,9 +49,8 @@ from ringward.storage.versions import VersionReader
 IDLE_S = 60.0
 """How long a tenant must have been unused before it is evicted for another one."""
 
-_PAGES_PER_CHORE = 20
+_STEPS_PER_CHORE = 20
 _POLL_S = 0.02
-_RELOAD_S = 3_600.0  # for an index that is full of expired rows, once garbage collection has removed some
 
 
 class Residency(IntEnum):
@@ -73,6 +72,7 @@ class Indexes:
         fills_room: Whether to load other tenants in use too, as long as there is free room.
         pacer: Paces loads and merges.
         snapshot_lifetime_s: How long garbage collection keeps a snapshot readable, as far as this node knows.
+        loads_old_versions: Whether loads include the expired rows that snap tokens may need (``old_versions.py``).
         max_age_s: See ``ScheduleReader``.
 
     Attributes:
@@ -89,6 +89,7 @@ class Indexes:
         fills_room: bool,
         pacer: Pacer,
         snapshot_lifetime_s: float,
+        loads_old_versions: bool,
         max_age_s: float,
     ) -> None:
         self._heads = heads
@@ -108,6 +109,7 @@ class Indexes:
             budget=budget,
             chores=chores,
             fills_room=fills_room,
+            loads_old_versions=loads_old_versions,
             pacing=LoadPacing(pacer, snapshot_lifetime_s),
             on_change=self._update,
         )
@@ -270,10 +272,10 @@ class Indexes:
         match event:
             case RowsChanged() if loaded:
                 loaded.follow(event.changes)
-                self._after_change(loaded)
+                self._update(loaded)
             case GapFound() if loaded:
                 self._gaps.start(event, loaded.follow_gap(event.gap, event.before))
-                self._after_change(loaded)
+                self._update(loaded)
             case GapFound():
                 self._gaps.start(event, None)
             case TimesChanged() if loaded:
@@ -291,12 +293,6 @@ class Indexes:
                 if loaded:
                     self.budget.drop(loaded)
 
-    def _after_change(self, loaded: LoadedTenant) -> None:
-        if self._needs_reload(loaded):
-            self._drop_for_reload(loaded)
-        else:
-            self._update(loaded)
-
     def _resume(self, loaded: LoadedTenant, tenant: TenantHead) -> None:
         if not loaded.resume(tenant):
             self._drop_for_reload(loaded)
@@ -311,16 +307,6 @@ class Indexes:
     def _on_drop(self, name: str) -> None:
         self.loader.end_pause(name)
 
-    def _needs_reload(self, loaded: LoadedTenant) -> bool:
-        """Return whether to reload a small tenant that has run out of room for expired rows.
-
-        That helps only after garbage collection has moved the horizon, and is done at most every ``_RELOAD_S``.
-        """
-        if not loaded.records.dropped or loaded.packed:
-            return False
-        has_horizon_moved = loaded.shared.horizon not in (None, loaded.head.reading.head.horizon)
-        return has_horizon_moved and self._heads.now() - loaded.loaded_at > _RELOAD_S
-
     def _update(self, loaded: LoadedTenant) -> None:
         """Count a tenant's memory, and queue the work that it needs."""
         if not self.budget.update(loaded):
@@ -332,6 +318,8 @@ class Indexes:
             is_current = is_current and part.horizon is not None and not part.journal.pending
             if part.can_catch_up:
                 self._chores.add(part, partial(self._catch_up, loaded, part))
+        if loaded.forgetting or loaded.records.has_too_many_expired:
+            self._chores.add(loaded, partial(self._forget_oldest, loaded))
         # The index now answers for every entity, so the tenant's cached entities only take up memory.
         if is_current:
             self._release_entities(loaded.head)
@@ -341,9 +329,22 @@ class Indexes:
             self._chores.add_steps(tenant.log, self.budget.entities.forget(tenant.log))
 
     async def _catch_up(self, loaded: LoadedTenant, part: Part) -> None:
-        for _ in range(_PAGES_PER_CHORE):
+        for _ in range(_STEPS_PER_CHORE):
             # Test again for each page: the tenant or the part may have been dropped during the pause.
             if loaded in self.budget and part in loaded.parts and part.can_catch_up:
                 part.index.apply(part.journal.take().versions())
                 self._update(loaded)
                 await give_way()
+
+    async def _forget_oldest(self, loaded: LoadedTenant) -> None:
+        """Do a few steps, so that pending changes don't wait for all of them; ``_update`` queues the next."""
+        if loaded not in self.budget or not (loaded.forgetting or loaded.records.has_too_many_expired):
+            return
+        steps = loaded.forgetting = loaded.forgetting or loaded.records.forget_oldest()
+        for done, _ in enumerate(steps, 1):
+            await give_way()
+            if done == _STEPS_PER_CHORE:
+                break
+        else:
+            loaded.forgetting = None
+        self._update(loaded)

@@ -66,10 +66,12 @@ class LoadedTenant:
         missing: See ``TypeTable``.
         sequence: The number of the last change that it has followed.
         unread: The changes that are in no journal yet; None if there are none.
+        forgetting: The remaining steps of ``TenantIndex.forget_oldest``, while that runs for the shared part.
     """
 
     __slots__ = (
         "_chores",
+        "forgetting",
         "head",
         "loaded_at",
         "missing",
@@ -93,6 +95,7 @@ class LoadedTenant:
         self.missing = self.types.missing
         self.sequence = 0
         self.unread: UnreadChanges | None = None
+        self.forgetting: Iterator[None] | None = None
         self._chores = chores
 
     @property
@@ -148,8 +151,7 @@ class LoadedTenant:
     def outgrown_type(self) -> str | None:
         """The type that should leave the shared part for a packed one, if any."""
         if self.packed:
-            # A small tenant is reloaded when it is full of expired rows. For a large one that would take too long.
-            is_outgrown = self.shared.rows > 2 * SHARED_SHARE * MIN_PACKED_ROWS or self.records.is_full_of_expired
+            is_outgrown = self.shared.rows > 2 * SHARED_SHARE * MIN_PACKED_ROWS
         else:
             is_outgrown = self.shared.rows >= MIN_PACKED_ROWS
         if not is_outgrown or self.shared.horizon is None:

@@ -67,6 +67,7 @@ class Loader:
 
     Args:
         fills_room: See ``Indexes``.
+        loads_old_versions: See ``Indexes``.
         on_change: Called for a tenant that has a new index.
 
     Attributes:
@@ -75,7 +76,7 @@ class Loader:
         merges: How often a type that was in memory has been packed.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the settings of its parts
         self,
         store: VersionReader,
         heads: HeadTracker,
@@ -83,6 +84,7 @@ class Loader:
         budget: IndexBudget,
         chores: Chores,
         fills_room: bool,
+        loads_old_versions: bool,
         pacing: LoadPacing,
         on_change: Callable[[LoadedTenant], None],
     ) -> None:
@@ -97,7 +99,15 @@ class Loader:
         self._fills_room = fills_room
         self._pacing = pacing
         self._on_change = on_change
-        self._builder = PartBuilder(store, heads, budget=budget, chores=chores, pacing=pacing, on_change=on_change)
+        self._builder = PartBuilder(
+            store,
+            heads,
+            budget=budget,
+            chores=chores,
+            pacing=pacing,
+            loads_old_versions=loads_old_versions,
+            on_change=on_change,
+        )
         self._next_warning_at = -inf
         self._next_attempt_at: dict[str, float] = {}
         self._interrupted: dict[str, None] = {}  # see ``note_interruption``

@@ -27,6 +27,7 @@ class Part:
     Attributes:
         counted_rows: The number of rows that was counted before loading.
         horizon: Versions that expired behind it may be missing. None while the part is loading, and answers nothing.
+        loaded_since: The versions whose expiry it sees were not loaded (``old_versions.py``).
         build_bytes: The memory reserved for a new packed index; None unless one is being built.
         next_packing_at: No merge or packing is attempted before this time.
         scanned_sequence: The number of the tenant's last change that the part's scan shows.
@@ -39,6 +40,7 @@ class Part:
     build_bytes: int | None = None
     next_packing_at: float = 0.0
     scanned_sequence: int = 0
+    loaded_since: Snapshot = Snapshot(0, 0)  # noqa: RUF009 - immutable
 
     @property
     def size_bytes(self) -> int:

@@ -6,7 +6,8 @@ may be dropped at any await.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, aclosing
 from functools import partial
 
@@ -17,12 +18,15 @@ from ringward.cluster.tenants.index.estimates import PACKED, MemoryEstimate
 from ringward.cluster.tenants.index.journal import Journal
 from ringward.cluster.tenants.index.lanes import Chores
 from ringward.cluster.tenants.index.loaded_tenant import LoadedTenant
+from ringward.cluster.tenants.index.old_versions import cut_at, first_loaded_expiry
 from ringward.cluster.tenants.index.pacing import LoadPacing
 from ringward.cluster.tenants.index.packed.packed_index import PackedIndex
 from ringward.cluster.tenants.index.part import Part
 from ringward.cluster.tenants.index.tenant_index import TenantIndex
+from ringward.cluster.tenants.index.versioned_records import MAX_EXPIRED
 from ringward.model.errors import Unavailable
 from ringward.model.pacer import paced_step
+from ringward.model.snapshot import Snapshot
 from ringward.model.turns import give_way
 from ringward.storage.versions import TypeRange, VersionReader
 
@@ -38,6 +42,7 @@ class PartBuilder:
     Its methods raise as the store and ``building.on_thread``.
 
     Args:
+        loads_old_versions: See ``Indexes``.
         on_change: Called for a tenant that has a new index.
     """
 
@@ -49,6 +54,7 @@ class PartBuilder:
         budget: IndexBudget,
         chores: Chores,
         pacing: LoadPacing,
+        loads_old_versions: bool,
         on_change: Callable[[LoadedTenant], None],
     ) -> None:
         self._store = store
@@ -56,6 +62,7 @@ class PartBuilder:
         self._budget = budget
         self._chores = chores
         self._pacing = pacing
+        self._loads_old_versions = loads_old_versions
         self._on_change = on_change
 
     async def fill_shared(self, loaded: LoadedTenant) -> None:
@@ -65,8 +72,12 @@ class PartBuilder:
         """
         name = loaded.head.name
         snapshot = loaded.head.reading.head.snapshot
-        for types in TypeRange.all_but(loaded.missing):
-            async with aclosing(self._store.scan_versions(name, snapshot, types=types)) as pages:
+        ranges = TypeRange.all_but(loaded.missing)
+        expired_from = await self._choose_versions(loaded.shared, name, snapshot, ranges, per_entity=MAX_EXPIRED)
+        for types in ranges:
+            async with aclosing(
+                self._store.scan_versions(name, snapshot, types=types, expired_from=expired_from)
+            ) as pages:
                 async for page in pages:
                     for versions in page.versions().parts(part.ROWS_PER_SLICE):
                         if loaded not in self._budget:
@@ -96,10 +107,12 @@ class PartBuilder:
         loaded.types.begin_packing(entity_type, packed)
         try:
             size = min(max(rows // _PAGES_PER_SCAN, _MIN_PAGE_ROWS), _MAX_PAGE_ROWS)
-            scan = self._store.scan_versions(name, head.snapshot, size, TypeRange.only(entity_type))
-            async with aclosing(scan) as pages:
-                reserve = partial(self._reserve, loaded, packed)
-                with self._pacing.scan(name):
+            types = TypeRange.only(entity_type)
+            reserve = partial(self._reserve, loaded, packed)
+            with self._pacing.scan(name):
+                expired_from = await self._choose_versions(packed, name, head.snapshot, [types], per_entity=sys.maxsize)
+                scan = self._store.scan_versions(name, head.snapshot, size, types, expired_from=expired_from)
+                async with aclosing(scan) as pages:
                     index = await building.pack_scan(pages, expected_rows=rows, reserve=reserve)
             # Only a head read after the scan proves that all pages were of one timeline.
             if (await self._heads.read([name]))[0].database.timeline != head.timeline:
@@ -145,6 +158,21 @@ class PartBuilder:
                     loaded.divide_cache()
         finally:
             packed.build_bytes = None
+
+    async def _choose_versions(
+        self, new: Part, name: str, snapshot: Snapshot, ranges: Sequence[TypeRange], *, per_entity: int
+    ) -> int:
+        """Decide which expired rows a part's scan includes, record that in the part, and return ``expired_from``.
+
+        Args:
+            per_entity: How many expired rows of one entity the part's index keeps.
+        """
+        expired_from = snapshot.xmax
+        if self._loads_old_versions:
+            scans = (self._store.scan_expiries(name, types, per_entity=per_entity) for types in ranges)
+            expired_from = await first_loaded_expiry(scans, live_rows=new.counted_rows)
+        new.loaded_since = cut_at(snapshot, expired_from)
+        return expired_from
 
     def _paced_merge(self, loaded: LoadedTenant, old: PackedIndex, journal: Journal) -> AbstractContextManager[None]:
         """Return a context in which a merge pauses, as long as the changes that arrive meanwhile allow it."""

@@ -348,11 +348,14 @@ class IndexReader:
     def _has_versions(self, part: Part) -> bool:
         """Return whether a part has all row versions that the request's snapshot needs.
 
-        A part that was loaded or merged while the request waited may lack collected or erased rows.
+        A part that was loaded or merged while the request waited may lack collected or erased rows. And a load leaves
+        out the oldest versions, if there are many.
         """
         snapshot = self._at.snapshot
         tenant = self._at.tenant
-        return bool(tenant and part.horizon and snapshot.covers(part.horizon) and snapshot.sees(tenant.deleted_by))
+        if tenant is None or part.horizon is None:
+            return False
+        return snapshot.covers(part.horizon) and snapshot.covers(part.loaded_since) and snapshot.sees(tenant.deleted_by)
 
     def _is_current(self) -> bool:
         """Return whether the tenant has not changed since the request's snapshot."""

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter, sub
+from statistics import median_low
 from sys import intern
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -19,6 +20,7 @@ from ringward.cluster.tenants.index.former_holders import FormerHolders
 from ringward.cluster.tenants.index.versioned_records import (
     RecordEditor,
     WideSlot,
+    expired_rows_of,
     former_subjects,
     last_change,
     record_at,
@@ -37,11 +39,13 @@ IndexedListing = EntitiesHolding | SubjectsHeld | WithAttribute
 """The listings that the index answers."""
 
 MIN_EXPIRED_ROWS = 10_000
-"""A tenant keeps this many expired rows, or as many as it has live ones."""
+"""A tenant keeps this many expired rows, or as many as it has live ones. With more, it forgets the older half."""
 
 _LIVE_ROWS_PER_FORMER = 5  # ``FormerHolders`` keeps one expired row for this many live ones
+_GRACE_SHARE = 1 / 8  # further expired rows are kept while the older half is being forgotten
 _ROWS_PER_SHARD = 30_000
 _FREED_PER_STEP = 1_000
+_EDITS_PER_STEP = 100
 _ENTRY_BYTES = 90  # a string without its characters, and its place in a dict
 _LIST_BYTES = 150  # a short list, and the copy of the subject's key in it
 _TABLE_BYTES = 400
@@ -153,9 +157,9 @@ class TenantIndex:
         return self.types.get(entity_type, _NO_SIZE).size_bytes + self._former_bytes.get(entity_type, 0)
 
     @property
-    def is_full_of_expired(self) -> bool:
-        """Whether it keeps no further expired rows."""
-        return self._expired_rows >= max(MIN_EXPIRED_ROWS, self._expected_rows, self.relationships)
+    def has_too_many_expired(self) -> bool:
+        """Whether it is time for ``forget_oldest``."""
+        return self._expired_rows > max_expired_rows(self._expected_rows, self.relationships)
 
     def record(self, entity: EntityKey) -> Record:
         """Return the record of an entity after all versions applied so far."""
@@ -233,6 +237,26 @@ class TenantIndex:
         self._bytes, self.relationships, self.attributes, self._expired_rows = totals
         self._former_bytes.pop(entity_type, None)
         return self._free(entity_type)
+
+    def forget_oldest(self) -> Iterator[None]:
+        """Free the older half of the expired rows, in steps of about a millisecond; it can be used in between."""
+        entities: list[EntityKey] = []
+        expiries: list[int] = []
+        for shard in self._records:
+            for number, entity in enumerate(list(shard), 1):
+                if rows := expired_rows_of(self.record(entity)):
+                    entities.append(entity)
+                    expiries += (row[3] for row in rows)
+                if not number % _FREED_PER_STEP:
+                    yield
+        # First this, so that no snapshot that needs the freed rows is answered from here.
+        sample = expiries[:: len(expiries) // _FREED_PER_STEP + 1]
+        self.dropped = max(self.dropped, median_low(sample or [0]))
+        for start in range(0, len(entities), _EDITS_PER_STEP):
+            # ``_apply`` counts the sizes. It needs rows, of which it reads the entity and the two transactions.
+            edits = [(*entity.split(":", 1), 0, 1) for entity in entities[start : start + _EDITS_PER_STEP]]
+            self._apply(edits, self._forget_dropped)
+            yield
 
     def clear(self) -> Iterator[None]:
         """Free the memory, in steps of about a millisecond."""
@@ -339,14 +363,19 @@ class TenantIndex:
 
     def _keep_expired(self, editor: RecordEditor, slot: str, item: object, created: int, expired: int) -> None:
         editor.changed = max(editor.changed, created, expired)
-        if not self.is_full_of_expired:
+        max_rows = max_expired_rows(self._expected_rows, self.relationships) * (1 + _GRACE_SHARE)
+        # A row that expired up to ``dropped`` is of no use: no snapshot that sees it is answered from here.
+        if expired > self.dropped and self._expired_rows < max_rows:
             editor.expired.append((slot, item, created, expired))
         else:
             self.dropped = max(self.dropped, expired)
 
+    def _forget_dropped(self, editor: RecordEditor, _entity: EntityKey, _row: object) -> None:
+        editor.expired = [row for row in editor.expired if row[3] > self.dropped]
+
     def _keep_former(self, entity_type: str, slot: str, subject: str, entity: EntityKey, expired: int) -> None:
         """Remember a former holder, for the reverse index at older snapshots."""
-        rows = max(MIN_EXPIRED_ROWS, max(self._expected_rows, self.relationships) // _LIVE_ROWS_PER_FORMER)
+        rows = max_former_rows(self._expected_rows, self.relationships)
         self._former_bytes.setdefault(entity_type, 0)
         self._last_expiry[entity_type, slot] = max(expired, self._last_expiry.get((entity_type, slot), 0))
         former = self._former[hash(subject) % self._shards]
@@ -386,6 +415,16 @@ class TenantIndex:
         if len(holders) == 2:
             table[subject] = holders[1]
             self._bytes -= _LIST_BYTES + len(subject)
+
+
+def max_expired_rows(*live_rows: int) -> int:
+    """Return how many expired rows an index keeps, given one or more counts of its live rows."""
+    return max(MIN_EXPIRED_ROWS, *live_rows)
+
+
+def max_former_rows(*live_rows: int) -> int:
+    """Return how many of them it keeps for lookups too, as former holders."""
+    return max(MIN_EXPIRED_ROWS, max(live_rows) // _LIVE_ROWS_PER_FORMER)
 
 
 def slot_listed_by(listing: IndexedListing) -> str:

@@ -20,7 +20,7 @@ from __future__ import annotations
 import ctypes
 import gc
 from bisect import bisect_left, insort
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, repeat
 from operator import itemgetter
 from sys import getsizeof
@@ -181,6 +181,13 @@ def last_change(record: Record) -> int:
     versions = record.get(_VERSIONS, 0)
     changed: int = versions if isinstance(versions, int) else versions[0]
     return changed
+
+
+def expired_rows_of(record: Record) -> Sequence[ExpiredRow]:
+    """Return the expired rows that a record keeps."""
+    versions = record.get(_VERSIONS, 0)
+    rows: Sequence[ExpiredRow] = () if isinstance(versions, int) else versions[2]
+    return rows
 
 
 def former_subjects(record: Record, slot: str, snapshot: Snapshot) -> list[EntityKey] | None:

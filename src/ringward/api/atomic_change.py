@@ -16,9 +16,11 @@ from ringward.convert import (
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import changes_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.declarations import declarations_of
 from ringward.schema.source import did_you_mean
 from ringward.storage.atomic import Precondition, filter_text, is_broad
 from ringward.storage.base import SchemaStore, schema_versions
@@ -114,13 +116,19 @@ async def ensure_can_match(
     if not faults:
         return
     # Rows that were written under another version may still be stored, so a filter may name them.
+    names = {name for where, _ in faults for name in _names_in(where) if name}
+    tried = {declarations_of(schema.text, names)}
     async for record in schema_versions(schemas, tenant):
-        # Compile only a version whose text has all names of one of the filters.
-        if any(all(name in record.text for name in _names_in(where)) for where, _ in faults):
-            older = await asyncio.to_thread(compile_schema, record.text)
-            faults = [(where, fault) for where, fault in faults if _mismatch(older, where)]
-            if not faults:
-                return
+        await give_way()
+        # Versions that declare these names in the same way give the same result, so only one of them is compiled.
+        declarations = declarations_of(record.text, names)
+        if declarations in tried:
+            continue
+        tried.add(declarations)
+        older = await asyncio.to_thread(compile_schema, record.text)
+        faults = [(where, fault) for where, fault in faults if _mismatch(older, where)]
+        if not faults:
+            return
     raise faults[0][1]
 
 

@@ -36,7 +36,7 @@ from ringward.node.erasure import NodeLogEraser
 from ringward.node.exporting import ExportQueues
 from ringward.node.faults.database import warning_about
 from ringward.node.faults.monitor import FaultMonitor
-from ringward.node.housekeeping import CollectionCounts, garbage_collected, remove_old_history
+from ringward.node.housekeeping import CollectionCounts, garbage_collected, release_free_space, remove_old_history
 from ringward.node.load import LoadReporter
 from ringward.node.memory import ShortCollections
 from ringward.node.metrics.parts import MeasuredParts
@@ -226,6 +226,7 @@ class NodeAssembly:
             self._playground.serve,
             self._load.activity.run,
             self._faults.run,
+            partial(release_free_space, resources.storage, checks.tenants.pacer),
             partial(checks.tenants.run, resources.storage.schedule, is_in_ring=self._cluster is not None),
             *(listener.follow_files for listener in resources.tls.values()),
         ]

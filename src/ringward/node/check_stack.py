@@ -76,6 +76,7 @@ class CheckStack:
             fills_room=fills_room,
             pacer=pacer,
             snapshot_lifetime_s=collection.window_s if collection else inf,
+            loads_old_versions=not settings.advances_tokens,
             max_age_s=max(settings.staleness),
         )
         catalog = SchemaCatalog(

@@ -1,4 +1,4 @@
-"""Collects garbage, removes old history and measures the tables at regular intervals."""
+"""Collects garbage, removes old history, releases free space and measures the tables at regular intervals."""
 
 from __future__ import annotations
 
@@ -16,13 +16,15 @@ from ringward.model.backoff import FailureStreak
 from ringward.model.errors import AuthzError
 from ringward.model.pacer import Pacer
 from ringward.node.settings import GarbageCollection
-from ringward.storage.base import Storage, TableSizes
+from ringward.storage.base import CollectionReport, RetentionReport, Storage, TableSizes
 
 log = structlog.get_logger(__name__)
 
 SAMPLE_INTERVAL_S = 60.0
 MAX_SAMPLE_AGE_S = 180.0
 _HISTORY_INTERVAL_S = 600.0
+_SPACE_INTERVAL_S = 10.0
+_SPACE_RETRY_S = 600.0  # an attempt may have held up writes before it failed
 
 
 class TableSampler:
@@ -112,39 +114,62 @@ async def _collect_forever(
     while True:
         await asyncio.sleep(settings.interval_s)
         began_s = time.monotonic()
+        report = CollectionReport()
         try:
             async with asyncio.timeout(settings.timeout_s) as timeout:
                 with pacer.job(timeout=timeout):
-                    report = await storage.collect_garbage(settings.window_s)
+                    await storage.collect_garbage(settings.window_s, report)
         except (AuthzError, TimeoutError) as error:
             counts.failed += 1
             reason = str(error) or "took too long"
             counts.failures.add(reason)
-            log.warning("garbage collection failed", error=reason)
+            log.warning(
+                "garbage collection failed",
+                error=reason,
+                tuples=report.tuples_removed,
+                attributes=report.attributes_removed,
+            )
         else:
             counts.failures.reset()
             counts.completed += 1
-            counts.tuples += report.tuples_removed
-            counts.attributes += report.attributes_removed
             counts.succeeded_at_s = time.time()
             log.info("garbage collected", tuples=report.tuples_removed, attributes=report.attributes_removed)
+        # The steps of a failed pass stay committed, so their rows count too.
+        counts.tuples += report.tuples_removed
+        counts.attributes += report.attributes_removed
         counts.taken_s += time.monotonic() - began_s
 
 
 async def remove_old_history(storage: Storage, retention_s: float, pacer: Pacer, failures: FailureStreak) -> None:
     """Remove history that is older than the retention, until cancelled.
 
-    A pass that fails is logged, and the next one retries.
+    A pass that fails is logged, and the next one continues where it stopped.
     """
     while True:
         await asyncio.sleep(min(max(retention_s, 1.0), _HISTORY_INTERVAL_S))
+        report = RetentionReport()
         try:
             with pacer.job():
-                removed = await storage.history.remove(retention_s)
+                removed = await storage.history.remove(retention_s, report)
         except AuthzError as error:
-            log.warning("removing old history failed", error=str(error))
+            log.warning("removing old history failed", error=str(error), entries=report.entries_removed)
             failures.add(str(error))
         else:
             failures.reset()
             if removed:
                 log.info("old history removed", entries=removed)
+
+
+async def release_free_space(storage: Storage, pacer: Pacer) -> None:
+    """Give the space of removed rows back to the file system, until cancelled."""
+    while True:
+        await asyncio.sleep(_SPACE_INTERVAL_S)
+        try:
+            with pacer.job():
+                released_bytes = await storage.release_space()
+        except AuthzError as error:
+            log.warning("releasing free space failed", error=str(error))
+            await asyncio.sleep(_SPACE_RETRY_S)
+        else:
+            if released_bytes:
+                log.info("free space released", size_bytes=released_bytes)

@@ -9,6 +9,7 @@ one for people.
     reach.py, components.py              find the types of subject that each member can allow
     rules/                               compiles and evaluates CEL rules
     faults.py, warnings.py               collect errors, and find likely mistakes
+    declarations.py                      finds what a stored version declares, without compiling it
     composition.py                       joins the files of a schema
     admission.py, orphans.py, grants.py  relate data to a schema: valid writes, orphaned rows, conditions
     codegen/                             generates types for the clients

@@ -45,7 +45,7 @@ class SchemaText:
         MAX_SCHEMA_BYTES, and InvalidSchema for text that has no UTF-8 form.
         """
         require_size(text, MAX_SCHEMA_BYTES)
-        text = _normalized(text)
+        text = normalized(text)
         source = cls(text, (0, *(i + 1 for i, character in enumerate(text) if character == "\n")))
         source._require_utf8()
         return source
@@ -112,7 +112,7 @@ class SchemaText:
 def require_size(text: str, max_bytes: int) -> None:
     """Raise LimitExceeded if a schema text is longer than max_bytes."""
     # A text with too many characters is refused without being encoded.
-    size_bytes = len(text) if len(text) > max_bytes else len(_normalized(text).encode(errors="surrogatepass"))
+    size_bytes = len(text) if len(text) > max_bytes else len(normalized(text).encode(errors="surrogatepass"))
     if size_bytes > max_bytes:
         raise LimitExceeded(
             f"the schema has {size_bytes} bytes or more, at most {max_bytes} are accepted; "
@@ -151,5 +151,6 @@ def with_line_feeds(text: str) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def _normalized(text: str) -> str:
+def normalized(text: str) -> str:
+    """Return a schema's text as it is parsed; see ``SchemaText.of``."""
     return with_line_feeds(text.removeprefix("\ufeff").partition("\0")[0])

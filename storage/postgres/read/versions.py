@@ -35,11 +35,13 @@ from ringward.storage.versions import (
     TypeRange,
     VersionPage,
     Versions,
+    unpack_ids,
 )
 
 _ATTRIBUTES_PER_PAGE = 1000  # values may be long
 _ENTITIES_PER_STATEMENT = 500
 _PAGES_PER_SLICE = 200
+_ENTRIES_PER_EXPIRY_PAGE = 50_000  # some 50 ms of the server
 
 _NUL = "decode('00', 'hex')"
 
@@ -149,15 +151,28 @@ class PostgresVersionReader:
         """See ``VersionReader.count_versions``."""
         return {row[0]: row[1] for row in await self._writer.fetch(_COUNT, _or_null(tenant), limit, *types) if row[1]}
 
+    async def scan_expiries(self, tenant: str, types: TypeRange, *, per_entity: int) -> AsyncGenerator[Sequence[int]]:
+        """See ``VersionReader.scan_expiries``."""
+        for table in (TUPLES, ATTRIBUTES):
+            statement = _expiries_statement(table)
+            after = [types.first, *("" for _ in table.indexes[0].columns[1:])]
+            while after:
+                arguments = (_or_null(tenant), _ENTRIES_PER_EXPIRY_PAGE, per_entity, types.end, *after)
+                ((expiries, after),) = await self._writer.fetch(statement, *arguments)
+                ids = unpack_ids(expiries or b"")
+                offset = self._heads.id_offset
+                yield [xid + offset for xid in ids] if offset else ids
+
     async def scan(
-        self, tenant: str, snapshot: Snapshot, size: int = 2000, types: TypeRange = ALL_TYPES
+        self, tenant: str, snapshot: Snapshot, size: int = 2000, types: TypeRange = ALL_TYPES, *, expired_from: int = 0
     ) -> AsyncGenerator[VersionPage]:
         """See ``VersionReader.scan_versions``."""
         for table, limit in ((TUPLES, size), (ATTRIBUTES, min(size, _ATTRIBUTES_PER_PAGE))):
             statement = _page_statement(table)
             key = [*map(table.columns.index, table.indexes[0].columns)]
             after: list[object] = [types.first, *("" for _ in key[1:]), 0]
-            while rows := await self._reads.fetch(snapshot, statement, _or_null(tenant), limit, types.end, *after):
+            scope = (_or_null(tenant), limit, types.end, expired_from)
+            while rows := await self._reads.fetch(snapshot, statement, *scope, *after):
                 page = VersionPage(*rows[0][:8])
                 count, last_expiry = rows[0][8:10]
                 yield page.raised(self._heads.id_offset)
@@ -241,22 +256,49 @@ class PostgresVersionReader:
 def _page_statement(table: Table) -> str:
     """Return the statement for a page.
 
-    Its parameters are $2 the tenant, $3 the size, $4 the type to end before, and then the key to start after.
+    Its parameters are $2 the tenant, $3 the size, $4 the type to end before, $5 ``expired_from``, and then the key to
+    start after.
 
     The subquery hides the size from the planner, which would sort the tenant if it expected fewer rows than that.
     """
     key = (*table.indexes[0].columns, "expired")
     texts = table.columns if table is TUPLES else (*key[:3], "''", "kind || ':' || value", "''")
+    expired_from = f"(SELECT greatest($5::bigint - id_offset, 0)::text::xid8 FROM {HORIZON})"  # noqa: S608 - a constant
     return f"""
     SELECT {_joined(texts)}, string_agg(xid8send(created), '') AS created,
         string_agg(xid8send(CASE WHEN pg_visible_in_snapshot(expired, {{at}}) THEN expired ELSE '0' END), '') AS seen,
         count(*) AS count, (array_agg(expired))[count(*)] AS last_expiry
     FROM (
         SELECT {", ".join(table.columns)}, created, expired FROM ringward.{table.name}
-        WHERE tenant = $2 AND ({", ".join(key)}) > ({", ".join(f"${5 + place}" for place in range(len(key)))})
-            AND entity_type < $4 AND pg_visible_in_snapshot(created, {{at}})
+        WHERE tenant = $2 AND ({", ".join(key)}) > ({", ".join(f"${6 + place}" for place in range(len(key)))})
+            AND entity_type < $4 AND expired >= least({expired_from}, pg_snapshot_xmin({{at}}))
+            AND pg_visible_in_snapshot(created, {{at}})
+            AND (expired >= {expired_from} OR NOT pg_visible_in_snapshot(expired, {{at}}))
         ORDER BY {", ".join(key)} LIMIT (SELECT $3::int)
     ) AS page HAVING count(*) > 0
+    """  # noqa: S608 - names are constants
+
+
+def _expiries_statement(table: Table) -> str:
+    """Return the statement for a page of expiries and its last key, which is null at the end.
+
+    Its parameters are $1 the tenant, $2 the number of index entries to read, $3 the most expiries of an entity, $4 the
+    type to end before, and then the key to start after.
+    """
+    columns = table.indexes[0].columns
+    key = ", ".join(columns)
+    after = ", ".join(f"${5 + place}" for place in range(len(columns)))
+    entries = (
+        f"FROM ringward.{table.name} WHERE tenant = $1 AND ({key}) > ({after}) AND entity_type < $4 ORDER BY {key}"
+    )
+    return f"""
+    SELECT (
+        SELECT string_agg(expiries, '') FROM (
+            SELECT substr(string_agg(xid8send(expired), ''), 1, 8 * least($3::bigint, $2::int)::int) AS expiries
+            FROM (SELECT entity_type, entity_id, expired {entries}, expired LIMIT (SELECT $2::int)) AS page
+            WHERE expired < '{LIVE}' GROUP BY entity_type, entity_id
+        ) AS of_entities
+    ), (SELECT ARRAY[{key}] FROM (SELECT {key} {entries}, expired OFFSET (SELECT $2::int - 1) LIMIT 1) AS last)
     """  # noqa: S608 - names are constants
 
 

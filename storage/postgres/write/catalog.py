@@ -23,6 +23,7 @@ from ringward.storage.postgres.pool.pools import Pools
 from ringward.storage.postgres.read.heads import HeadReader
 from ringward.storage.postgres.sequences import sequence_behind
 from ringward.storage.postgres.snapshots import LIVE
+from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
 from ringward.storage.postgres.write.locks import locks_on_schemas, locks_on_tenant
 from ringward.storage.postgres.write.schedule import FORGET_TIMED_WRITES
 from ringward.storage.postgres.write.writer import PostgresWriter
@@ -226,6 +227,7 @@ class PostgresTenants(_CatalogPart):
         """See TenantStore."""
 
         async def work(connection: asyncpg.Connection) -> None:
+            await connection.execute(PLAN_FOR_FILTERS)
             statuses = {await connection.execute("DELETE FROM ringward.tenants WHERE id = $1", tenant_id)}
             for table in _TENANT_TABLES:
                 statuses.add(await connection.execute(f"DELETE FROM ringward.{table} WHERE tenant = $1", tenant_id))  # noqa: S608 - names are constants

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from datetime import datetime
 from typing import Any, cast
 
@@ -12,11 +12,10 @@ import asyncpg
 from ringward.model.erasure import PastErasure
 from ringward.model.errors import Conflict
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
-from ringward.model.pacer import paced_step
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo, plan_lost
-from ringward.storage.base import Changeset
+from ringward.storage.base import Changeset, RetentionReport
 from ringward.storage.history.entries import COLUMNS, HIDE, microseconds_of, stored_author, time_of
 from ringward.storage.history.erasure import MARKS, add_mark, read_erasures, read_unfinished
 from ringward.storage.history.pages import read_history
@@ -25,12 +24,10 @@ from ringward.storage.history.retention import (
     OLD_SCHEMA_ENTRIES,
     WATERMARK,
     WATERMARK_TENANT,
-    RetentionProgress,
-    raise_watermark,
+    Retention,
     read_oldest_time,
     read_watermark,
     watermark_of,
-    windows_between,
 )
 from ringward.storage.history.scans import Sql, SqlRunner
 from ringward.storage.history.undo import OTHER_SIDE, EntryWindow, KeyPart, UndoDecisions, parts_of
@@ -38,7 +35,7 @@ from ringward.storage.postgres.epochs import EpochReader
 from ringward.storage.postgres.horizon import TIMELINE
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.head_query import CLOCK
-from ringward.storage.postgres.write.changes import FIND_BY_KEY, USE_INDEXES
+from ringward.storage.postgres.write.changes import FIND_BY_KEY
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tables import TUPLES
 
@@ -54,7 +51,7 @@ WITH RECURSIVE oldest AS (
 SELECT tenant FROM oldest WHERE changed_at < $2 AND (
     SELECT changed_at FROM ringward.history WHERE tenant = oldest.tenant AND changed_at >= $1
     ORDER BY changed_at LIMIT 1
-) < $2
+) < $2 ORDER BY tenant
 """
 _TRY_LOCK = "SELECT pg_try_advisory_xact_lock(x'72776764'::int, 2)"  # beside the lock of garbage collection
 # Skips what the deletion of a tenant has locked, so that the two cannot deadlock.
@@ -151,7 +148,7 @@ async def _read_windows(
 
 
 class PostgresHistory:
-    """Implements ``HistoryStore`` and ``HistoryTable`` on the writer.
+    """Implements ``HistoryStore``, ``HistoryTable`` and ``OldEntries`` on the writer.
 
     Raises as the methods of ``Pool``.
     """
@@ -162,7 +159,7 @@ class PostgresHistory:
     def __init__(self, pool: Pool, runner: SqlRunner) -> None:
         self._pool = pool
         self._runner = runner
-        self._progress = RetentionProgress()
+        self._retention = Retention(self, runner)
 
     def source(self, index: str) -> str:  # noqa: ARG002 - the planner chooses
         """See HistoryTable."""
@@ -176,31 +173,37 @@ class PostgresHistory:
         """See HistoryStore."""
         return await read_history(self, tenant, where, page)
 
-    async def remove(self, retention_s: float) -> int:
+    async def remove(self, retention_s: float, report: RetentionReport | None = None) -> int:
         """See HistoryStore; it stops early if another node is removing entries."""
+        report = report or RetentionReport()
         ((end,),) = await self._pool.fetch("SELECT clock_timestamp() - make_interval(secs => $1)", retention_s)
-        start_us = self._progress.start_of_pass(microseconds_of(end), retention_s)
-        removed = 0
-        is_marked = False
-        for (tenant,) in await self._pool.fetch(_TENANTS_WITH_OLD_ROWS, time_of(start_us), end):
-            if tenant == WATERMARK_TENANT:
-                continue
-            if not is_marked:
-                await raise_watermark(self._runner, microseconds_of(end))
-                is_marked = True
-            removed += await self._runner.execute(Sql(_HIDE, (tenant, end)))
-            async for window in windows_between(self._runner, tenant, time_of(start_us), end):
-                text, arguments = window.after(_REMOVE).then(_UNLESS_LOCKED)
-                async with paced_step(), self._pool.transaction(USE_INDEXES) as connection:
-                    if not await connection.fetchval(_TRY_LOCK):
-                        return removed
-                    # If a failover has lost the watermark, an undo would take the history for complete.
-                    watermark = watermark_of(await connection.fetchval(WATERMARK))
-                    if watermark is None or watermark < end:
-                        return removed
-                    removed += int((await connection.execute(text, *arguments)).rpartition(" ")[2])
-        self._progress.finish_pass(start_us, microseconds_of(end))
-        return removed
+        await self._retention.remove(microseconds_of(end), retention_s, report)
+        return report.entries_removed
+
+    def stored_time(self, time_us: int) -> datetime:
+        """See OldEntries."""
+        return time_of(time_us)
+
+    async def tenants_with_entries(self, start_us: int, end_us: int) -> AsyncIterator[str]:
+        """See OldEntries."""
+        for (tenant,) in await self._pool.fetch(_TENANTS_WITH_OLD_ROWS, time_of(start_us), time_of(end_us)):
+            yield tenant
+
+    async def hide_schema_entries(self, tenant: str, end_us: int) -> int:
+        """See OldEntries."""
+        return await self._runner.execute(Sql(_HIDE, (tenant, time_of(end_us))))
+
+    async def remove_window(self, window: Sql, end_us: int) -> int | None:
+        """See OldEntries."""
+        text, arguments = window.after(_REMOVE).then(_UNLESS_LOCKED)
+        async with self._pool.transaction(FIND_BY_KEY) as connection:
+            if not await connection.fetchval(_TRY_LOCK):
+                return None
+            # If a failover has lost the watermark, an undo would take the history for complete.
+            watermark = watermark_of(await connection.fetchval(WATERMARK))
+            if watermark is None or watermark < time_of(end_us):
+                return None
+            return int((await connection.execute(text, *arguments)).rpartition(" ")[2])
 
     async def complete_since(self) -> datetime | None:
         """See HistoryStore."""

@@ -12,7 +12,6 @@ from sys import intern
 
 import numpy as np
 
-from ringward.cluster.tenants.index import tenant_index
 from ringward.cluster.tenants.index.packed.packed_keys import PackedKeys, width_of
 from ringward.cluster.tenants.index.packed.packed_rows import OTHER_VALUE, TRUE, ExpiredRows, LiveRows, PackedArrays
 from ringward.cluster.tenants.index.packed.packer_columns import (
@@ -25,6 +24,7 @@ from ringward.cluster.tenants.index.packed.packer_columns import (
     mapped,
     zeros,
 )
+from ringward.cluster.tenants.index.tenant_index import max_expired_rows
 from ringward.engine.records import slot_of
 from ringward.model.pacer import pace_thread
 from ringward.storage.versions import VersionPage
@@ -99,7 +99,7 @@ class Packer:
         # A scan may bring far more expired rows than live ones. Drop the surplus now, to bound the memory.
         if self._expected_rows is not None:
             is_expired = is_kept & (expired != 0)
-            room = _max_expired(self._expected_rows, self.live_rows) - self.expired_rows
+            room = max_expired_rows(self._expected_rows, self.live_rows) - self.expired_rows
             is_surplus = is_expired & (np.cumsum(is_expired) > room)
             self._dropped = max(self._dropped, int(expired.max(where=is_surplus, initial=0)))
             is_kept &= ~is_surplus
@@ -147,7 +147,7 @@ class Packer:
         newest = int(max(column.max(initial=0) for column in (live["created"], expired["created"], expired["expired"])))
         _select(expired, np.argsort(expired["expired"], kind="stable"))
         # Keep only the most recently expired rows.
-        surplus = len(expired["edge"]) - _max_expired(len(live["edge"]))
+        surplus = len(expired["edge"]) - max_expired_rows(len(live["edge"]))
         if surplus > 0:
             self._dropped = max(self._dropped, int(expired["expired"][surplus - 1]))
             expired = {name: column[surplus:] for name, column in expired.items()}
@@ -243,10 +243,6 @@ def _keep_live(live: _Table, expired: _Table) -> None:
         is_kept[last[is_same]] = False
     if not is_kept.all():
         _select(live, np.flatnonzero(is_kept))
-
-
-def _max_expired(*live_rows: int) -> int:
-    return max(tenant_index.MIN_EXPIRED_ROWS, *live_rows)
 
 
 def _extend(columns: dict[str, GrowingArray], *values: Array) -> None:

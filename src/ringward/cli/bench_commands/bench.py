@@ -38,6 +38,7 @@ Examples:
   ringward bench --tenants 10000 --check                  the cost of a check with many tenants, and with one
   ringward bench --lease --check                          a distant database, with and without the read lease
   ringward bench --telemetry --check                      the cost of TLS, a key, tracing and the decision log
+  ringward bench --aged --check                           a database with a long past, and a young one
   ringward bench compare before/ after/
   ringward bench load --address node1:3478 --rate 2000    load a running cluster
   ringward bench checks questions.txt --p99 30ms          test a running cluster with your own checks
@@ -47,6 +48,7 @@ interrupted run has a report of what was measured."""
 
 _RUN = "run"
 _MIN_CPU_LIMIT = 0.01  # the smallest quota of Linux, 1 ms
+_MIN_AGED_TUPLES = 1_000
 _COMPANY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 7, "duration": 1.0, "warm_up": 0.2, "generators": 1}
 _LARGE_DEFAULTS = {"systems": ("ringward-postgres",), "tuples": (100_000, 5_000_000, 50_000_000), "runs": 5}
 _JOBS_DEFAULTS = {
@@ -73,6 +75,8 @@ _NOT_WITH_TELEMETRY = (
     *("min_requests", "generators", "depths", "members", "widths", "workloads", "nodes", "database_delay", "transport"),
 )
 _TELEMETRY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 5, "warm_up": 2.0, "generators": 1}
+_AGED_DEFAULTS = {"systems": ("ringward-postgres", "ringward"), "tuples": (50_000,), "runs": 5}
+_NOT_WITH_AGED = (*_NOT_WITH_TELEMETRY, "telemetry", "baseline", "duration", "warm_up", "rate", "callers", "arrivals")
 _WRITES_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "generators": 1}
 _CURVE_DEFAULTS = {"systems": ("ringward-postgres", "ringward-postgres-lease"), "duration": 8.0, "generators": 1}
 _NOT_WITH_CURVE = (
@@ -179,6 +183,11 @@ def bench() -> None:
     "--telemetry",
     is_flag=True,
     help="Compare a bare node with nodes that have the tracer, TLS, a key and the decision log; by default 5 runs.",
+)
+@click.option(
+    "--aged",
+    is_flag=True,
+    help="Compare a database that has a long past with a young one; by default 5 runs with 50000 tuples.",
 )
 @click.option(
     "--keep",
@@ -288,7 +297,11 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     """
     _refuse_conflicts(given)
     _refuse_bad_p99(given)
-    if given["telemetry"]:
+    if given["aged"]:
+        _refuse_unused("--aged", _NOT_WITH_AGED)
+        if len(given["tuples"]) > 1 or min(given["tuples"], default=_MIN_AGED_TUPLES) < _MIN_AGED_TUPLES:
+            raise click.UsageError(f"--aged takes one --tuples of at least {_MIN_AGED_TUPLES}")
+    elif given["telemetry"]:
         _refuse_unused("--telemetry", _NOT_WITH_TELEMETRY)
     elif given["curve"]:
         _refuse_unused("--curve", _NOT_WITH_CURVE)
@@ -314,6 +327,7 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         "jobs": _JOBS_DEFAULTS,
         "lease": _LEASE_DEFAULTS,
         "telemetry": _TELEMETRY_DEFAULTS,
+        "aged": _AGED_DEFAULTS,
         "tenants": _TENANTS_DEFAULTS,
     }
     # A named benchmark has its own defaults. They replace only the options that the user did not give.

@@ -30,6 +30,7 @@ from ringward.bench.report.targets import TARGETS, TargetResult, compare_with_ta
 from ringward.bench.results import BenchRun
 from ringward.bench.runner import Runner, schedule_of
 from ringward.bench.suites import application
+from ringward.bench.suites.aged_database import AgedRunner
 from ringward.bench.suites.beside_jobs import JobsRunner
 from ringward.bench.suites.large_tenant import LargeTenantRunner
 from ringward.bench.suites.many_tenants import ManyTenantsRunner
@@ -131,8 +132,8 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
 
 def _large_runner(
     options: BenchOptions,
-) -> LargeTenantRunner | JobsRunner | LeaseRunner | ManyTenantsRunner | TelemetryRunner | None:
-    """Return the runner for --large, --jobs, --lease, --telemetry or --tenants, or None for other benchmarks.
+) -> LargeTenantRunner | JobsRunner | LeaseRunner | ManyTenantsRunner | TelemetryRunner | AgedRunner | None:
+    """Return the runner for --large, --jobs, --lease, --telemetry, --aged or --tenants, or None for other benchmarks.
 
     These take no workloads. They record single figures in ``BenchRun.measures``, and no ``BenchRun.rows``.
     """
@@ -144,6 +145,8 @@ def _large_runner(
         return LeaseRunner(options)
     if options.telemetry:
         return TelemetryRunner(options)
+    if options.aged:
+        return AgedRunner(options)
     if options.tenants:
         return ManyTenantsRunner(options)
     return None
@@ -181,7 +184,7 @@ def new_run(options: BenchOptions) -> BenchRun:
     }
     if options.cpu_limit or options.scale_out or options.overload:
         conditions["CPU limit"] = f"{options.cpu_limit:g} cores for each server" if options.cpu_limit else "none"
-    if options.large or options.jobs:
+    if options.large or options.jobs or options.aged:
         conditions |= {"samples": str(options.runs), "load generators": "1 on this machine"}
     began = datetime.now(UTC).isoformat(timespec="seconds")
     return BenchRun(machine(), began, shlex.join(words), conditions=conditions)

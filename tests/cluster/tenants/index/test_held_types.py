@@ -166,10 +166,10 @@ async def test_small_types_answer_while_a_large_one_is_loading(storage, pipeline
     await write(storage, *docs(300))
     scan = pipeline.store.scan_versions
 
-    async def slow_for_docs(tenant, snapshot, size=2000, types=None):
+    async def slow_for_docs(tenant, snapshot, size=2000, types=None, **options):
         if types.first == "doc":
             await pipeline.store._record("docs")
-        async for page in scan(tenant, snapshot, size, types):
+        async for page in scan(tenant, snapshot, size, types, **options):
             yield page
 
     pipeline.store.scan_versions = slow_for_docs

@@ -200,7 +200,8 @@ async def test_rows_visible_to_newer_snapshots_stay_and_appear_in_the_feed(
 
 async def test_large_collections_run_in_batches(store: PostgresStorage) -> None:
     await flip(store, times=10)
-    report = await Collector(store._writer, rows_per_step=3).collect(0)
+    report = CollectionReport()
+    await Collector(store._writer, rows_per_step=3).collect(0, report)
     assert report.tuples_removed == 10
 
 
@@ -234,7 +235,7 @@ async def test_a_collection_cancelled_anywhere_is_finished_by_the_next(
 ) -> None:
     for turns in range(0, 60, 6):
         await flip(store)
-        task = asyncio.create_task(Collector(store._writer, rows_per_step=1).collect(0))
+        task = asyncio.create_task(Collector(store._writer, rows_per_step=1).collect(0, CollectionReport()))
         for _ in range(turns):
             await asyncio.sleep(0)
         task.cancel()
@@ -248,9 +249,9 @@ async def test_a_collection_cancelled_anywhere_is_finished_by_the_next(
 async def test_no_row_is_removed_if_a_failover_has_lost_the_move_of_the_horizon(store, raw, monkeypatch):
     remove = collection._remove
 
-    async def remove_after_failover(connection, **options):
+    async def remove_after_failover(*arguments, **options):
         await raw.execute("UPDATE ringward.horizon SET snapshot = '1:1:'")
-        return await remove(connection, **options)
+        return await remove(*arguments, **options)
 
     monkeypatch.setattr(collection, "_remove", remove_after_failover)
     banned = await write_to(store, "t1", [Changeset(tuples("doc:1#banned@user:1"))])

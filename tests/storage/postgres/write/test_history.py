@@ -112,6 +112,6 @@ async def test_the_retention_removes_nothing_if_a_failover_has_lost_its_watermar
     await write_to(store, "t1", [Changeset(tuples("doc:1#banned@user:1"))])
     await delete_from(store, "t1", TupleFilter())
     with monkeypatch.context() as patch:
-        patch.setattr("ringward.storage.postgres.write.history.raise_watermark", AsyncMock())
+        patch.setattr("ringward.storage.history.retention.raise_watermark", AsyncMock())
         assert not await store.history.remove(0)
     assert await store.history.remove(0)
