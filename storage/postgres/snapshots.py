@@ -132,6 +132,14 @@ def visible(at: str, row: str = "") -> str:
     )
 
 
+def visible_version(at: str) -> str:
+    """Return SQL that ends a query for one whole key, and selects the version that a snapshot sees.
+
+    Only the index by entity has this order. It leads past the key's old versions, which another index would read.
+    """
+    return f"{visible(at)} ORDER BY expired LIMIT 1"
+
+
 def ensure_readable(snapshot: Snapshot, *, view: Snapshot, horizon: Snapshot, is_lost: bool = False) -> None:
     """Raise unless a statement with this view and horizon has returned all rows of a snapshot.
 

@@ -73,7 +73,7 @@ class _Statements:
         SELECT group_concat(expiries, '') FROM (
             SELECT substr(group_concat(printf('%016x', expired), ''), 1, 16 * ?4) AS expiries
             {entries} AND +expired < {LIVE} GROUP BY entity_type, entity_id
-        )"""
+        )"""  # noqa: S608 - names are constants
         self.entity = f"""
         {select} FROM {name} INDEXED BY {name}_by_entity
         WHERE tenant = ?1 AND entity_type = ?3 AND entity_id = ?4 AND {CREATED} <= ?2 AND expired > ?2

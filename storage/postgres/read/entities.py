@@ -25,7 +25,7 @@ from ringward.model.tuples import SubjectRef
 from ringward.storage.encoding import decode_value
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.snapshot_query import NO_ROWS, is_searchable
-from ringward.storage.postgres.snapshots import visible
+from ringward.storage.postgres.snapshots import visible, visible_version
 from ringward.storage.reads import FIRST_SUBJECTS, EntityRead, Facts, Wanted
 from ringward.storage.statement_batcher import KeyedStatementBatcher
 
@@ -46,6 +46,7 @@ _LINES = """(
 _OF_ENTITY = "tenant = $2 AND entity_type = line.entity_type AND entity_id = line.entity_id"
 _OF_RELATION = f"{_OF_ENTITY} AND relation = line.name"
 _VISIBLE = visible("{at}")
+_VERSION = visible_version("{at}")
 _IS_SUBJECT = " AND ".join(f"{part} = line.{part}" for part in ("subject_relation", "subject_type", "subject_id"))
 _ENTITY = {"entity_type": "$3::text[]", "entity_id": "$4::text[]"}
 _SUBJECTS = f"""
@@ -58,14 +59,14 @@ _PARTS = (
     f"""
 SELECT {{sort}} AS sort, place, name, '' AS first, '' AS second, '' AS third FROM {{lines}} CROSS JOIN LATERAL (
   SELECT FROM ringward.tuples
-  WHERE {_OF_RELATION} AND {_IS_SUBJECT} AND {_VISIBLE} OFFSET 0
+  WHERE {_OF_RELATION} AND {_IS_SUBJECT} AND {_VERSION}
 ) AS found""",  # noqa: S608 - names are constants
     _SUBJECTS.replace("{bound}", "AND subject_relation > ''"),
     _SUBJECTS.replace("{bound}", ""),
     f"""
 SELECT {{sort}} AS sort, place, name, kind::text AS first, value AS second, '' AS third
 FROM {{lines}} CROSS JOIN LATERAL (
-  SELECT kind, value FROM ringward.attributes WHERE {_OF_ENTITY} AND name = line.name AND {_VISIBLE} OFFSET 0
+  SELECT kind, value FROM ringward.attributes WHERE {_OF_ENTITY} AND name = line.name AND {_VERSION}
 ) AS found""",  # noqa: S608 - names are constants
 )
 

@@ -20,7 +20,7 @@ from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.snapshot_query import is_searchable
-from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visible
+from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visible, visible_version
 from ringward.storage.schedule import DUE_AT
 from ringward.storage.tables import TUPLES
 
@@ -101,12 +101,12 @@ WHERE {visible("{at}")} AND {DUE_AT} <= $3 LIMIT 1
 
 # Parameters: $2 tenant, then the columns of the facts' keys.
 _SINCE = f"""
-SELECT place, committed.created_at, (
+SELECT place, committed.created_at, CASE WHEN committed.created_at IS NULL THEN (
     SELECT seen_at FROM ringward.moments WHERE pg_visible_in_snapshot(found.created, snapshot) ORDER BY number LIMIT 1
-) AS seen_at
+) END AS seen_at
 FROM unnest({{arrays}}) WITH ORDINALITY AS fact ({{columns}}, place)
 CROSS JOIN LATERAL (
-    SELECT created FROM {{table}} WHERE tenant = $2 AND {{key}} AND {visible("{at}")} OFFSET 0
+    SELECT created FROM {{table}} WHERE tenant = $2 AND {{key}} AND {visible_version("{at}")}
 ) AS found
 LEFT JOIN LATERAL (
     SELECT created_at FROM ringward.transactions WHERE tenant = $2 AND id = found.created OFFSET 0

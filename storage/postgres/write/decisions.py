@@ -10,6 +10,7 @@ import asyncpg
 from ringward.model.check import Verdict
 from ringward.model.decision_log import DecisionQuery, RecordPlace, StoredDecision, second_of_id
 from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.write.changes import USE_INDEXES
 
 _ADD = """
 INSERT INTO ringward.decisions (id, decided_at, tenant, entity, permission, subject, is_allowed, request_id, record)
@@ -24,9 +25,12 @@ _READ = """
 SELECT decided_at, id, record FROM ringward.decisions
 WHERE {conditions} ORDER BY decided_at {order}, id {order} LIMIT {limit}
 """
+# By address, since a join by key may read the whole table for each step. Partitions share addresses, so the time is
+# tested again, in a form that no index serves.
 _REMOVE = """
-DELETE FROM ringward.decisions WHERE (tenant, decided_at, id) IN (
-    SELECT tenant, decided_at, id FROM ringward.decisions WHERE decided_at < $1 ORDER BY decided_at LIMIT $2)
+DELETE FROM ringward.decisions WHERE (decided_at < $1) IS TRUE AND ctid = ANY (ARRAY(
+    SELECT ctid FROM ringward.decisions WHERE decided_at < $1 ORDER BY decided_at LIMIT $2
+))
 """
 _ROWS_PER_STEP = 1000
 
@@ -63,7 +67,7 @@ class PostgresDecisions:
         """Remove the records from before a time; return how many there were."""
         removed = 0
         while True:
-            async with self._pool.transaction() as connection:
+            async with self._pool.transaction(USE_INDEXES) as connection:
                 status = await connection.execute(_REMOVE, before, _ROWS_PER_STEP)
             step = int(status.rpartition(" ")[2])
             removed += step

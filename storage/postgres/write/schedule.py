@@ -17,8 +17,8 @@ from ringward.storage.postgres.read.heads import HeadReader
 from ringward.storage.postgres.read.pages import PostgresSelection, read_page
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.snapshot_query import is_searchable
-from ringward.storage.postgres.snapshots import LIVE, visible
-from ringward.storage.postgres.write.changes import USE_INDEXES, execute_changes, expiry_statement
+from ringward.storage.postgres.snapshots import LIVE, visible, visible_version
+from ringward.storage.postgres.write.changes import FIND_BY_KEY, execute_changes, expiry_statement
 from ringward.storage.reads import Page, PageRequest, TupleFilter
 from ringward.storage.schedule import (
     DUE_AT,
@@ -36,7 +36,7 @@ from ringward.storage.schedule import (
 from ringward.storage.tables import TUPLES, restriction_of
 from ringward.storage.versions import ScheduleVersion
 
-WITH_TIMES = f"SET LOCAL ringward.has_times = 'on'; {USE_INDEXES}"
+WITH_TIMES = f"SET LOCAL ringward.has_times = 'on'; {FIND_BY_KEY}"
 """SQL that a transaction runs before it reads or changes the schedule; see migration 5."""
 
 FENCE = "INSERT INTO ringward.schedule (tenant) SELECT '' WHERE false"
@@ -52,15 +52,15 @@ _FIND = f"""
 SELECT found.* FROM unnest({_KEYS}) AS given ({_KEY}) CROSS JOIN LATERAL (
     SELECT {{columns}} FROM ringward.{{table}}
     WHERE tenant = $2 AND {" AND ".join(f"{column} = given.{column}" for column in TUPLES.columns)} AND {{version}}
-    LIMIT 1
 ) AS found
 """  # noqa: S608 - names are constants
-_VISIBLE = _FIND.format(table="schedule", columns=_COLUMNS, version=visible("{at}"))
-_LIVE = _FIND.format(table="schedule", columns=_COLUMNS, version="expired = $1")
-_LIVE_TUPLES = _FIND.format(table="tuples", columns=_KEY, version="expired = $1")
+_LIVE_VERSION = "expired >= $1 ORDER BY expired LIMIT 1"
+_VISIBLE = _FIND.format(table="schedule", columns=_COLUMNS, version=visible_version("{at}"))
+_LIVE = _FIND.format(table="schedule", columns=_COLUMNS, version=_LIVE_VERSION)
+_LIVE_TUPLES = _FIND.format(table="tuples", columns=_KEY, version=_LIVE_VERSION)
 _EXPIRE = f"""
 INSERT INTO ringward.schedule OVERRIDING SYSTEM VALUE
-{_FIND.format(table="schedule", columns="*", version="expired = $1")}
+{_FIND.format(table="schedule", columns="*", version=_LIVE_VERSION)}
 ON CONFLICT (tenant, id) DO UPDATE SET expired = pg_current_xact_id(), due_at = NULL
 """
 _INSERT = f"""

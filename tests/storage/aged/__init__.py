@@ -1,0 +1,1 @@
+"""Tests of what the stores cost on a database with a long past."""
