@@ -7,10 +7,10 @@ from datetime import UTC, datetime
 
 import pytest
 
-from ringward.model.errors import Conflict, InvalidRequest, NotFound
+from ringward.model.errors import Conflict, InvalidRequest, NotFound, Unavailable
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.model.periods import Period
-from ringward.storage.base import Bundle, Changeset, RequiredSchema, SchemaRecord, Tenant
+from ringward.storage.base import Bundle, Changeset, RequiredSchema, RetentionReport, SchemaRecord, Tenant
 from ringward.storage.history import pages
 from ringward.storage.history.retention import Retention
 from ringward.storage.postgres.write.history import PostgresHistory
@@ -210,3 +210,27 @@ async def test_later_passes_of_the_retention_skip_the_entries_that_were_kept(sto
         assert await store.history.remove(0) == 1
     assert await changes(store) == ["+doc:1#viewer@user:1"]
     assert await store.history.remove(0) == 1
+
+
+async def test_a_failed_retention_counts_what_it_removed_and_continues_there(store, monkeypatch):
+    for tenant in "tu":
+        await write_to(store, tenant, [Changeset(tuples(*(f"doc:{number}#viewer@user:kept" for number in range(4))))])
+        await write_to(store, tenant, [Changeset(tuples("doc:1#viewer@user:1"))])
+        await write_to(store, tenant, [Changeset(tuples_deleted=tuples("doc:1#viewer@user:1"))])
+    monkeypatch.setattr(store.history._runner, "window_rows", 2)
+    remove_window = store.history.remove_window
+    allowed = []
+
+    async def fail_after_two(window, end_us):
+        if not allowed.pop():
+            raise Unavailable("the statement took too long")
+        return await remove_window(window, end_us)
+
+    monkeypatch.setattr(store.history, "remove_window", fail_after_two)
+    report = RetentionReport()
+    # Each call gets through two windows, which from the start would be those of the kept entries again and again.
+    for _ in range(4):
+        allowed[:] = [False, True, True]
+        with pytest.raises(Unavailable):
+            await store.history.remove(0, report)
+    assert report.entries_removed == 4

@@ -328,3 +328,37 @@ async def test_changes_that_may_be_removed_are_incomplete(store: Storage, cause:
         await store.read_changes("t1", Gap(since, head), max_rows=10, max_bytes=10**6)
     with pytest.raises(SnapshotExpired):
         await store.count_changes("t1", Gap(since, head), max_rows=10)
+
+
+async def test_a_scan_leaves_out_the_versions_that_expired_before_an_id(store: Storage) -> None:
+    rows = viewers(4)
+    await write_to(store, "t1", [Changeset(rows, [SMALL])])
+    first = await write_to(store, "t1", [Changeset([], [LARGE], rows[:1])])
+    second = await write_to(store, "t1", [Changeset(tuples_deleted=rows[1:2])])
+    await write_to(store, "t1", [Changeset(tuples_deleted=rows[2:3])])
+
+    async def scanned_from(expired_from):
+        pages = [page.versions() async for page in store.scan_versions("t1", second, expired_from=expired_from)]
+        return [row[:6] for page in pages for row in page.tuples], sum(len(page.attributes) for page in pages)
+
+    assert await scanned_from(xid(first)) == (rows, 2)
+    assert await scanned_from(xid(first) + 1) == (rows[1:], 1)
+    # The snapshot still shows the row that has expired since.
+    assert await scanned_from(2**40) == (rows[2:], 1)
+
+
+async def test_expiries_are_listed_by_type_and_up_to_a_number_for_each_entity(store: Storage, monkeypatch) -> None:
+    other = ANN._replace(entity_type="group")
+    singles = [ANN._replace(entity_id=f"single{number}") for number in range(9)]
+    await write_to(store, "t1", [Changeset([*viewers(5), other, *singles], [SMALL._replace(entity_id="other")])])
+    wide = xid(await write_to(store, "t1", [Changeset(tuples_deleted=viewers(5))]))
+    rest = xid(await write_to(store, "t1", [Changeset([], [LARGE._replace(entity_id="other")], [other, *singles[1:]])]))
+
+    async def expiries(per_entity):
+        pages = store.scan_expiries("t1", TypeRange.only("doc"), per_entity=per_entity)
+        return Counter([each async for page in pages for each in page])
+
+    assert await expiries(3) == {wide: 3, rest: 9}
+    monkeypatch.setattr("ringward.storage.postgres.read.versions._ENTRIES_PER_EXPIRY_PAGE", 2)
+    monkeypatch.setattr("ringward.storage.sqlite.versions._ROWS_PER_COUNT", 2)
+    assert await expiries(2**63 - 1) == {wide: 5, rest: 9}

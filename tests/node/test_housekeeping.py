@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 
 import pytest
+from structlog.testing import capture_logs
 
 from ringward.model.errors import StorageFailed
 from ringward.model.pacer import Pacer
-from ringward.model.snapshot import Snapshot
+from ringward.node import housekeeping
 from ringward.node.housekeeping import CollectionCounts, garbage_collected
+from ringward.node.node import open_node
 from ringward.node.settings import GarbageCollection
-from ringward.storage.base import CollectionReport
-from ringward.storage.sqlite import SqliteStorage
+from ringward.storage.base import Changeset, CollectionReport
+from ringward.storage.reads import TupleFilter
+from ringward.storage.sqlite import SqliteSettings, SqliteStorage
+from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
+from tests.support.store_examples import tuples
+from tests.support.writes import delete_from, write_to
 
 OFTEN = GarbageCollection(window_s=7.0, interval_s=0.0, timeout_s=0.01)
 
@@ -24,14 +31,15 @@ class ScriptedStorage(SqliteStorage):
     script: list[str]
     passes: asyncio.Queue[float]
 
-    async def collect_garbage(self, window_s: float) -> CollectionReport:
+    async def collect_garbage(self, window_s: float, report: CollectionReport) -> CollectionReport:
         await self.passes.put(window_s)
         match self.script.pop(0) if self.script else "succeed":
             case "fail":
                 raise StorageFailed("disk full")
             case "hang":
                 await asyncio.Event().wait()
-        return CollectionReport(Snapshot.at_commit(0), 3, 2)
+        report.tuples_removed, report.attributes_removed = 3, 2
+        return report
 
 
 async def storage_with(*script: str) -> ScriptedStorage:
@@ -93,3 +101,39 @@ async def test_pass_outcomes_are_counted(monkeypatch: pytest.MonkeyPatch) -> Non
     assert (counts.tuples, counts.attributes) == (6, 4)
     assert counts.taken_s >= OFTEN.timeout_s  # one was waited for so long
     assert counts.succeeded_at_s == 1000.0
+
+
+async def test_a_pass_that_times_out_counts_the_rows_that_it_has_removed(monkeypatch) -> None:
+    storage = await SqliteStorage.open(None, SqliteSettings(collected_rows=2))
+    await write_to(storage, "t1", [Changeset(tuples(*(f"doc:{number}#viewer@user:1" for number in range(5))))])
+    await delete_from(storage, "t1", TupleFilter())
+    remove = storage._remove_expired
+    steps = itertools.count()
+
+    async def one_step_in_each_pass(horizon):
+        if next(steps) % 2:
+            raise TimeoutError
+        return await remove(horizon)
+
+    monkeypatch.setattr(storage, "_remove_expired", one_step_in_each_pass)
+    counts = CollectionCounts()
+    with capture_logs() as logs:
+        async with garbage_collected(storage, GarbageCollection(0.0, 0.0, PATIENCE_S), counts, Pacer()):
+            await eventually(lambda: asyncio.sleep(0, counts.completed))
+    assert counts.tuples == 5
+    assert [each["tuples"] for each in logs if each["event"] == "garbage collection failed"][:3] == [2, 2, 1]
+    await storage.close()
+
+
+async def test_a_node_gives_free_space_back_by_itself(path, on_file, monkeypatch) -> None:
+    monkeypatch.setattr(housekeeping, "_SPACE_INTERVAL_S", 0.01)
+    path.parent.mkdir(parents=True)
+    storage = await SqliteStorage.open(path)
+    await write_to(
+        storage, "t2", [Changeset(tuples(*(f"doc:{number:0120d}#viewer@user:1" for number in range(2_000))))]
+    )
+    await storage.tenants.delete("t2")
+    await storage.close()
+    before = path.stat().st_size
+    async with open_node(on_file):
+        await eventually(lambda: asyncio.to_thread(lambda: path.stat().st_size < before / 4))

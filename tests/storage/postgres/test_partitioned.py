@@ -117,3 +117,17 @@ async def test_a_read_looks_into_the_partition_of_its_tenant_alone(partitioned: 
             await connection.execute("SELECT pg_sleep(0.02)")
     assert used == {await partition_of(connection, TENANTS[0])}
     await connection.close()
+
+
+@pytest.mark.slow
+async def test_collection_removes_no_row_at_the_same_address_of_another_partition(
+    partitioned: PostgresSettings,
+) -> None:
+    store = await PostgresStorage.open(partitioned)
+    try:
+        for number, tenant in enumerate(TENANTS, 1):
+            await write_to(store, tenant, [Changeset(tuples_deleted=[row(number)])])
+        assert (await store.collect_garbage(0)).tuples_removed == 2 * len(TENANTS)
+        assert [await store.count_versions(tenant, 99) for tenant in TENANTS] == [{"doc": 18}] * len(TENANTS)
+    finally:
+        await store.close()

@@ -258,3 +258,28 @@ async def test_no_row_is_removed_if_a_failover_has_lost_the_move_of_the_horizon(
     await delete_from(store, "t1", TupleFilter())
     await store.collect_garbage(0)
     assert await tuples_at(store, banned) == ["doc:1#banned@user:1"]
+
+
+async def test_one_transactions_rows_are_collected_through_several_lists(store, raw, monkeypatch):
+    monkeypatch.setattr(collection, "_STEPS_PER_LIST", 2)
+    await write_to(store, "t1", [Changeset(tuples(*(f"doc:{number}#viewer@user:1" for number in range(25))))])
+    await delete_from(store, "t1", TupleFilter())
+    report = CollectionReport()
+    await Collector(store._writer, rows_per_step=3).collect(0, report)
+    assert (report.tuples_removed, await count(raw, "tuples")) == (25, 0)
+
+
+async def test_a_live_row_that_has_taken_the_address_of_a_listed_one_stays(store, raw, monkeypatch):
+    await flip(store)
+    remove = collection._remove
+
+    async def remove_after_reuse(*arguments, **options):
+        monkeypatch.setattr(collection, "_remove", remove)
+        table, step, _ = arguments
+        await write_to(store, "t1", [Changeset(tuples("doc:1#banned@user:1"))])
+        address = await raw.fetchval("SELECT array_agg(ctid)::text FROM ringward.tuples WHERE relation = 'banned'")
+        return await remove(table, step._replace(addresses=address), arguments[2], **options)
+
+    monkeypatch.setattr(collection, "_remove", remove_after_reuse)
+    assert (await store.collect_garbage(0)).tuples_removed == 0
+    assert await tuples_at(store, await head_of(store)) == ["doc:1#banned@user:1"]
