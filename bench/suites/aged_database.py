@@ -179,6 +179,10 @@ class _Database:
         if self._server is None:
             figures["aged: file before the removals, MB"] = file.stat().st_size / 1e6
         for name, remove in steps.items():
+            # Opening the store reads some rows too, which are left out.
+            first = await self._rows_read()
+            async with self._store():
+                pass
             before = await self._rows_read()
             async with self._store() as store:
                 removed = await remove(store)
@@ -186,7 +190,7 @@ class _Database:
             if not removed:
                 raise RequestFailed("WRONG", f"{name} has removed nothing")
             if self._server is not None:
-                read = await self._rows_read() - before
+                read = await self._rows_read() - before - (before - first)
                 figures[f"aged: {name}, rows removed"] = removed
                 figures[f"aged: {name}, rows read"] = read
                 figures[f"aged: {name}, rows read for each removed"] = read / removed

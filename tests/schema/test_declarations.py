@@ -1,4 +1,4 @@
-"""``declarations_of`` finds what the compiler finds, however the text is written."""
+"""``DeclarationFinder`` finds what the compiler finds, however the text is written."""
 
 import re
 
@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringward.schema.compiler import compile_schema
-from ringward.schema.declarations import declarations_of
+from ringward.schema.declarations import DeclarationFinder
 from tests.support.generated_schemas import schemas
 
 TRAPS = (
@@ -35,7 +35,7 @@ def assert_agrees(text):
         (each[0], each[1].replace("action", "permission"), each[2], frozenset(each[3].split("@")[1:]))
         if len(each) > 1
         else each
-        for each in declarations_of(text, names)
+        for each in DeclarationFinder(names).find(text)
     }
     assert found == expected
 
@@ -56,4 +56,4 @@ def test_generated_schemas(text, blank):
 
 def test_other_names_are_left_out():
     text = "entity user {}\nentity doc { relation viewer @user\n relation viewers @user }"
-    assert declarations_of(text, {"viewer"}) == {("doc", "relation", "viewer", "@user")}
+    assert DeclarationFinder({"viewer"}).find(text) == {("doc", "relation", "viewer", "@user")}

@@ -20,7 +20,7 @@ from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import changes_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
-from ringward.schema.declarations import declarations_of
+from ringward.schema.declarations import DeclarationFinder
 from ringward.schema.source import did_you_mean
 from ringward.storage.atomic import Precondition, filter_text, is_broad
 from ringward.storage.base import SchemaStore, schema_versions
@@ -116,12 +116,12 @@ async def ensure_can_match(
     if not faults:
         return
     # Rows that were written under another version may still be stored, so a filter may name them.
-    names = {name for where, _ in faults for name in _names_in(where) if name}
-    tried = {declarations_of(schema.text, names)}
+    finder = DeclarationFinder({name for where, _ in faults for name in _names_in(where) if name})
+    tried = {finder.find(schema.text)}
     async for record in schema_versions(schemas, tenant):
         await give_way()
         # Versions that declare these names in the same way give the same result, so only one of them is compiled.
-        declarations = declarations_of(record.text, names)
+        declarations = finder.find(record.text)
         if declarations in tried:
             continue
         tried.add(declarations)

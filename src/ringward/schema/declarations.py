@@ -7,7 +7,7 @@ asks the same question of each version needs to compile only those whose declara
 from __future__ import annotations
 
 import re
-from collections.abc import Set
+from collections.abc import Iterator, Set
 
 from ringward.schema.source import normalized
 from ringward.schema.tokens import BODY_PIECE
@@ -25,19 +25,38 @@ _COMMENTS = re.compile(_COMMENT, re.DOTALL)
 _MEMBER = re.compile(r"\b(relation|attribute|permission|action)\s+(\w+)((?:\s*+[@#:]\s*+[\w*]+)*)")
 
 
-def declarations_of(text: str, names: Set[str]) -> frozenset[tuple[str, ...]]:
-    """Return the entity types and the members of a valid schema that have one of the names.
+Declaration = tuple[str, ...]
+"""An entity type, as ``("document",)``; or a member, as ``("document", "relation", "viewer", "@user@group#member")``.
 
-    An entity type is ``("document",)``. A member is ``("document", "relation", "viewer", "@user@group#member")``; the
-    last part is empty for an attribute or a permission.
-    """
-    found: set[tuple[str, ...]] = set()
-    for piece in _PIECE.finditer(normalized(text)):
-        entity, members = piece.group("entity", "members")
-        if entity in names:
-            found.add((entity,))
-        if entity and any(name in members for name in names):
+The last part is empty for an attribute or a permission.
+"""
+
+
+class DeclarationFinder:
+    """Finds the entity types and the members that have one of some names, in one version after another."""
+
+    def __init__(self, names: Set[str]) -> None:
+        self._names = names
+        self._previous: dict[str, tuple[str, Set[Declaration]]] = {}  # each entity type's text, and what it declares
+
+    def find(self, text: str) -> frozenset[Declaration]:
+        """Return the declarations in a valid schema."""
+        found: set[Declaration] = set()
+        for piece in _PIECE.finditer(normalized(text)):
+            entity, members = piece.group("entity", "members")
+            if entity is None:
+                continue
+            # Most entity types are as in the previous version.
+            previous = self._previous.get(entity)
+            if previous is None or previous[0] != members:
+                previous = self._previous[entity] = members, set(self._in_entity(entity, members))
+            found |= previous[1]
+        return frozenset(found)
+
+    def _in_entity(self, entity: str, members: str) -> Iterator[Declaration]:
+        if entity in self._names:
+            yield (entity,)
+        if any(name in members for name in self._names):
             for keyword, name, targets in _MEMBER.findall(_COMMENTS.sub(" ", members)):
-                if name in names:
-                    found.add((entity, keyword, name, "".join(targets.split())))
-    return frozenset(found)
+                if name in self._names:
+                    yield entity, keyword, name, "".join(targets.split())

@@ -46,8 +46,8 @@ NEWER_TABLES = (
 
 COUNTER = f"""
     SELECT pg_snapshot_xmax(pg_current_snapshot())::text::numeric AS next_id,
-           GREATEST((SELECT id::text::numeric FROM ringward.transactions ORDER BY id DESC LIMIT 1),
-                    (SELECT id::text::numeric FROM ringward.deletions_of_tenants ORDER BY id DESC LIMIT 1),
+           GREATEST((SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1)::text::numeric,
+                    (SELECT id FROM ringward.deletions_of_tenants ORDER BY id DESC LIMIT 1)::text::numeric,
                     (SELECT pg_snapshot_xmax(snapshot)::text::numeric - 1 FROM {HORIZON})) AS newest_id
 """  # noqa: S608 - a constant
 """The id the server gives next, and the newest one stored.

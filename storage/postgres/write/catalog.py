@@ -56,12 +56,14 @@ SELECT (
     ) AS found WHERE (tenant, version) = (given.tenant, given.version)
 ) FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS given (tenant, version, place) ORDER BY place
 """
-_SEQUENCE = "SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version = $2"
 _WITH_SCHEMA = "SELECT DISTINCT tenant FROM ringward.schemas WHERE tenant > $1 ORDER BY tenant LIMIT $2"
-_NEWEST_FIRST = """
+# $2 is the version to begin at; null for the latest.
+_NEWEST_FIRST = f"""
 SELECT sequence, version, text, date_trunc('second', created_at) FROM ringward.schemas
-WHERE tenant = $1 AND sequence < $2 ORDER BY sequence DESC LIMIT $3
-"""
+WHERE tenant = $1 AND sequence <= CASE WHEN $2::text IS NULL THEN {LIVE} ELSE (
+    SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version = $2
+) END ORDER BY sequence DESC LIMIT $3
+"""  # noqa: S608 - a constant
 
 _INSERT_TENANT = """
 INSERT INTO ringward.tenants (id, name) VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING id, name, created_at
@@ -166,8 +168,11 @@ class PostgresSchemas(_CatalogPart):
 
     async def read_page(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
         """See SchemaStore."""
-        below = await self._sequence_of(tenant, page.token) + 1 if page.token else LIVE
-        rows = await self._pools.writer.fetch(_NEWEST_FIRST, tenant, below, page.size + 1)
+        first = _first_of(page) if page.token else None
+        rows = await self._pools.writer.fetch(_NEWEST_FIRST, tenant, first, page.size + 1)
+        # A valid token finds at least its own version.
+        if page.token and not rows:
+            raise bad_token(page.token)
         return page_of(rows, page.size, make=lambda row: SchemaRecord(*row[1:]), start=itemgetter("version"))
 
     async def stored_times(self, tenant: str) -> Sequence[StoredVersion]:
@@ -175,13 +180,6 @@ class PostgresSchemas(_CatalogPart):
         created = await self._pools.writer.fetch(_CREATION_TIMES, tenant)
         recorded = await self._pools.writer.fetch(SCHEMA_ENTRIES, tenant)
         return stored_versions(dict(map(tuple, created)), dict(map(tuple, recorded)))
-
-    async def _sequence_of(self, tenant: str, token: str) -> int:
-        version = lower_bound_of(token)
-        rows = await self._pools.writer.fetch(_SEQUENCE, tenant, version) if "\0" not in version else ()
-        if not rows:
-            raise bad_token(token)
-        return int(rows[0]["sequence"])
 
 
 class PostgresTenants(_CatalogPart):

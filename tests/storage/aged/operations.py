@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from unittest.mock import AsyncMock, patch
 
 from ringward.bench.workloads.aged import (
     HOT_ATTRIBUTES,
@@ -29,6 +30,7 @@ from ringward.storage.base import AtomicChange, Bundle, Changeset, RequiredSchem
 from ringward.storage.commit_changes import MAX_WHOLE_ROWS
 from ringward.storage.key_scans import KeyFilter, count_rows, read_rows_by_key
 from ringward.storage.lease import change_lease
+from ringward.storage.postgres.admin import readiness
 from ringward.storage.postgres.read.entities import MAX_ROWS
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import (
@@ -117,6 +119,15 @@ def growing(reason):
 
 async def _all(pages):
     return [page async for page in pages]
+
+
+@operation
+async def start_of_a_node(db):
+    if isinstance(db.store, PostgresStorage):
+        # The sequences are compared with a fixed number of rows, which the young tables don't have.
+        with patch.object(readiness, "ensure_sequences", AsyncMock()):
+            await readiness.ensure_ready(db.store._pools.writer.fetch)
+        await db.store._heads.examine_files()
 
 
 @operation
