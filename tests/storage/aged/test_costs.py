@@ -24,6 +24,9 @@ SLACK = 60
 PAST_ROWS = 3 * (4 * DATA.size + 5 * DATA.rewrites)
 """Each old version is a row, and two entries of history."""
 
+SMALL_TENANT_ROWS = 300
+"""For deleting a tenant of 20 rows. A scan of a whole table would cost as much on the young database."""
+
 UNREACHED = {
     "postgres/read/commit_notifier.py: _listen_once": "reads no table",
     "postgres/read/commit_notifier.py: _poll_once": "runs in the background; its SQL is that of a head read",
@@ -51,7 +54,8 @@ async def faults_of(young, aged, meter):
             await run(young)
         with meter.counting(aged.store) as rows:
             await run(aged)
-        hold(name, rows, 2 * young_rows.total() + (meter.weight * 3 * PAST_ROWS if name in GROWING else SLACK))
+        limit = 2 * young_rows.total() + (meter.weight * 3 * PAST_ROWS if name in GROWING else SLACK)
+        hold(name, rows, SMALL_TENANT_ROWS if name == "deletion_of_a_small_tenant" else limit)
     for name, remove, rows_for_each in (("retention", _remove_history, 20), ("collection", _collect, 5)):
         with meter.counting(aged.store) as rows:
             removed = await remove(aged.store)
