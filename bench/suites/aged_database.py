@@ -78,8 +78,8 @@ class AgedRunner:
             progress.describe(f"filling the databases of {system.name}")
             try:
                 async with (
-                    _Database.filled(system, self._options, self._data, folder, has_past=False) as young,
-                    _Database.filled(system, self._options, self._data, folder, has_past=True) as aged,
+                    _FilledDatabase.filled(system, self._options, self._data, folder, has_past=False) as young,
+                    _FilledDatabase.filled(system, self._options, self._data, folder, has_past=True) as aged,
                 ):
                     async with young.node() as young_node, aged.node() as aged_node:
                         results.systems.append(SystemRecord(system.name, young_node.version, young_node.note))
@@ -95,10 +95,10 @@ class AgedRunner:
                 progress.print(f"{system.name}: {name} {value:.2f}")
         results.complete = True
 
-    async def _compare(self, nodes: Mapping[_Database, RunningSystem], progress: RunProgress) -> dict[str, float]:
+    async def _compare(self, nodes: Mapping[_FilledDatabase, RunningSystem], progress: RunProgress) -> dict[str, float]:
         """Return the median of each figure on each database, and the median of their ratios."""
         young, aged = nodes
-        samples: dict[_Database, list[Figures]] = defaultdict(list)
+        samples: dict[_FilledDatabase, list[Figures]] = defaultdict(list)
         for turn in range(self._options.runs):
             for database in (young, aged) if turn % 2 else (aged, young):
                 samples[database].append(await database.sample(nodes[database]))
@@ -113,7 +113,7 @@ class AgedRunner:
         return figures
 
 
-class _Database:
+class _FilledDatabase:
     """A filled database: a file in the folder, or that of a server."""
 
     def __init__(self, system: RingwardSystem, data: AgedData, folder: Path, server: PostgresServer | None) -> None:
@@ -128,7 +128,7 @@ class _Database:
     @asynccontextmanager
     async def filled(
         cls, system: RingwardSystem, options: BenchOptions, data: AgedData, parent: Path, *, has_past: bool
-    ) -> AsyncIterator[_Database]:
+    ) -> AsyncIterator[_FilledDatabase]:
         folder = parent / f"{system.name}-{'aged' if has_past else 'young'}"
         folder.mkdir()
         async with AsyncExitStack() as stack:

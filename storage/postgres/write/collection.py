@@ -115,7 +115,7 @@ class _GarbageTable(NamedTuple):
     condition: str = f"expired < '{LIVE}'"  # as in the index
 
 
-class _Step(NamedTuple):
+class _RemovalStep(NamedTuple):
     """The rows that one transaction removes, as the literals of three arrays; and the highest id in ``ended``."""
 
     tenants: str
@@ -175,12 +175,12 @@ class Collector:
 
     async def _list(
         self, table: _GarbageTable, connection: asyncpg.Connection, *, horizon: Snapshot, first_id: int
-    ) -> Sequence[_Step]:
+    ) -> Sequence[_RemovalStep]:
         """Return the next steps, from the rows that a transaction has ended on."""
         await connection.execute(FIND_BY_KEY)
         sizes = (self._rows_per_step, self._rows_per_step * _STEPS_PER_LIST)
         rows = await connection.fetch(_LIST.format(**table._asdict()), wire_of(horizon), first_id, *sizes)
-        return [_Step(*row) for row in rows]
+        return [_RemovalStep(*row) for row in rows]
 
 
 class _LeftToOthers(Exception):
@@ -219,7 +219,9 @@ async def _forget_deletions(connection: asyncpg.Connection, *, horizon: Snapshot
     await connection.execute(_FORGET_DELETIONS, wire_of(horizon))
 
 
-async def _remove(table: _GarbageTable, step: _Step, connection: asyncpg.Connection, *, horizon: Snapshot) -> int:
+async def _remove(
+    table: _GarbageTable, step: _RemovalStep, connection: asyncpg.Connection, *, horizon: Snapshot
+) -> int:
     """Remove the rows of a step, and return how many were still there."""
     await _ensure_ours(connection, horizon)
     await connection.execute(_ONLY_ADDRESSES)
