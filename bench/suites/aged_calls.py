@@ -84,8 +84,12 @@ class AgedCalls:
         _expect("whether a lookup has the user's own document", "d0" in ids, True)
 
     async def _check_in_past(self) -> None:
-        question = {"entity": {"type": "document", "id": "d0"}, "subject": {"type": "user", "id": "guest0"}}
-        check = service_pb2.PermissionCheckRequest(permission="viewer", metadata={"depth": 20}, **question)
+        check = service_pb2.PermissionCheckRequest(
+            metadata={"depth": 20},
+            entity={"type": "document", "id": "d0"},
+            permission="viewer",
+            subject={"type": "user", "id": "guest0"},
+        )
         request = past_pb2.PastRequest(tenant_id=TENANT, time=self._time, check=check)
         (response,) = await self._call("Past/Ask", request, past_pb2.PastResponse)
         _expect("a check before the mistake", response.check.can, 1)
