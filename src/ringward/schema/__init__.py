@@ -6,6 +6,7 @@ one for people.
     compiler.py, compiled.py             the entry point, and the ``CompiledSchema`` that it returns
     source.py, tokens.py, syntax/        text positions, the lexer, and the parser and printers
     names.py, rewrites.py                resolve names and permission expressions
+    renames.py                           checks the ``renamed from`` clauses
     reach.py, components.py              find the types of subject that each member can allow
     rules/                               compiles and evaluates CEL rules
     faults.py, warnings.py               collect errors, and find likely mistakes

@@ -1,6 +1,7 @@
 """Validates tuples and attributes against a schema when they are written.
 
-Only types, relations and kinds are checked. The entities need not exist.
+Only types, relations and kinds are checked. The entities need not exist. The old name of a renamed member counts
+as the new one.
 """
 
 from __future__ import annotations
@@ -18,6 +19,8 @@ def admit_tuple(schema: CompiledSchema, relation_tuple: RelationTuple) -> None:
     Raises, in this order: NotFound for an undeclared entity type; InvalidRequest for a tuple whose subject is its own
     entity and relation; NotFound for a name that is not a relation, and for a subject that the relation does not take.
     """
+    if schema.renames:
+        relation_tuple = schema.new_names.relation_tuple(relation_tuple)
     entity_type, entity_id, relation, subject_type, subject_id, subject_relation = relation_tuple
     definition = _definition(schema, entity_type)
     if relation == subject_relation and entity_id == subject_id and entity_type == subject_type:
@@ -39,6 +42,8 @@ def admit_attribute(schema: CompiledSchema, attribute: Attribute) -> None:
 
     It checks, in this order, the entity type, the name of the attribute, and the kind of the value.
     """
+    if schema.renames:
+        attribute = schema.new_names.attribute(attribute)
     definition = _definition(schema, attribute.entity_type)
     declared = definition.attributes.get(attribute.name)
     if declared is None:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, OutsideSchema
+from ringward.model.renames import Rename, Translation
 from ringward.model.tuples import WILDCARD, SubjectRef
 from ringward.schema.rules.rules import Rule
 
@@ -200,6 +201,8 @@ class CompiledSchema:
         lines: The source of each member and definition; see ``source_lines`` there.
         wildcard_types: The types that any relation declares as ``@type:*``.
         subject_arrow_types: The types that any permission names as ``@type.name``.
+        renames: The ``renamed from`` clauses, sorted. Everything else in the schema has only the new names.
+        new_names: Translates their old names.
     """
 
     entities: Mapping[str, EntityDefinition]
@@ -209,6 +212,16 @@ class CompiledSchema:
     lines: Mapping[tuple[str, str], MemberSource] = field(default_factory=dict, compare=False)
     wildcard_types: frozenset[str] = frozenset()
     subject_arrow_types: frozenset[str] = frozenset()
+    renames: tuple[Rename, ...] = ()
+    new_names: Translation = field(init=False, compare=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "new_names", Translation.to_new_names(self.renames))
+
+    def declares(self, entity_type: str, name: str, *, is_attribute: bool) -> bool:
+        """Return whether an entity type has a relation, or an attribute, of a name."""
+        definition = self.entities.get(entity_type)
+        return definition is not None and name in (definition.attributes if is_attribute else definition.relations)
 
     def definition(self, entity_type: str) -> EntityDefinition:
         """Return the definition of an entity type, or raise OutsideSchema if there is none."""

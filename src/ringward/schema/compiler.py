@@ -15,6 +15,7 @@ from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationT
 from ringward.schema.faults import Faults
 from ringward.schema.names import Names, check_references, declared_kind
 from ringward.schema.reach import relation_reach, schema_reach
+from ringward.schema.renames import renames_of
 from ringward.schema.rewrites import Resolver
 from ringward.schema.rules.rules import Rule
 from ringward.schema.source import SchemaText
@@ -41,12 +42,14 @@ def compile_schema(text: str, *, all_errors: bool = False) -> CompiledSchema:
     with Faults(all_errors=all_errors) as faults:
         schema = parse_schema(text, faults)
         entities, rules = _definitions(schema, faults)
+        renames = renames_of(schema, faults)
     wildcard_types = frozenset(kind for one in entities.values() for kinds in one.wildcards.values() for kind in kinds)
     leaves = (leaf for one in entities.values() for rewrite in one.permissions.values() for leaf in leaves_of(rewrite))
     arrow_types = frozenset(leaf.type for leaf in leaves if isinstance(leaf, SubjectArrow))
     text = readable_text(schema)
     lines = source_lines(schema)
-    return CompiledSchema(entities, rules, schema_reach(entities), text, lines, wildcard_types, arrow_types)
+    reach = schema_reach(entities)
+    return CompiledSchema(entities, rules, reach, text, lines, wildcard_types, arrow_types, renames)
 
 
 def _definitions(schema: SchemaNode, faults: Faults) -> tuple[dict[str, EntityDefinition], dict[str, Rule]]:

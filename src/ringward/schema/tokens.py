@@ -66,6 +66,7 @@ _SIGNS = {
 
 _TOKEN = re.compile(
     r"""(?P<blank> [ \t]+ | //[^\n]* | /\*.*?(?:\*/|\Z) )
+      | (?P<_RENAMED_FROM> renamed [ \t]+ from (?![A-Za-z0-9_]) )  # either word alone is a name
       | (?P<word>  [A-Za-z_][A-Za-z0-9_]* )
       | (?P<DOUBLE> [0-9]+\.[0-9]* )
       | (?P<INTEGER> [0-9]+ )

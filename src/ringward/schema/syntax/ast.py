@@ -80,20 +80,22 @@ class TargetNode:
 
 @dataclass(frozen=True, slots=True)
 class RelationNode:
-    """``relation name @type …``, at least one target."""
+    """``relation name @type …``, at least one target, and perhaps ``renamed from name``."""
 
     name: Name
     targets: tuple[TargetNode, ...]
     span: TextSpan = field(compare=False)
+    renamed_from: Name | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class AttributeNode:
-    """``attribute name kind``."""
+    """``attribute name kind``, and perhaps ``renamed from name``."""
 
     name: Name
     kind: Name
     span: TextSpan = field(compare=False)
+    renamed_from: Name | None = None
 
 
 @dataclass(frozen=True, slots=True)

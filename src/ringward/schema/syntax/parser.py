@@ -180,10 +180,12 @@ class _TreeBuilder(Transformer[Token, object]):
 
     attribute_head = permission_head = relation_head
 
-    def relation(self, children: list[_Head | TargetNode]) -> RelationNode:
+    def relation(self, children: list[_Head | TargetNode | Name]) -> RelationNode:
         keyword, name = cast("_Head", children[0])
-        targets = tuple(cast("list[TargetNode]", children[1:]))
-        return RelationNode(name, targets, TextSpan(keyword.start, targets[-1].span.end))
+        last = cast("TargetNode | Name", children[-1])
+        targets = tuple(child for child in children if isinstance(child, TargetNode))
+        old_name = last if isinstance(last, Name) else None
+        return RelationNode(name, targets, TextSpan(keyword.start, last.span.end), old_name)
 
     def target(self, children: list[Token]) -> TargetNode:
         sign, kind, *relation = children
@@ -192,9 +194,14 @@ class _TreeBuilder(Transformer[Token, object]):
             return TargetNode(_name(kind), None, span, is_wildcard=True)
         return TargetNode(_name(kind), _name(relation[0]) if relation else None, span)
 
-    def attribute(self, children: tuple[_Head, Name]) -> AttributeNode:
-        (keyword, name), kind = children
-        return AttributeNode(name, kind, TextSpan(keyword.start, kind.span.end))
+    def attribute(self, children: list[_Head | Name]) -> AttributeNode:
+        keyword, name = cast("_Head", children[0])
+        names = cast("list[Name]", children[1:])  # the kind, and the old name if there is one
+        old_name = names[1] if len(names) > 1 else None
+        return AttributeNode(name, names[0], TextSpan(keyword.start, names[-1].span.end), old_name)
+
+    def old_name(self, children: list[Token]) -> Name:
+        return _name(children[0])
 
     def kind(self, children: list[Token]) -> Name:
         brackets = "[]" if len(children) > 1 else ""

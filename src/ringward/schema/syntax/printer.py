@@ -82,6 +82,11 @@ def print_schema(schema: SchemaNode) -> str:
     return "\n".join(_canonical_definition(node) for node in schema.definitions)
 
 
+def rename_clause(node: RelationNode | AttributeNode) -> str:
+    """Return the text that follows the targets or the kind of a member; empty unless the member is renamed."""
+    return f" renamed from {node.renamed_from.text}" if node.renamed_from else ""
+
+
 def _canonical_definition(node: EntityNode | RuleNode) -> str:
     if isinstance(node, RuleNode):
         parameters = ", ".join(f"{parameter.name.text} {parameter.kind.text}" for parameter in node.parameters)
@@ -94,9 +99,9 @@ def _canonical_definition(node: EntityNode | RuleNode) -> str:
 def _canonical_member(node: Member) -> str:
     match node:
         case RelationNode(name, targets):
-            return f"relation {name.text} {' '.join(map(str, targets))}"
+            return f"relation {name.text} {' '.join(map(str, targets))}{rename_clause(node)}"
         case AttributeNode(name, kind):
-            return f"attribute {name.text} {kind.text}"
+            return f"attribute {name.text} {kind.text}{rename_clause(node)}"
         case _:
             return f"permission {node.name.text} = {''.join(_pieces(node.expression, groups_all=True))}"
 

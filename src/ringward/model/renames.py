@@ -1,0 +1,73 @@
+"""Defines the rename of a relation or attribute, and translates data from one name to the other."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from ringward.model.attributes import Attribute
+from ringward.model.tuples import RelationTuple, SubjectRef
+
+
+class Rename(NamedTuple):
+    """A clause of a schema, such as ``relation banned @user renamed from blocked``."""
+
+    entity_type: str
+    old: str
+    new: str
+    is_attribute: bool = False
+
+    def pattern(self, name: str) -> str:
+        """Return one of the two names with its entity type, as ``document#blocked`` or ``document$public``."""
+        return f"{self.entity_type}{'$' if self.is_attribute else '#'}{name}"
+
+    def other(self, name: str) -> str:
+        """Return the new name for the old one, and the old name for the new one."""
+        return self.new if name == self.old else self.old
+
+    def __str__(self) -> str:
+        """Return the rename for a message, as ``document#blocked to banned``."""
+        return f"{self.pattern(self.old)} to {self.new}"
+
+
+@dataclass(frozen=True, slots=True)
+class Translation:
+    """Replaces some names of members, and leaves all others as they are.
+
+    Attributes:
+        names: The replacement of each name, by entity type and name.
+    """
+
+    names: Mapping[tuple[str, str], str]
+
+    @classmethod
+    def to_new_names(cls, renames: Iterable[Rename]) -> Translation:
+        """Return the translation of each old name to its new one."""
+        return cls({(rename.entity_type, rename.old): rename.new for rename in renames})
+
+    def __bool__(self) -> bool:
+        """Return whether any name is replaced."""
+        return bool(self.names)
+
+    def name(self, entity_type: str, name: str) -> str:
+        """Return the translated name of a member."""
+        return self.names.get((entity_type, name), name)
+
+    def subject(self, subject: SubjectRef) -> SubjectRef:
+        """Return a subject with its relation translated."""
+        return subject._replace(relation=self.name(subject.type, subject.relation))
+
+    def relation_tuple(self, row: RelationTuple) -> RelationTuple:
+        """Return a tuple with both of its relations translated."""
+        return row._replace(
+            relation=self.name(row.entity_type, row.relation),
+            subject_relation=self.name(row.subject_type, row.subject_relation),
+        )
+
+    def attribute(self, attribute: Attribute) -> Attribute:
+        """Return an attribute with its name translated."""
+        return attribute._replace(name=self.name(attribute.entity_type, attribute.name))
+
+
+NO_TRANSLATION = Translation({})
