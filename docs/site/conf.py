@@ -62,6 +62,7 @@ class SchemaLexer(RegexLexer):
             (r"//.*|/\*(?s:.*?)\*/", token.Comment),
             (r"\"[^\"\n]*\"|'[^'\n]*'", token.String),
             (words("entity extend relation attribute permission action rule".split(), suffix=r"\b"), token.Keyword),  # noqa: SIM905
+            (r"renamed[ \t]+from\b", token.Keyword),
             (words(("and", "or", "not"), suffix=r"\b"), token.Operator.Word),
             (r"@[\w#:*]+", token.Name.Class),
             (r"\w+|\s+|.", token.Text),

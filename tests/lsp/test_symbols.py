@@ -39,6 +39,16 @@ def at_cursor(method, text):
         (DOC + "relation r @|\nrule open() { 'a\nentity later {", "user team doc later"),
         (DOC + "relation r @user @team#|", "member join"),
         (DOC + "attribute a |", KINDS),
+        (DOC + "relation r @user |", "renamed from"),
+        (DOC + "relation r @user:* @team#member ren|", "renamed from"),
+        (DOC + "relation renamed @team#renamed |", "renamed from"),
+        (DOC + "attribute a string[] |", "renamed from"),
+        (DOC + "attribute a string[|", ""),
+        (DOC + "relation r @user:|", ""),
+        (DOC + "relation r @user renamed f|", "from"),
+        (DOC + "relation r @user renamed from |", ""),
+        (DOC + "relation r @user renamed from old |", ""),
+        (DOC + "attribute on boolean renamed from off; action p = |", "team p on adult"),
         ("rule r(a string[], b |", KINDS),
         (DOC + "action p = team or // why\n (|", "team p adult"),
         (DOC + "action p = team or\n |", "team p adult"),
@@ -64,10 +74,20 @@ def test_candidates(text, expected):
         (DOC + "action ad|ult = adult(age)", ["action doc#adult"]),
         (DOC + "relation join @team @doc; action p = join.jo|in", ["action team#join", "relation doc#join"]),
         (DOC + "action p = /* te|am */", []),
+        (DOC + "relation r @team renamed from mem|ber", []),
+        (DOC + "relation r @team renamed from old; action p = |r", ["relation doc#r"]),
     ],
 )
 def test_definitions(text, expected):
     assert [f"{one.keyword} {one.owner}#{one.name}" for one in at_cursor(SymbolTable.definitions, text)] == expected
+
+
+def test_an_old_name_is_no_reference():
+    text = "entity crew { relation people @user renamed from user }\nentity doc { relation r @us|er }"
+    found = at_cursor(lambda table, *at: [*table.references(*at, with_declarations=False)], text)
+    assert [span.start for outline, span in found if outline.uri == "a"] == [
+        each.end() for each in re.finditer("@", text)
+    ]
 
 
 def test_comments_belong_to_the_adjacent_declaration():

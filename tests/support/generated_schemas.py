@@ -29,8 +29,13 @@ def expressions(draw: st.DrawFn, members: list[str], arrows: list[tuple[str, str
     )
 
 
+def clauses(name: str) -> st.SearchStrategy[str]:
+    """Nothing, or a clause with an old name that no other member has or had."""
+    return st.sampled_from(["", "", f" renamed from old_{name}", f"\trenamed  from /* x */ old_{name}"])
+
+
 @st.composite
-def schemas(draw: st.DrawFn) -> str:
+def schemas(draw: st.DrawFn, *, renames: bool = True) -> str:
     """The text of a schema that compiles."""
     names = draw(st.lists(NAMES, min_size=2, max_size=6, unique=True))
     split = draw(st.integers(1, len(names)))
@@ -51,6 +56,8 @@ def schemas(draw: st.DrawFn) -> str:
             written = draw(BLANKS).join(f"@{e}#{r}" if r else f"@{e}" for e, r in targets[relation])
             members.append(f"relation {relation} {written}")
         members += [f"attribute {name} {kind}" for name, kind in attributes.items()]
+        if renames:
+            members = [member + draw(clauses(member.split()[1])) for member in members]
         arrows = [
             (relation, name)
             for relation, pointed in targets.items()

@@ -38,6 +38,7 @@ const schema = StreamLanguage.define({
       return "comment";
     }
     if (stream.match(/^\/\/.*/)) return "comment";
+    if (stream.match(/^renamed[ \t]+from\b/)) return "keyword";
     if (stream.match(/^extend(?=\s+entity\b)/)) return "keyword";
     if (stream.match(/^(entity|relation|permission|action|attribute|rule|and|or|not)\b/)) return "keyword";
     if (stream.match(/^(@[\w#:*]+|(boolean|string|integer|double)\b)/)) return "typeName";

@@ -21,6 +21,8 @@ _OPERATORS = ("and", "or", "not")
 _KINDS = tuple(kind.keyword for kind in AttributeKind)
 _BEFORE_OPERAND = {"=", "(", *_OPERATORS}
 _CALL = re.compile(r"[ \t]*\(")
+# Complete targets or a complete kind, with a space after each token.
+_BEFORE_OLD_NAME = re.compile(r"(?:(?:@ \w+ (?:# \w+ |: \* )?)+|\w+ (?:\[ \] )?)(?P<renamed>renamed )?")
 _TOKEN = re.compile(r"\w+|[^ \t]")
 
 
@@ -111,6 +113,8 @@ class SymbolTable:
                 return self._checkable(entity)
             case ["attribute", _]:
                 return _KINDS
+            case ["relation", _, "@", *_] | ["attribute", _, _, *_]:
+                return _clause_after(tokens[2:])
         return ()
 
     def _in_expression(self, entity: str, tokens: Sequence[str]) -> Candidates:
@@ -143,3 +147,14 @@ class SymbolTable:
         """Return the entity types that a relation points to, such as ``folder`` for ``relation parent @folder``."""
         found = (each for each in self._declared(entity, "relation") if each.name == relation)
         return list(dict.fromkeys(name for each in found for name in re.findall(r"@[ \t]*(\w+)", each.code)))
+
+
+def _clause_after(tokens: Sequence[str]) -> Candidates:
+    """Return the missing words of ``renamed from``, given the tokens after the name of a relation or attribute.
+
+    The old name is never completed: it refers to nothing that the schema declares.
+    """
+    found = _BEFORE_OLD_NAME.fullmatch(" ".join(tokens) + " ")
+    if not found:
+        return ()
+    return ("from",) if found["renamed"] else ("renamed from",)

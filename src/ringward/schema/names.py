@@ -20,6 +20,7 @@ from ringward.schema.syntax.ast import (
     RuleNode,
     SchemaNode,
     TargetNode,
+    new_name_of,
 )
 
 
@@ -56,6 +57,11 @@ class Names:
     def member(self, entity: str, name: str) -> Member | None:
         """Return a member of an entity type; None if either is unknown."""
         return self.members.get(entity, _NO_MEMBERS).get(name)
+
+    def rename_hint(self, entity: str, name: str) -> str:
+        """Return the hint for a use of a member's old name; empty for any other name."""
+        new_name = new_name_of(name, self.members.get(entity, _NO_MEMBERS).values())
+        return new_name and f"{name!r} is renamed to {new_name!r}; the schema itself uses only the new name"
 
     def kind(self, entity: str, attribute: str) -> AttributeKind | None:
         """Return the kind of an attribute; None if there is no such attribute or its kind is invalid."""
@@ -115,7 +121,7 @@ def _target_fault(target: TargetNode, names: Names) -> InvalidSchema | None:
         return None
     if member is not None:
         hint = f"{relation.text!r} is an attribute; a userset target names a relation or permission"
-    else:
+    elif not (hint := names.rename_hint(entity, relation.text)):
         members = names.members[entity].values()
         hint = names.did_you_mean(relation.text, [m.name.text for m in members if not isinstance(m, AttributeNode)])
     return _dangling(relation, names, f"entity `{entity}` has no relation or permission `{relation.text}`", hint)

@@ -190,9 +190,8 @@ class Resolver:
             hint = f"{name.text!r} is no attribute of {self.entity!r}"
             known = (key for key, each in self.names.members[self.entity].items() if isinstance(each, AttributeNode))
             summary = f"entity `{self.entity}` has no attribute `{name.text}`"
-            raise self._fault(
-                name, ErrorCode.INVALID_RULE_REFERENCE, summary, hint, self.names.did_you_mean(name.text, known)
-            )
+            advice = self.names.rename_hint(self.entity, name.text) or self.names.did_you_mean(name.text, known)
+            raise self._fault(name, ErrorCode.INVALID_RULE_REFERENCE, summary, hint, advice)
         parameter = next((p for p in rule.parameters if p.name.text == name.text), None)
         if parameter is None:
             hint = f"arguments bind by name; {rule.name.text!r} takes {_signature(rule)}"
@@ -218,7 +217,7 @@ class Resolver:
         known = [
             member for member in self.names.members.get(entity, {}) if self._is_relation_or_permission(entity, member)
         ]
-        advice = advice or self.names.did_you_mean(name.text, known)
+        advice = advice or self.names.rename_hint(entity, name.text) or self.names.did_you_mean(name.text, known)
         hint = f"{entity!r} has no relation or permission {name.text!r}; {advice}".rstrip("; ")
         return self._undefined(name, f"entity `{entity}` has no relation or permission `{name.text}`", hint, advice)
 

@@ -19,6 +19,7 @@ from tests.support.generated_schemas import schemas
 # A blank stands where comments may, and | where a line may end too.
 TEMPLATE = (
     "|entity user {|}|extend entity doc {|relation extend @ user @ user : * @ doc # extend|attribute tags string [ ]|"
+    "relation new @ user renamed\t\tfrom old|attribute n integer renamed\tfrom renamed|"
     "action a =|(|(|extend ) or|@ user . b ) not|r ( tags , n )|}|rule r ( tags string [ ] , n integer , ) {|"
     "'''x\t\n\t}//\n'''|in|{|'/*'|:|1|}|}|rule empty ( ) {|}|"
 )

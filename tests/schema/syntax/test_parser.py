@@ -287,6 +287,7 @@ def test_text_without_a_utf8_form_is_a_fault() -> None:
 
 WORDS = ["entity", "rule", "relation", "attribute", "permission", "action", "and", "or", "not", "in", "true", "e", "r"]
 SIGNS = [*"{}()[]@#.,=;:'\"/*\\$&\n\r\0 \t1é", "//", "/*", "*/", "'''", "integer", "boolean[]"]
+WORDS += ["renamed", "from", "renamed from"]
 
 
 STARTS = ["\nentity e {", "\nrule r(", "\nrelation r @e", "\npermission p =", "\n}", "\n\u200b"]

@@ -137,7 +137,7 @@ def test_a_definition_is_one_line_without_comments() -> None:
     }
 
 
-@given(schemas())
+@given(schemas(renames=False))
 def test_the_print_of_the_compiled_form_has_the_same_entities(text: str) -> None:
     schema = compile_schema(text)
     assert compile_schema(print_definition(schema_to_proto(schema))).entities == schema.entities

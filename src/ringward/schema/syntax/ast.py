@@ -5,6 +5,7 @@ Spans take no part in comparison, so two texts that differ in blanks, comments a
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from ringward.schema.compiled import RewriteOperator
@@ -108,6 +109,12 @@ class PermissionNode:
 
 
 Member = RelationNode | AttributeNode | PermissionNode
+
+
+def new_name_of(name: str, members: Iterable[Member]) -> str:
+    """Return the name of the member that is renamed from a name; empty if there is none."""
+    stored = (member for member in members if not isinstance(member, PermissionNode))
+    return next((each.name.text for each in stored if each.renamed_from and each.renamed_from.text == name), "")
 
 
 @dataclass(frozen=True, slots=True)

@@ -80,6 +80,8 @@ def _words(tree: SchemaNode) -> Iterator[_Word]:
             yield _Word("{", "open", 0)
             if body := _indented(word):
                 yield _Word(body, "body", 0)
+        elif kind == "_RENAMED_FROM":
+            yield _Word("renamed from", "inner", breaks)
         else:
             yield _Word(word, roles.get(span.start, "inner"), breaks)
         end = span.end

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.schema.source import SchemaText, TextSpan, did_you_mean
-from ringward.schema.syntax.ast import EntityNode, Member, SchemaNode
+from ringward.schema.syntax.ast import EntityNode, Member, SchemaNode, new_name_of
 from ringward.schema.syntax.parser import parse_member, parse_schema
 
 _REST_OF_LINE = re.compile(r"[ \t;]*(?://[^\n]*)?\n")
@@ -146,6 +146,7 @@ def _statement(text: str) -> _Statement:
 
 def _require(name: str, members: Mapping[str, _Statement], entity: EntityNode) -> None:
     if name not in members:
-        hint = did_you_mean(name, members)
+        new_name = new_name_of(name, (each.node for each in members.values()))
+        hint = f"it is renamed to {new_name!r}" if new_name else did_you_mean(name, members)
         message = f"{entity.name.text!r} has no member {name!r}; {hint}".rstrip("; ")
         raise NotFound(message, ErrorCode.REFERENCE_NOT_FOUND)

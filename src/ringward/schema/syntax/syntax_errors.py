@@ -42,6 +42,11 @@ _LIKELY_MISTAKES = {
 }
 _OPERATOR_AFTER_BREAK = re.compile(r"(?>\s|//.*+)++(and|or|not)\b")
 _MAX_QUOTE_LENGTH = 40
+_CLAUSE = "as in `relation banned @user renamed from blocked`"
+_CLAUSE_IS_LAST = f"`renamed from` and one old name end the line of a relation or attribute, {_CLAUSE}"
+_CLAUSE_BEFORE = re.compile(r"\brenamed[ \t]+from[ \t]+\w+[ \t]*\Z")
+_KEYWORD = re.compile(r"\b(entity|rule|relation|attribute|permission|action)\b")
+_MAX_CONTEXT = 500  # characters before the error
 
 
 def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: str) -> InvalidSchema:
@@ -55,10 +60,11 @@ def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: st
     offset = cast("int", token.start_pos)
     kinds = set(map(_kind, accepts))
     wanted = [kind for kind in _MESSAGE_ORDER if kind in kinds]
-    foreign = foreign_hint(source.text, offset, is_top_level="ENTITY" in wanted)
+    is_top_level = "ENTITY" in wanted
+    specific = _clause_hint(source, token, kinds, after) or foreign_hint(source.text, offset, is_top_level=is_top_level)
     mistake = _mistake_hint(token, wanted, got)
     summary = f"expected {_expected(kinds)}, found {_found(token, got)}"
-    advice = foreign or mistake
+    advice = specific or mistake
     next_operator = None
     if got == "NEWLINE" and "AND" in kinds:
         next_operator = _OPERATOR_AFTER_BREAK.match(source.text, offset)
@@ -74,8 +80,8 @@ def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: st
         advice = ""
     elif got == "IDENT" and not kinds.isdisjoint({"AND", "SIGN", "LSB"}):
         # The name follows a member on the same line, so don't suggest that it is a misspelt keyword.
-        advice = foreign
-    hint = foreign or mistake or _listed(wanted)
+        advice = specific
+    hint = specific or mistake or _listed(wanted)
     code = ErrorCode.SCHEMA_PARSE
     return source.fault(offset, _message(wanted, got), code=code, hint=hint, summary=summary, advice=advice)
 
@@ -84,6 +90,24 @@ def invisible_character(character: str) -> tuple[str, str]:
     """Return summary and advice for a character that an editor may not show."""
     advice = "replace it with a space" if character.isspace() else "delete it"
     return f"invisible character {_code_point(character)}", advice
+
+
+def _clause_hint(source: SchemaText, token: Token, kinds: set[str], after: str) -> str:
+    """Return the hint for an incomplete or misplaced ``renamed from``; empty for any other error."""
+    offset = cast("int", token.start_pos)
+    line = source.text[max(0, offset - _MAX_CONTEXT) : offset].rpartition("\n")[2]
+    if token.type == "_RENAMED_FROM":
+        match _KEYWORD.findall(line)[-1:]:
+            case ["permission" | "action"]:
+                return "a permission has no stored rows to rename; to keep its old name, add `permission old = new`"
+            case ["entity" | "rule"]:
+                return "only relations and attributes take `renamed from`"
+        return _CLAUSE_IS_LAST
+    if token.value == "renamed" and "RENAMED_FROM" in kinds:
+        return f"write `renamed from` and the old name, {_CLAUSE}"
+    if after == "_RENAMED_FROM":
+        return f"the old name follows `renamed from`, {_CLAUSE}"
+    return _CLAUSE_IS_LAST if after == "IDENT" and _CLAUSE_BEFORE.search(line) else ""
 
 
 def _code_point(character: str) -> str:
