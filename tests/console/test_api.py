@@ -165,6 +165,14 @@ async def test_a_draft_warns_of_rows_that_become_wildcards(validate):
     ]
 
 
+async def test_a_draft_with_a_rename_counts_the_rows_to_copy(validate):
+    found = await validate("level integer", "rank integer renamed from level")
+    assert (found["orphans"], found["revived"]) == ([], [])
+    assert found["warnings"] == ["the rename copies 1 stored row; the tenant's writes wait until the copy is done"]
+    (hint,) = (await validate("level integer", "rank integer"))["warnings"]
+    assert "`renamed from level`" in hint
+
+
 async def test_a_search_for_orphans_says_when_it_was_cut_short(validate, monkeypatch):
     monkeypatch.setattr(stored_orphans, "_PAGE_SIZE", 2)
     monkeypatch.setattr(stored_orphans, "MAX_COUNTED", 4)

@@ -13,6 +13,7 @@ from ringward.schema.codegen.python import render
 from ringward.schema.compiler import compile_schema
 from ringward_client import Attribute, InvalidReference
 from tests.support.programs import ROOT
+from tests.support.renamed_schemas import LIVE
 
 SCHEMA = """
 entity user {}
@@ -104,6 +105,31 @@ def test_mypy_refuses_exactly_the_wrong_lines(tmp_path):
     output = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
     wrong = {f"app.py:{number}" for number, line in enumerate(PROGRAM.split("\n"), 1) if line.endswith("# wrong")}
     assert set(re.findall(r"(\S+): error", output)) == wrong, output
+
+
+@pytest.mark.extended
+def test_mypy_reports_old_names_as_deprecated(tmp_path):
+    (tmp_path / "schema.py").write_text(render(compile_schema(LIVE)))
+    lines = [
+        "from schema import *",
+        'Doc(1).relationship("blocked", User(1))',
+        'Doc(1).attribute("public", True)',
+        'Doc(1).relationship("viewer", Team(1).subject_set("member"))',
+        'Doc(1).relationship("banned", Team(1).subject_set("people"))',
+        'Client().check(User(1), "blocked", Doc(1))',
+    ]
+    (tmp_path / "app.py").write_text("\n".join(lines))
+    (tmp_path / "mypy.ini").write_text(f"[mypy]\nstrict = true\nfollow_imports = silent\nmypy_path = {ROOT}/sdk/python")
+    command = [sys.executable, "-m", "mypy", "--enable-error-code", "deprecated", "app.py", "schema.py"]
+    output = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
+    expected = [(f"app.py:{number}", "deprecated") for number in (2, 3, 4)]
+    assert re.findall(r"(\S+): error: .*\[(\S+)\]\n", output) == expected, output
+
+
+def test_old_names_stay_usable():
+    names = {}
+    exec(render(compile_schema(LIVE)), names)
+    assert names["Doc"](1).attribute("public", True) == Attribute("doc:1", "public", True, bool)
 
 
 def test_the_typed_values_reach_the_node(schema, ringward_address, ringward_tenant):

@@ -6,6 +6,7 @@ from ringward.model.attributes import AttributeKind
 from ringward.model.errors import LimitExceeded
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.proto.google.api.expr.v1alpha1.checked_pb2 import CheckedExpr
+from ringward.schema.both_names import with_both_names
 from ringward.schema.compiled import (
     Arrow,
     CompiledSchema,
@@ -42,13 +43,18 @@ _ATTRIBUTE_TYPES = {
 }
 
 
-def schema_to_proto(schema: CompiledSchema) -> pb.SchemaDefinition:
+def schema_to_proto(schema: CompiledSchema, *, old_names: bool = True) -> pb.SchemaDefinition:
     """Convert a whole schema to one message.
 
     Raises LimitExceeded for a permission that nests too deep for protobuf.
+
+    Args:
+        old_names: Also list the old name of each renamed member, for applications that still use it. The contract has
+            no field for the clause, so the message then looks like that of a schema which declares both names.
     """
+    entities = with_both_names(schema, schema.renames) if old_names else schema.entities
     return pb.SchemaDefinition(
-        entity_definitions={name: _entity(entity) for name, entity in schema.entities.items()},
+        entity_definitions={name: _entity(entity) for name, entity in entities.items()},
         rule_definitions={name: _rule(rule) for name, rule in schema.rules.items()},
         references={
             **dict.fromkeys(schema.entities, pb.SchemaDefinition.REFERENCE_ENTITY),

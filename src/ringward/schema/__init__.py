@@ -7,6 +7,7 @@ one for people.
     source.py, tokens.py, syntax/        text positions, the lexer, and the parser and printers
     names.py, rewrites.py                resolve names and permission expressions
     renames.py                           checks the ``renamed from`` clauses
+    both_names.py, rename_steps.py       list both names of a rename, and describe the versions that start and end it
     reach.py, components.py              find the types of subject that each member can allow
     rules/                               compiles and evaluates CEL rules
     faults.py, warnings.py               collect errors, and find likely mistakes

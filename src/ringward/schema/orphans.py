@@ -1,19 +1,26 @@
 """Finds the kinds of stored data that count under one version of a schema and not under another.
 
 It only compares the schemas. The node reads the rows from its store, and the commands read them through the API.
+
+While a rename is live, each row is stored under both names. Neither is an orphan as long as one of them counts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
 
 from ringward.model.attributes import Attribute
+from ringward.model.renames import Translation
 from ringward.model.tuples import WILDCARD, RelationTuple
-from ringward.schema.compiled import CompiledSchema, EntityDefinition
+from ringward.schema.both_names import with_both_names
+from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
+from ringward.schema.rename_steps import RenameEffect, rename_steps
 
 MAX_COUNTED = 10_000
 """How many stored rows of one kind are counted."""
+
+_Entities = Mapping[str, EntityDefinition]
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +51,11 @@ class DataKind:
         parts = zip("#@:#", (self.relation, self.subject_type, self.subject_id, self.subject_relation), strict=True)
         return self.entity_type + "".join(separator + part for separator, part in parts if part)
 
+    @property
+    def member(self) -> tuple[str, str]:
+        """The entity type, and the name of the attribute or relation."""
+        return self.entity_type, self.attribute or self.relation
+
     def includes(self, row: RelationTuple | Attribute) -> bool:
         """Return whether a row that the filter found is of this kind.
 
@@ -62,10 +74,77 @@ class DataKind:
 def orphaned_kinds(before: CompiledSchema, after: CompiledSchema) -> Iterator[DataKind]:
     """Yield the kinds of data that only the first version admits, and the wildcards that become plain ids.
 
+    No row is of two kinds. If a node would refuse the second version because it drops both names of a rename, their
+    rows are left out.
+    """
+    refused = {
+        (step.rename.entity_type, step.rename.new)
+        for step in rename_steps(before, after)
+        if step.effect is RenameEffect.IS_REFUSED
+    }
+    for kind in _only_in(before.entities, with_both_names(after, (*before.renames, *after.renames))):
+        if refused.isdisjoint((kind.member, (kind.subject_type, kind.subject_relation))):
+            yield kind
+
+
+def revived_kinds(before: CompiledSchema, after: CompiledSchema) -> Iterator[DataKind]:
+    """Yield the kinds of data that only the second version admits, under the names that their rows have until then."""
+    return _only_in(_with_stored_names(before, after), with_both_names(before, before.renames))
+
+
+def new_wildcards(before: CompiledSchema, after: CompiledSchema) -> Iterator[DataKind]:
+    """Yield the kinds of rows whose subject ``type:*`` is a wildcard only under the second version."""
+    earlier = with_both_names(before, before.renames)
+    for name, new in sorted(_with_stored_names(before, after).items()):
+        old = earlier.get(name) or _empty(name)
+        for relation in sorted(new.wildcards):
+            for kind in _wildcards_only_in(new, old, relation):
+                yield DataKind(old, new, relation=relation, subject_type=kind, subject_id=WILDCARD)
+
+
+def copied_kinds(before: CompiledSchema, after: CompiledSchema) -> Iterator[DataKind]:
+    """Yield the kinds of rows that the second version copies, because it adds a ``renamed from`` clause.
+
     No row is of two kinds.
     """
-    for name, old in sorted(before.entities.items()):
-        new = after.entities.get(name) or _empty(name)
+    old_names = {(entity_type, old) for (entity_type, _), old in _to_stored_names(before, after).names.items()}
+    if not old_names:
+        return
+    for name, entity in sorted(_with_stored_names(before, after).items()):
+        for relation, targets in sorted(entity.relations.items()):
+            if (name, relation) in old_names:
+                yield DataKind(entity, entity, relation=relation)
+                continue
+            for kind, userset in sorted(old_names.intersection(targets)):
+                yield DataKind(entity, entity, relation=relation, subject_type=kind, subject_relation=userset)
+        yield from (DataKind(entity, entity, attribute=each) for each in entity.attributes if (name, each) in old_names)
+
+
+def copy_notice(count: int, *, is_truncated: bool) -> str:
+    """Return the sentence that announces the copy of so many rows."""
+    rows = f"{'at least ' * is_truncated}{count} stored row{'s' * (count != 1)}"
+    return f"the rename copies {rows}; the tenant's writes wait until the copy is done"
+
+
+def ban_notice(kind: DataKind, *, is_certain: bool) -> str:
+    """Return the sentence that says that some orphans are bans, or may be."""
+    verb = "are" if is_certain else "may be"
+    return f"the rows of {kind.pattern} {verb} bans: without them, subjects that they deny can gain access"
+
+
+def rename_hint(kind: DataKind) -> str:
+    """Return the advice to use ``renamed from`` for some orphans; empty unless a rename can be their cause."""
+    _, name = kind.member
+    candidates = kind.after.attributes if kind.attribute else kind.after.relations
+    # A rename leaves a member of the same sort, under a name that the entity type did not have.
+    if kind.subject_type or kind.after.has_member(name) or all(map(kind.before.has_member, candidates)):
+        return ""
+    return f"to rename {kind.pattern} and keep its rows, end the line of the new name with `renamed from {name}`"
+
+
+def _only_in(entities: _Entities, others: _Entities) -> Iterator[DataKind]:
+    for name, old in sorted(entities.items()):
+        new = others.get(name) or _empty(name)
         for relation, targets in sorted(old.relations.items()):
             if relation not in new.relations:
                 yield DataKind(old, new, relation=relation)
@@ -82,13 +161,29 @@ def orphaned_kinds(before: CompiledSchema, after: CompiledSchema) -> Iterator[Da
                 yield DataKind(old, new, attribute=attribute)
 
 
-def new_wildcards(before: CompiledSchema, after: CompiledSchema) -> Iterator[DataKind]:
-    """Yield the kinds of rows whose subject ``type:*`` is a wildcard only under the second version."""
-    for name, new in sorted(after.entities.items()):
-        old = before.entities.get(name) or _empty(name)
-        for relation in sorted(new.wildcards):
-            for kind in _wildcards_only_in(new, old, relation):
-                yield DataKind(old, new, relation=relation, subject_type=kind, subject_id=WILDCARD)
+def _to_stored_names(before: CompiledSchema, after: CompiledSchema) -> Translation:
+    """Return the translation of the names whose rows the second version has yet to copy."""
+    started = (each for each in after.renames if each not in before.renames)
+    return Translation({(each.entity_type, each.new): each.old for each in started})
+
+
+def _with_stored_names(before: CompiledSchema, after: CompiledSchema) -> _Entities:
+    """Return the entity types of the second version, with the old names of the members that it starts to rename."""
+    if not (stored := _to_stored_names(before, after)):
+        return after.entities
+
+    def translated(targets: tuple[RelationTarget, ...]) -> tuple[RelationTarget, ...]:
+        return tuple(RelationTarget(each.type, stored.name(*each)) for each in targets)
+
+    return {
+        kind: replace(
+            entity,
+            relations={stored.name(kind, name): translated(targets) for name, targets in entity.relations.items()},
+            attributes={stored.name(kind, name): value for name, value in entity.attributes.items()},
+            wildcards={stored.name(kind, name): types for name, types in entity.wildcards.items()},
+        )
+        for kind, entity in after.entities.items()
+    }
 
 
 def _wildcards_only_in(entity: EntityDefinition, other: EntityDefinition, relation: str) -> list[str]:

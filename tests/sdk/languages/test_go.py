@@ -13,6 +13,7 @@ from ringward.proto.generate_client import descriptors
 from ringward.schema.codegen import go
 from ringward.schema.compiler import compile_schema
 from tests.support.certificates import Files, issue
+from tests.support.renamed_schemas import LIVE
 from tests.support.running_node import running_node
 from tests.support.toolchains import GO, run
 
@@ -157,6 +158,24 @@ def test_odd_names_compile_and_keep_their_meaning(project):
     run("go", "vet", "./schema", cwd=project)
     expected = ["permissions:1#a_b", "permissions:1#aB", "permissions:1#match", "relations:1#func@func:2", "_:3"]
     assert run("go", "run", ".", cwd=project).stdout.split() == expected
+
+
+@pytest.mark.extended
+def test_old_names_compile_and_are_deprecated(project):
+    source = rendered(LIVE + "entity page { relation editor @team#people }")
+    (project / "schema" / "schema.go").write_text(source)
+    (project / "main.go").write_text("""package main
+        import ("fmt"; "app/schema")
+        func main() {
+            d, t, c := schema.Doc("1"), schema.Team("a"), schema.DocColumns{}
+            c.Blocked_Team_Member, c.Public = c.Banned_Team_People, schema.PageColumns{}.Editor
+            fmt.Println(d.Blocked().Is(t.Member()), d.Banned().Is(t.People()), d.Public().Is(true).Name)
+        }""")
+    assert run("gofmt", "-d", "schema", cwd=project).stdout == ""
+    expected = ["doc:1#blocked@team:a#member", "doc:1#banned@team:a#people", "public"]
+    assert run("go", "run", ".", cwd=project).stdout.split() == expected
+    assert "//\n// Deprecated: Use Banned.\nfunc (e DocRef) Blocked()" in source
+    assert "// Deprecated: Use Banned_Team_People.\n\tBlocked_Team_Member " in source
 
 
 def test_no_two_names_share_an_identifier():

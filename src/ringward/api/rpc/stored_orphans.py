@@ -12,7 +12,17 @@ from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.orphans import MAX_COUNTED, DataKind, new_wildcards, orphaned_kinds
+from ringward.schema.orphans import (
+    MAX_COUNTED,
+    DataKind,
+    copied_kinds,
+    copy_notice,
+    new_wildcards,
+    orphaned_kinds,
+    rename_hint,
+    revived_kinds,
+)
+from ringward.schema.rename_steps import RenameEffect, rename_steps
 from ringward.schema.warnings import new_wildcard_warning
 from ringward.storage.base import Storage
 from ringward.storage.reads import AttributeFilter, Page, PageRequest, TupleFilter
@@ -41,25 +51,37 @@ class OrphanSearch:
         self._rows_left = _MAX_ROWS
 
     async def report(self, before: CompiledSchema, after: CompiledSchema) -> pb.ValidateSchemaResponse:
-        """Return the orphans, the revived rows, and warnings about stored rows that become wildcards."""
-        response = pb.ValidateSchemaResponse()
+        """Return the orphans, the revived rows, and warnings about renames and about rows that become wildcards."""
+        ended = (step for step in rename_steps(before, after) if step.effect is not RenameEffect.STARTS)
+        response = pb.ValidateSchemaResponse(warnings=map(str, ended))
+        await self._add_rows(response, before, after)
+        # After the budget is spent, each count is a truncated zero.
+        if copied := [await self._count(kind) for kind in copied_kinds(before, after)]:
+            count = sum(each.count for each in copied)
+            response.warnings.append(copy_notice(count, is_truncated=any(each.truncated for each in copied)))
+        return response
+
+    async def _add_rows(
+        self, response: pb.ValidateSchemaResponse, before: CompiledSchema, after: CompiledSchema
+    ) -> None:
         for kinds, rows in (
             (orphaned_kinds(before, after), response.orphans),
             (new_wildcards(before, after), None),  # reported as warnings, not as rows
-            (orphaned_kinds(after, before), response.revived),
+            (revived_kinds(before, after), response.revived),
         ):
             for kind in kinds:
                 if self._is_spent:
                     response.truncated = True
-                    return response
+                    return
                 found = await self._count(kind)
                 if not found.count:
                     response.truncated |= found.truncated
                 elif rows is not None:
                     rows.append(found)
+                    if rows is response.orphans and (hint := rename_hint(kind)):
+                        response.warnings.append(hint)
                 else:
                     response.warnings.append(new_wildcard_warning(found.examples[0], kind.subject_type))
-        return response
 
     @property
     def _is_spent(self) -> bool:

@@ -95,15 +95,16 @@ def stored_warnings(node: NodeClient, schema: CompiledSchema) -> Iterator[str]:
         if not rows:
             return
         before = read_schema(node)
-        for row in rows:
+        for stored in rows:
+            row = schema.new_names.relation_tuple(stored)
             entity = schema.entities.get(row.entity_type)
             # A row that the new schema does not admit counts for nothing, whatever its id.
             if entity is None or not entity.admits(row.relation, row.subject):
                 continue
             if is_undeclared_wildcard(schema, row):
-                yield plain_id_warning(row)
-            elif not declares_wildcard(before, row):
-                yield new_wildcard_warning(str(row), row.subject_type)
+                yield plain_id_warning(stored)
+            elif not declares_wildcard(before, stored):
+                yield new_wildcard_warning(str(stored), row.subject_type)
 
 
 def _one_per_relation(items: Iterable[DataItem]) -> list[RelationTuple]:

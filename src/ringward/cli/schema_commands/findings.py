@@ -8,7 +8,7 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.terminal import say
 from ringward.node_access.schema_diff import SchemaChange
 from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
-from ringward.transfer.orphans import Orphans
+from ringward.transfer.orphans import CopiedRows, Orphans
 
 ORPHANS = 1
 """The exit code if stored data would stop counting."""
@@ -16,7 +16,16 @@ ORPHANS = 1
 
 def changes_value(changes: Sequence[SchemaChange]) -> list[object]:
     """Return the changed statements as a JSON value."""
-    return [{"part": each.part, "before": each.before, "after": each.after} for each in changes]
+    return [
+        {"part": each.part, "before": each.before, "after": each.after}
+        | ({"rename": each.step.effect.name.lower()} if each.step else {})
+        for each in changes
+    ]
+
+
+def copied_value(copied: CopiedRows | None) -> dict[str, object]:
+    """Return the JSON field for the rows that a rename copies; none if no rename starts."""
+    return {"copied": {"count": copied.rows, "truncated": copied.is_truncated}} if copied else {}
 
 
 def findings_value(
@@ -33,12 +42,19 @@ def findings_value(
 def _rows_value(rows: Sequence[Orphans] | None) -> list[object] | None:
     if rows is None:
         return None
-    return [{"data": each.what, "count": each.count, "example": each.example} for each in rows]
+    return [
+        {"data": each.what, "count": each.count, "example": each.example} | ({"bans": each.bans} if each.bans else {})
+        for each in rows
+    ]
 
 
 def print_changes(changes: Sequence[SchemaChange]) -> None:
-    """Print the old statements after ``-``, and the new ones after ``+``."""
+    """Print the old statements after ``-``, the new ones after ``+``, and renames after ``~``."""
     for change in changes:
+        if change.step:
+            say(f"~ {change.step}", style="yellow")
+        if change.is_only_renamed:
+            continue
         owner = f"{change.entity}: " if change.entity else ""
         for sign, text, style in (("-", change.before, "red"), ("+", change.after, "green")):
             if text:

@@ -9,13 +9,12 @@ from typing import Any
 
 import click
 
-from ringward.api.convert_schema import schema_to_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.ignored_options import warn_of_ignored
-from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.node_commands.command import FAILED, ClientCommand
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import stored_warnings
-from ringward.cli.schema_commands.findings import ORPHANS, changes_value, findings_value, print_changes
+from ringward.cli.schema_commands.findings import ORPHANS, changes_value, copied_value, findings_value, print_changes
 from ringward.cli.schema_commands.format import format_files
 from ringward.cli.schema_commands.impact import (
     ACCESS_CHANGES,
@@ -34,16 +33,17 @@ from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pages import pages, read_schema, read_version, schema_versions
 from ringward.node_access.retries import TRANSIENT
-from ringward.node_access.schema_diff import changes_between
+from ringward.node_access.schema_diff import compiled_changes
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.composition import ComposedSchema
+from ringward.schema.rename_steps import RenameEffect
 from ringward.schema.syntax.parser import parse_schema
 from ringward.schema.syntax.printer import print_schema, shown_text
 from ringward.transfer.backup.catalog import read_latest_version, read_text, write_version
-from ringward.transfer.orphans import find_orphans, find_revived
+from ringward.transfer.orphans import ended_renames, find_copied, find_orphans, find_revived, orphan_lines
 from ringward.transfer.refusals import if_implemented
 
 _EPILOG = """\b
@@ -248,7 +248,7 @@ def _compile_and_warn(node: NodeClient, composed: ComposedSchema) -> CompiledSch
 
 
 def _report_orphans(node: NodeClient, compiled: CompiledSchema, *, must_fit: bool) -> None:
-    """Warn of the stored data that a new version orphans or revives.
+    """Warn of the stored data that a new version orphans, revives, copies or deletes.
 
     Args:
         must_fit: End the command if there are orphans, or if they cannot be determined.
@@ -256,7 +256,7 @@ def _report_orphans(node: NodeClient, compiled: CompiledSchema, *, must_fit: boo
     try:
         latest = read_latest_version(node)
         stored = compile_schema(latest.text) if latest else compiled
-        orphans = [f"orphaned: {each}" for each in find_orphans(node, stored, compiled)]
+        orphans = orphan_lines(find_orphans(node, stored, compiled), "orphaned:")
     except (CallFailed, NotPrintable, InvalidSchema) as error:
         # A key that may write schemas but not read data must still be able to write.
         if isinstance(error, CallFailed) and (must_fit or error.code in TRANSIENT):
@@ -264,6 +264,7 @@ def _report_orphans(node: NodeClient, compiled: CompiledSchema, *, must_fit: boo
         orphans = [f"stored data that stops counting cannot be named: {error}"]
     else:
         _report_revived(node, stored, compiled)
+        _report_renames(node, stored, compiled)
     if orphans and must_fit:
         give_up(*orphans, "the schema was not stored", code=ORPHANS)
     for line in orphans:
@@ -276,6 +277,16 @@ def _report_revived(node: NodeClient, stored: CompiledSchema, compiled: Compiled
             warn(f"revived: {found}")
     except CallFailed as error:
         warn(f"stored data that starts counting cannot be named: {error}")
+
+
+def _report_renames(node: NodeClient, stored: CompiledSchema, compiled: CompiledSchema) -> None:
+    for line in ended_renames(stored, compiled):
+        say(line, is_error=True)
+    try:
+        if copied := find_copied(node, stored, compiled):
+            say(str(copied), is_error=True)
+    except CallFailed as error:
+        warn(f"the rows that the rename copies cannot be counted: {error}")
 
 
 def _compare(
@@ -291,21 +302,28 @@ def _compare(
     before = read_schema(node, version)
     text = composed.text
     draft = compile_or_exit(composed, draft)
-    changes = changes_between(before, schema_to_proto(draft))
     is_first = not before.entity_definitions
     # A first schema is compared with itself, for lack of a stored one.
     stored = draft if is_first else compile_schema(read_text(node, version))
+    changes = compiled_changes(None if is_first else stored, draft)
+    refused = [str(each.step) for each in changes if each.step and each.step.effect is RenameEffect.IS_REFUSED]
+    if refused and not version:
+        give_up(*refused, code=FAILED)
     orphans = find_orphans(node, stored, draft)
     revived = find_revived(node, stored, draft)
+    copied = find_copied(node, stored, draft)
     if output == "text":
         print_changes(changes)
-        for line in (*(f"orphaned: {each}" for each in orphans), *(f"revived: {each}" for each in revived)):
+        for line in (*orphan_lines(orphans, "orphaned:"), *orphan_lines(revived, "revived:")):
             say(line, style="yellow")
+        if copied:
+            say(str(copied), style="yellow")
     # Comparing access can take minutes. Skip it for an unchanged or a first schema, unless an option depends on it.
     compares_access = (changes and not is_first) or options.may_fail
     impacts = read_impacts(node, text, version, options) if compares_access else []
     if output != "text":
-        print_one({"changes": changes_value(changes), **findings_value(orphans, revived, impacts)}, "", output)
+        findings = findings_value(orphans, revived, impacts) | copied_value(copied)
+        print_one({"changes": changes_value(changes), **findings}, "", output)
     elif impacts:
         say()
         print_impacts(impacts, options)

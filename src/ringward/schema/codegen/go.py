@@ -9,10 +9,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from itertools import chain
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidRequest
-from ringward.schema.codegen import NOTICE
+from ringward.model.renames import NO_TRANSLATION, Translation
+from ringward.schema.both_names import with_both_names
+from ringward.schema.codegen import NOTICE, new_names_in
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
 
 _is_snake_case = re.compile(r"[a-z][a-z0-9]*(_[a-z][a-z0-9]*)*").fullmatch
@@ -72,27 +75,31 @@ def render(schema: CompiledSchema, *, package: str, module: str = "ringward") ->
         raise InvalidRequest(f"{module!r} is not the path of a Go module; use one such as 'example.com/acme/ringward'")
     if not _is_package_name(package):
         raise InvalidRequest(f"{package!r} cannot name a Go package; use a word that is no keyword, such as 'schema'")
-    entities = schema.entities.values()
+    entities = with_both_names(schema, schema.renames).values()
     subjects = {target for entity in entities for targets in entity.relations.values() for target in targets}
     types = _struct({_type_name(name): f"typeOf{_type_name(name)}" for name in schema.entities})
     alias = "" if module.rpartition("/")[2] == "ringward" else "ringward "
     parts = [f"// {NOTICE}", f"package {package}", f'import {alias}"{module}"', _SHARED]
     parts.append(f"// Types has the entity types, for lookups and list filters.\nvar Types {types}")
     for entity in entities:
-        parts += _entity(entity)
+        notes = {old: f"Deprecated: Use {_member_name(new)}." for old, new in new_names_in(schema, entity.name).items()}
+        parts += _entity(entity, notes)
         for name in (*entity.relations, *entity.permissions):
-            parts += _member(entity, name, is_subject=RelationTarget(entity.name, name) in subjects)
-        parts += _entity_type(entity)
-        parts += _columns(entity)
+            parts += _member(entity, name, is_subject=(entity.name, name) in subjects, note=notes.get(name, ""))
+        parts += _entity_type(entity, notes)
+        parts += _columns(schema, schema.entities[entity.name])
         if entity.name in schema.wildcard_types:
             parts += _wildcard(entity.name)
     return "\n\n".join(parts) + "\n"
 
 
-def _entity(entity: EntityDefinition) -> Iterator[str]:
+def _entity(entity: EntityDefinition, notes: Mapping[str, str]) -> Iterator[str]:
     """Yield the declarations for one entity.
 
     Its type is a struct, so that no constant or integer converts to it.
+
+    Args:
+        notes: The deprecation notice of each old name.
     """
     name = entity.name
     ref = _type_name(entity.name, "Ref")
@@ -107,14 +114,16 @@ def _entity(entity: EntityDefinition) -> Iterator[str]:
     for attribute, kind in entity.attributes.items():
         result = f"schemaAttribute[{_VALUE_TYPES[kind]}]"
         value = f'{result}{{e.AsEntity(), "{attribute}"}}'
-        yield _function(receiver, f"{_member_name(attribute)}() {result}", value, doc=f"is the attribute {attribute}")
+        signature = f"{_member_name(attribute)}() {result}"
+        yield _function(receiver, signature, value, doc=f"is the attribute {attribute}", note=notes.get(attribute, ""))
 
 
-def _member(entity: EntityDefinition, name: str, *, is_subject: bool) -> Iterator[str]:
+def _member(entity: EntityDefinition, name: str, *, is_subject: bool, note: str) -> Iterator[str]:
     """Yield the declarations for a relation or permission.
 
     Args:
         is_subject: Whether any relation admits its subject sets.
+        note: The deprecation notice, for an old name.
     """
     receiver = f"e {_type_name(entity.name, 'Ref')}"
     method = _member_name(name)
@@ -125,7 +134,7 @@ def _member(entity: EntityDefinition, name: str, *, is_subject: bool) -> Iterato
         yield _function(receiver, f"{method}() ringward.Permission", permission, doc=doc)
         return
     own = _subject_type(RelationTarget(entity.name, name))
-    yield _function(receiver, f"{method}() {own}", f"{own}{{{permission}}}", doc=doc)
+    yield _function(receiver, f"{method}() {own}", f"{own}{{{permission}}}", doc=doc, note=note)
     yield f"type {own} struct{{ p ringward.Permission }}"
     yield _function(f"r {own}", "AsPermission() ringward.Permission", "r.p")
     subject_set = "ringward.SubjectSet{Entity: r.p.Entity, Relation: r.p.Name}"
@@ -152,7 +161,7 @@ def _relation(entity: EntityDefinition, name: str) -> Iterator[str]:
         yield f"func ({admitted}) canBe{path}() {{\n}}"
 
 
-def _entity_type(entity: EntityDefinition) -> Iterator[str]:
+def _entity_type(entity: EntityDefinition, notes: Mapping[str, str]) -> Iterator[str]:
     """Yield the declarations for a field of ``Types``."""
     name = entity.name
     own = f"typeOf{_type_name(entity.name)}"
@@ -166,21 +175,26 @@ def _entity_type(entity: EntityDefinition) -> Iterator[str]:
     yield _function(own, "Match() ringward.Match", f'ringward.Match{{}}.EntityType("{name}")', doc=doc)
     for member in (*entity.relations, *entity.permissions):
         signature = f"{_member_name(member)}() ringward.Lookup"
-        yield _function(f"t {own}", signature, f't.columns.lookup("{member}")', doc=f"is the lookup of {member}")
+        lookup = f't.columns.lookup("{member}")'
+        yield _function(f"t {own}", signature, lookup, doc=f"is the lookup of {member}", note=notes.get(member, ""))
 
 
-def _columns(entity: EntityDefinition) -> Iterator[str]:
-    """Yield a struct with a field for each column that a list filter can test."""
-    names = {}
-    for relation, targets in entity.relations.items():
-        for target in targets:
-            field = _member_name(relation)
-            if len(set(targets)) > 1:
-                field = _joined(field, *_target_names(target))
-            names[field] = f"{relation}@{target.type}#{target.relation}".rstrip("#")
-    names |= {_member_name(name): name for name, kind in entity.attributes.items() if kind is AttributeKind.BOOLEAN}
+def _columns(schema: CompiledSchema, entity: EntityDefinition) -> Iterator[str]:
+    """Yield a struct with a field for each column that a list filter can test.
+
+    A field with an old name sets the same column as the one with the new name.
+    """
+    current = dict(_column_fields(entity, NO_TRANSLATION))
+    to_old_names = Translation({(each.entity_type, each.new): each.old for each in schema.renames})
+    old = {field: column for field, column in _column_fields(entity, to_old_names) if field not in current}
+    fields = {column: field for field, column in current.items()}
+    names = current | old
     own = _type_name(entity.name, "Columns")
-    struct = _struct(dict.fromkeys(["ID", *names], "ringward.Column"))
+    # gofmt does not align fields across a comment.
+    deprecated = (
+        (f"// Deprecated: Use {fields[column]}.", f"{field} ringward.Column") for field, column in old.items()
+    )
+    struct = _struct(dict.fromkeys(["ID", *current], "ringward.Column"), *chain.from_iterable(deprecated))
     yield f"// {own} names the columns of a table. Leave out those that it does not have.\ntype {own} {struct}"
     statements = [
         f'lookup := ringward.Lookup{{Type: "{entity.name}", Permission: permission, ID: c.ID}}',
@@ -191,6 +205,19 @@ def _columns(entity: EntityDefinition) -> Iterator[str]:
     yield f"func (c {own}) lookup(permission string) ringward.Lookup {_block(statements)}"
 
 
+def _column_fields(entity: EntityDefinition, spelling: Translation) -> Iterator[tuple[str, str]]:
+    """Yield the field for each column, made from the translated names, and the name of the column."""
+    for relation, targets in entity.relations.items():
+        for target in targets:
+            field = _member_name(spelling.name(entity.name, relation))
+            if len(set(targets)) > 1:
+                field = _joined(field, *_target_names(target._replace(relation=spelling.name(*target))))
+            yield field, f"{relation}@{target.type}#{target.relation}".rstrip("#")
+    for name, kind in entity.attributes.items():
+        if kind is AttributeKind.BOOLEAN:
+            yield _member_name(spelling.name(entity.name, name)), name
+
+
 def _wildcard(name: str) -> Iterator[str]:
     own = f"every{_type_name(name)}"
     yield _function(f"typeOf{_type_name(name)}", f"Everyone() {own}", f"{own}{{}}", doc=f"is the subject {name}:*")
@@ -198,15 +225,17 @@ def _wildcard(name: str) -> Iterator[str]:
     yield _function(own, "AsSubject() ringward.Subject", f'ringward.Everyone{{Type: "{name}"}}')
 
 
-def _function(receiver: str, signature: str, result: str, *, doc: str = "") -> str:
+def _function(receiver: str, signature: str, result: str, *, doc: str = "", note: str = "") -> str:
     comment = f"// {signature.partition('(')[0]} {doc}.\n" if doc else ""
+    if note:
+        comment += f"//\n// {note}\n"
     head = f"({receiver}) {signature}" if receiver else signature
     return f"{comment}func {head} {_block(['return ' + result])}"
 
 
-def _struct(fields: Mapping[str, str]) -> str:
+def _struct(fields: Mapping[str, str], *more_lines: str) -> str:
     width = max(map(len, fields), default=0)
-    return "struct " + _block([f"{name:{width}} {kind}" for name, kind in fields.items()])
+    return "struct " + _block([*(f"{name:{width}} {kind}" for name, kind in fields.items()), *more_lines])
 
 
 def _block(lines: list[str]) -> str:

@@ -6,10 +6,11 @@ Only the names of entity types become identifiers. All others are ``Literal`` st
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 
 from ringward.model.attributes import AttributeKind
-from ringward.schema.codegen import NOTICE
+from ringward.schema.both_names import with_both_names
+from ringward.schema.codegen import NOTICE, new_names_in
 from ringward.schema.compiled import CompiledSchema, EntityDefinition
 
 _RESERVED = {"AsyncClient", "Check", "Client", "False", "None", "Permission", "Subject", "True"}
@@ -38,13 +39,17 @@ Subject: t.TypeAlias = typed.Subject
 _Subjects: t.TypeAlias = Subject | typed.TypeName[t.Any]
 _Time: t.TypeAlias = datetime.datetime | datetime.timedelta | None'''
 
+# Type checkers bring their own stubs of this package, so it need not be installed.
+_DEPRECATED = "if t.TYPE_CHECKING:\n    from typing_extensions import deprecated as _deprecated"
+
 
 def render(schema: CompiledSchema) -> str:
     """Return the text of the module."""
     checks = (f"    tuple[Subject, {name}.Permission, {name}]," for name in map(_class_name, schema.entities))
+    entities = with_both_names(schema, schema.renames)
     parts = [
-        _HEAD,
-        *("\n".join(_entity_class(each)) for each in schema.entities.values()),
+        f"{_HEAD}\n\n{_DEPRECATED}" if schema.renames else _HEAD,
+        *("\n".join(_entity_class(each, new_names_in(schema, name))) for name, each in entities.items()),
         "\n".join(["Check: t.TypeAlias = t.Union[", *checks, "]"]),
         "class Client(typed.TypedClient[Check]): ...",
         "class AsyncClient(typed.TypedAsyncClient[Check]): ...",
@@ -63,33 +68,34 @@ def _class_name(entity_type: str) -> str:
     return f"{name}_" if name in _RESERVED else name
 
 
-def _entity_class(entity: EntityDefinition) -> Iterator[str]:
+def _entity_class(entity: EntityDefinition, new_names: Mapping[str, str]) -> Iterator[str]:
     permissions = _literal([*entity.permissions, *entity.relations])
     yield f"class {_class_name(entity.name)}(typed.Reference[{permissions}]):"
+    yield from (f"    # Deprecated: {old} is renamed to {new}." for old, new in new_names.items())
     yield f"    Permission: t.TypeAlias = {permissions}"
     yield f'    type = typed.TypeName[Permission]("{entity.name}")'
     if kinds := ", ".join(f'"{name}": {_SCALARS[kind.element]}' for name, kind in entity.attributes.items()):
         yield f"    attribute_kinds = {{{kinds}}}"
     yield "    if t.TYPE_CHECKING:"
-    yield from (f"        {line}" for line in _methods(entity))
+    yield from (f"        {line}" for line in _methods(entity, new_names))
 
 
-def _methods(entity: EntityDefinition) -> Iterator[str]:
-    relationships = [
-        f"relationship(self, relation: {_literal([name])}, subject: {_subjects(entity, name)},"
+def _methods(entity: EntityDefinition, new_names: Mapping[str, str]) -> Iterator[str]:
+    relationships = {
+        name: f"relationship(self, relation: {_literal([name])}, subject: {_subjects(entity, name)},"
         " *, starts_at: _Time = None, ends_at: _Time = None) -> rw.Relationship"
         for name in entity.relations
-    ]
-    attributes = [
-        f"attribute(self, name: {_literal([name])}, value: {_value(kind)}) -> rw.Attribute"
+    }
+    attributes = {
+        name: f"attribute(self, name: {_literal([name])}, value: {_value(kind)}) -> rw.Attribute"
         for name, kind in entity.attributes.items()
-    ]
-    sets = [
-        f"subject_set(self, relation: {_literal([name])}) -> {_subject_set(entity.name, name)}"
+    }
+    sets = {
+        name: f"subject_set(self, relation: {_literal([name])}) -> {_subject_set(entity.name, name)}"
         for name in (*entity.relations, *entity.permissions)
-    ]
+    }
     for overloads in (relationships, attributes, sets):
-        yield from _declarations(overloads)
+        yield from _declarations(overloads, new_names)
     relation = _literal(entity.relations)
     attribute = _literal(entity.attributes)
     parts = f"relation: {relation} = ..., subject: _Subjects = ..., attribute: {attribute} = ..."
@@ -98,14 +104,22 @@ def _methods(entity: EntityDefinition) -> Iterator[str]:
     yield f"def match_all(cls, *, relation: {relation} = ..., subject: Subject) -> rw.Match: ..."
 
 
-def _declarations(signatures: Sequence[str]) -> Iterator[str]:
-    """Yield the declaration of one method: plain for a single signature, else overloads and their implementation."""
+def _declarations(signatures: Mapping[str, str], new_names: Mapping[str, str]) -> Iterator[str]:
+    """Yield the declaration of one method: plain for a single signature, else overloads and their implementation.
+
+    Args:
+        signatures: By the name of the member that each takes.
+    """
     if len(signatures) < 2:
-        yield from (f"def {each}: ..." for each in signatures)
+        yield from (f"def {each}: ..." for each in signatures.values())
         return
-    for each in signatures:
-        yield from ("@t.overload", f"def {each}: ...")
-    yield f"def {signatures[0].partition('(')[0]}(self, *args: t.Any, **kwargs: t.Any) -> t.Any: ..."
+    for name, signature in signatures.items():
+        yield "@t.overload"
+        if name in new_names:
+            yield f'@_deprecated("{name} is renamed to {new_names[name]}")'
+        yield f"def {signature}: ..."
+    method = next(iter(signatures.values())).partition("(")[0]
+    yield f"def {method}(self, *args: t.Any, **kwargs: t.Any) -> t.Any: ..."
 
 
 def _value(kind: AttributeKind) -> str:

@@ -8,13 +8,15 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 
-from ringward.schema.codegen import NOTICE
+from ringward.schema.both_names import with_both_names
+from ringward.schema.codegen import NOTICE, new_names_in
 from ringward.schema.compiled import CompiledSchema, EntityDefinition
 
 
 def render(schema: CompiledSchema) -> str:
     """Return a module that exports ``schema``, with names in order of declaration."""
-    entities = _object({name: _entity(entity) for name, entity in schema.entities.items()})
+    definitions = with_both_names(schema, schema.renames)
+    entities = _object({name: _entity(entity, new_names_in(schema, name)) for name, entity in definitions.items()})
     return (
         f"// {NOTICE}\n\n"
         "// biome-ignore format: generated\n"
@@ -23,18 +25,22 @@ def render(schema: CompiledSchema) -> str:
     )
 
 
-def _entity(entity: EntityDefinition) -> str:
+def _entity(entity: EntityDefinition, new_names: Mapping[str, str]) -> str:
     relations = {
         name: json.dumps([f"{kind}#{relation}".rstrip("#") for kind, relation in entity.targets_with_wildcards(name)])
         for name in entity.relations
     }
     kinds = {name: json.dumps(kind.name.lower().replace("_array", "[]")) for name, kind in entity.attributes.items()}
     permissions = json.dumps([*entity.permissions])
-    return _object({"relations": _object(relations), "permissions": permissions, "attributes": _object(kinds)})
+    comments = {old: f"/** @deprecated Renamed to `{new}`. */\n" for old, new in new_names.items()}
+    return _object(
+        {"relations": _object(relations, comments), "permissions": permissions, "attributes": _object(kinds, comments)}
+    )
 
 
-def _object(members: Mapping[str, str]) -> str:
-    lines = "".join(f"\n{_key(name)}: {value}," for name, value in members.items())
+def _object(members: Mapping[str, str], comments: Mapping[str, str] | None = None) -> str:
+    above = comments or {}
+    lines = "".join(f"\n{above.get(name, '')}{_key(name)}: {value}," for name, value in members.items())
     return "{" + lines.replace("\n", "\n  ") + "\n}" if members else "{}"
 
 

@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
-from ringward.api.convert_schema import schema_to_proto
-from ringward.cli.schema_commands.findings import changes_value, findings_value, print_changes
+from ringward.cli.schema_commands.findings import changes_value, copied_value, findings_value, print_changes
 from ringward.cli.schema_commands.impact import ImpactOptions, print_impacts
 from ringward.cli.schema_commands.rollout.tenants import UNUSABLE_SCHEMA, SchemaStatus, TenantRollout, compile_cached
 from ringward.cli.terminal import say, say_line
-from ringward.node_access.schema_diff import SchemaChange, changes_between
-from ringward.proto.base.v1.base_pb2 import SchemaDefinition
+from ringward.node_access.schema_diff import SchemaChange, compiled_changes
 from ringward.schema.compiled import CompiledSchema
 
 _MAX_NAMED = 10
@@ -98,6 +96,7 @@ def report_value(tenants: Tenants, pending: Tenants, draft: CompiledSchema) -> d
                 "schema_version": one.version or None,
                 "error": one.error or None,
                 **findings_value(one.orphans, one.revived, one.impacts),
+                **copied_value(one.copied),
             }
             for one in tenants
         ],
@@ -106,8 +105,7 @@ def report_value(tenants: Tenants, pending: Tenants, draft: CompiledSchema) -> d
 
 def _changes(tenant: TenantRollout, draft: CompiledSchema) -> Sequence[SchemaChange] | None:
     try:
-        before = schema_to_proto(compile_cached(tenant.text)) if tenant.history else SchemaDefinition()
-        return changes_between(before, schema_to_proto(draft))
+        return compiled_changes(compile_cached(tenant.text) if tenant.history else None, draft)
     except UNUSABLE_SCHEMA:
         return None
 

@@ -33,6 +33,7 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.composition import ComposedSchema
 from ringward.transfer.backup.catalog import list_tenant_ids
 from ringward.transfer.backup.state import client_for
+from ringward.transfer.orphans import orphan_lines
 
 DIFFERENT_TENANTS = 4
 """The exit code if tenants with a different schema were left out unasked."""
@@ -139,8 +140,9 @@ class Rollout:
         _for_each(tenants, compare, "comparing")
         for line in (
             *lines_of(tenants, lambda one: one.warnings),
-            *lines_of(tenants, lambda one: (f"orphaned: {each}" for each in one.orphans or ())),
+            *lines_of(tenants, lambda one: orphan_lines(one.orphans or (), "orphaned:")),
             *lines_of(tenants, lambda one: (f"revived: {each}" for each in one.revived or ())),
+            *lines_of(tenants, lambda one: [str(one.copied or "")]),
         ):
             warn(line)
         if self.output == "text":

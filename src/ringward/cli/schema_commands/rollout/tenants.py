@@ -27,8 +27,9 @@ from ringward.node_access.schema_diff import statements_of
 from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
 from ringward.schema.compiled import CompiledSchema, Rewrite, RewriteOperator, RuleCall, SetOperation
 from ringward.schema.compiler import compile_schema
+from ringward.schema.rename_steps import RenameEffect, rename_steps
 from ringward.transfer.backup.catalog import read_latest_version, read_versions, write_version
-from ringward.transfer.orphans import Orphans, find_orphans, find_revived
+from ringward.transfer.orphans import CopiedRows, Orphans, find_copied, find_orphans, find_revived
 
 # The errors of a stored schema that cannot be compiled or printed here.
 UNUSABLE_SCHEMA = (InvalidSchema, LimitExceeded, NotPrintable)
@@ -58,6 +59,7 @@ class TenantRollout:
         reason: Why the tenant counts as different.
         orphans: The rows that stop counting; None until compared.
         revived: The rows that start counting; None until compared.
+        copied: The rows that a rename copies; None until compared, and if no rename starts.
         impacts: Who gains or loses access; None until compared.
         violations: A line for each --fail-on option for access that applies.
     """
@@ -71,6 +73,7 @@ class TenantRollout:
     reason: str = ""
     orphans: Sequence[Orphans] | None = None
     revived: Sequence[Orphans] | None = None
+    copied: CopiedRows | None = None
     impacts: Sequence[PermissionImpact] | None = None
     violations: Sequence[str] = ()
     warnings: list[str] = field(default_factory=list)
@@ -103,10 +106,14 @@ class TenantRollout:
             self.reason = "no schema, and a rule may grant access without data"
 
     def compare_data(self, draft: CompiledSchema) -> None:
-        """Find the rows that stop or start counting."""
+        """Find the rows that stop or start counting, and those that a rename copies."""
         self.warnings += stored_warnings(self.node, draft)
         if self.history:
             stored = compile_cached(self.text)
+            for step in rename_steps(stored, draft):
+                if step.effect is RenameEffect.IS_REFUSED:
+                    raise CallFailed(str(step), grpc.StatusCode.FAILED_PRECONDITION)
+            self.copied = find_copied(self.node, stored, draft)
             # Store both or neither: a failed call leaves the tenant not compared.
             orphans = find_orphans(self.node, stored, draft)
             revived = find_revived(self.node, stored, draft)
@@ -173,7 +180,8 @@ def fingerprint(text: str) -> str:
     A text that does not compile has the same digest only as itself.
     """
     try:
-        content = ascii(statements_of(schema_to_proto(compile_cached(text))))
+        schema = compile_cached(text)
+        content = ascii([*statements_of(schema_to_proto(schema, old_names=False)), *schema.renames])
     except UNUSABLE_SCHEMA:
         content = ascii(text)
     return sha256(content.encode()).hexdigest()

@@ -1,0 +1,59 @@
+"""Describes what one version of a schema does with the renames of the previous one, for the tools that compare them."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import NamedTuple
+
+from ringward.model.renames import Rename
+from ringward.schema.compiled import CompiledSchema
+
+
+class RenameEffect(Enum):
+    """What a version does with a rename."""
+
+    STARTS = auto()  # adds the clause
+    FINISHES = auto()  # drops it, and declares the new name
+    ROLLS_BACK = auto()  # drops it, and declares the old name
+    SPLITS = auto()  # drops it, and declares both
+    IS_REFUSED = auto()  # drops it, and declares neither
+
+
+class RenameStep(NamedTuple):
+    """A rename that a version starts or ends."""
+
+    rename: Rename
+    effect: RenameEffect
+
+    def __str__(self) -> str:
+        """Return a sentence that says what the version does."""
+        rename = self.rename
+        old = rename.pattern(rename.old)
+        match self.effect:
+            case RenameEffect.STARTS:
+                return f"{old} is renamed to {rename.new}; both names stay valid until a version drops the clause"
+            case RenameEffect.FINISHES:
+                return f"the rename of {rename} ends; this version deletes the rows of {old}"
+            case RenameEffect.ROLLS_BACK:
+                return (
+                    f"the rename of {rename} is undone; this version deletes the rows of {rename.pattern(rename.new)}"
+                )
+            case RenameEffect.SPLITS:
+                return f"the rename of {rename} ends; both names keep their rows, and change separately from now on"
+            case RenameEffect.IS_REFUSED:
+                return f"the rename of {rename} must end first: a node refuses a version that declares neither name"
+
+
+def rename_steps(before: CompiledSchema, after: CompiledSchema) -> list[RenameStep]:
+    """Return the renames that the second version ends, and then those that it starts."""
+    # A clause in the other direction keeps both names, so nothing ends.
+    kept = {*after.renames, *(each._replace(old=each.new, new=each.old) for each in after.renames)}
+    ended = [RenameStep(each, _ending(each, after)) for each in before.renames if each not in kept]
+    return ended + [RenameStep(each, RenameEffect.STARTS) for each in after.renames if each not in before.renames]
+
+
+def _ending(rename: Rename, after: CompiledSchema) -> RenameEffect:
+    has_old = after.declares(rename.entity_type, rename.old, is_attribute=rename.is_attribute)
+    if after.declares(rename.entity_type, rename.new, is_attribute=rename.is_attribute):
+        return RenameEffect.SPLITS if has_old else RenameEffect.FINISHES
+    return RenameEffect.ROLLS_BACK if has_old else RenameEffect.IS_REFUSED

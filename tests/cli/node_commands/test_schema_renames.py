@@ -1,0 +1,115 @@
+"""What ``schema diff`` and ``schema write`` say about a rename, with the clause and without it."""
+
+import json
+
+import pytest
+
+from ringward.cli.schema_commands.rollout.tenants import fingerprint
+from tests.support.renamed_schemas import BOTH, LIVE, NEITHER, NEW, OLD
+
+ROWS = (
+    "team:a#member@user:ann", "doc:1#viewer@team:a#member", "doc:1#viewer@user:eve", "doc:1#blocked@user:eve",
+    "doc:2#blocked@team:a#member", "doc:2$public|boolean:true",
+)  # fmt: skip
+COPY = "the rename copies 5 stored rows; the tenant's writes wait until the copy is done"
+
+
+@pytest.fixture
+def cli(ringward):
+    """Runs commands on a tenant with the old schema, and rows of each kind."""
+    ringward("schema", "write", "-", stdin=OLD)
+    ringward("data", "write", *ROWS)
+    return ringward
+
+
+def test_a_diff_shows_a_rename_and_the_rows_to_copy(cli):
+    lines = cli("schema", "diff", "-", stdin=LIVE).stdout.splitlines()
+    assert "~ doc#blocked is renamed to banned; both names stay valid until a version drops the clause" in lines
+    assert COPY in lines
+    assert not [line for line in lines if line.startswith(("orphaned", "revived", "- team", "+ team", "- doc: attr"))]
+    report = json.loads(cli("schema", "diff", "-", "--json", stdin=LIVE).stdout)
+    assert (report["orphans"], report["copied"]) == ([], {"count": 5, "truncated": False})
+    assert {
+        "part": "relation team.people",
+        "before": "relation member @user",
+        "after": "relation people @user renamed from member",
+        "rename": "starts",
+    } in report["changes"]
+
+
+def test_a_write_announces_the_copy_and_has_no_orphans(cli):
+    assert cli("schema", "write", "-", "--fail-on-orphans", stdin=LIVE).stderr == f"{COPY}\n"
+    assert cli("schema", "diff", "-", stdin=LIVE).output == "nothing changes\n"
+    assert cli("schema", "write", "-", "--fail-on-orphans", stdin=LIVE).stderr == ""
+
+
+@pytest.mark.parametrize(
+    ("text", "effect"),
+    [
+        (NEW, "ends; this version deletes the rows of doc#blocked"),
+        (OLD, "is undone; this version deletes the rows of doc#banned"),
+        (BOTH, "ends; both names keep their rows, and change separately from now on"),
+    ],
+    ids=["forwards", "back", "both"],
+)
+def test_dropping_the_clause_says_what_is_deleted(cli, text, effect):
+    cli("schema", "write", "-", stdin=LIVE)
+    output = cli("schema", "diff", "-", stdin=text).stdout
+    assert f"~ the rename of doc#blocked to banned {effect}\n" in output
+    assert "orphaned" not in output
+    assert "revived" not in output
+    assert effect in cli("schema", "write", "-", "--fail-on-orphans", stdin=text).stderr
+
+
+def test_a_diff_refuses_to_drop_both_names(cli):
+    cli("schema", "write", "-", stdin=LIVE)
+    assert "doc#blocked to banned must end first" in cli("schema", "diff", "-", stdin=NEITHER, code=2).stderr
+
+
+def test_rows_that_the_new_targets_do_not_admit_are_orphans(cli):
+    output = cli("schema", "diff", "-", stdin=LIVE.replace("banned @user", "banned"), code=1).stdout
+    assert "- doc: relation blocked @user @team#member\n+ doc: relation banned @team#people renamed from" in output
+    assert "orphaned: 1 stored relationships doc#blocked@user, such as doc:1#blocked@user:eve\n" in output
+    assert "hint" not in output
+
+
+def test_without_the_clause_the_warning_names_the_bans_and_the_clause(cli):
+    report = json.loads(cli("schema", "diff", "-", "--json", stdin=NEW, code=1).stdout)
+    assert {each["data"].split()[1]: each.get("bans") for each in report["orphans"]} == {
+        "doc#blocked": "certain",
+        "doc#viewer@team#member": None,
+        "doc$public": None,
+        "team#member": "possible",
+    }
+    assert "copied" not in report
+    clause = "renamed from blocked"
+    assert cli("schema", "write", "-", stdin=NEW).stderr.splitlines()[:3] == [
+        "warning: orphaned: 2 stored relationships doc#blocked, such as doc:1#blocked@user:eve",
+        "warning: bans: the rows of doc#blocked are bans: without them, subjects that they deny can gain access",
+        f"warning: hint: to rename doc#blocked and keep its rows, end the line of the new name with `{clause}`",
+    ]
+
+
+def test_an_import_of_a_schema_with_the_clause_is_not_refused(cli, tmp_path):
+    file = tmp_path / "schema.perm"
+    file.write_text(NEW)
+    assert "`renamed from blocked`" in cli("import", str(file), "--schema", "write", code=2).stderr
+    file.write_text(LIVE)
+    assert COPY in cli("import", str(file), "--schema", "write").stderr
+    assert "schema: unchanged" in cli("import", str(file)).stderr
+
+
+def test_a_rollout_shows_the_rename(run, address):
+    at = ("--address", address, "--tenant", "renaming-a")
+    run("schema", "write", "-", *at, stdin=OLD)
+    run("data", "write", *ROWS, *at)
+    result = run("schema", "diff", "-", "--address", address, "--tenants", "renaming-*", stdin=LIVE)
+    assert result.exit_code == 0, result.output
+    assert "~ doc#blocked is renamed to banned" in result.stdout
+    assert f"tenant 'renaming-a': {COPY}" in result.stderr
+
+
+def test_a_rollout_tells_the_steps_of_a_rename_apart():
+    assert len({fingerprint(text) for text in (OLD, LIVE, NEW, BOTH)}) == 4
+    unused = "entity doc { relation a @doc%s }"
+    assert fingerprint(unused % " renamed from b") != fingerprint(unused % "; relation b @doc")
