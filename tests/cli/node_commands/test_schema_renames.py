@@ -99,11 +99,13 @@ def test_an_import_of_a_schema_with_the_clause_is_not_refused(cli, tmp_path):
     assert "schema: unchanged" in cli("import", str(file)).stderr
 
 
-def test_a_rollout_shows_the_rename(run, address):
+def test_a_rollout_shows_the_rename(run, address, tmp_path):
+    (previous := tmp_path / "previous.perm").write_text(OLD)
     at = ("--address", address, "--tenant", "renaming-a")
     run("schema", "write", "-", *at, stdin=OLD)
     run("data", "write", *ROWS, *at)
-    result = run("schema", "diff", "-", "--address", address, "--tenants", "renaming-*", stdin=LIVE)
+    many = ("--address", address, "--tenants", "renaming-*", "--previous", str(previous))
+    result = run("schema", "diff", "-", *many, stdin=LIVE)
     assert result.exit_code == 0, result.output
     assert "~ doc#blocked is renamed to banned" in result.stdout
     assert f"tenant 'renaming-a': {COPY}" in result.stderr
