@@ -10,7 +10,7 @@ from ringward.model.renames import Rename
 from ringward.node_access.schema_text import SchemaPart, parts_of
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.rename_steps import RenameEffect, RenameStep, rename_steps
+from ringward.schema.rename_steps import RenameEffect, RenameOutcome, rename_steps
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class SchemaChange:
     entity: str
     before: str
     after: str
-    step: RenameStep | None = None
+    step: RenameOutcome | None = None
     is_only_renamed: bool = False
 
 

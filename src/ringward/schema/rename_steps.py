@@ -19,7 +19,7 @@ class RenameEffect(Enum):
     IS_REFUSED = auto()  # drops it, and declares neither
 
 
-class RenameStep(NamedTuple):
+class RenameOutcome(NamedTuple):
     """A rename that a version starts or ends."""
 
     rename: Rename
@@ -44,12 +44,12 @@ class RenameStep(NamedTuple):
                 return f"the rename of {rename} must end first: a node refuses a version that declares neither name"
 
 
-def rename_steps(before: CompiledSchema, after: CompiledSchema) -> list[RenameStep]:
+def rename_steps(before: CompiledSchema, after: CompiledSchema) -> list[RenameOutcome]:
     """Return the renames that the second version ends, and then those that it starts."""
     # A clause in the other direction keeps both names, so nothing ends.
     kept = {*after.renames, *(each._replace(old=each.new, new=each.old) for each in after.renames)}
-    ended = [RenameStep(each, _ending(each, after)) for each in before.renames if each not in kept]
-    return ended + [RenameStep(each, RenameEffect.STARTS) for each in after.renames if each not in before.renames]
+    ended = [RenameOutcome(each, _ending(each, after)) for each in before.renames if each not in kept]
+    return ended + [RenameOutcome(each, RenameEffect.STARTS) for each in after.renames if each not in before.renames]
 
 
 def _ending(rename: Rename, after: CompiledSchema) -> RenameEffect:
