@@ -56,12 +56,14 @@ class Plan:
     """One schema version, with the parts that requests have derived from it.
 
     Attributes:
+        era: The number of the tenant's steps of renames up to this version (``model/rename_log.py``).
         size_bytes: An estimate of the memory that the plan takes.
         on_growth: Called with the size of each new part.
     """
 
-    def __init__(self, schema: CompiledSchema) -> None:
+    def __init__(self, schema: CompiledSchema, era: int = 0) -> None:
         self.schema = schema
+        self.era = era
         self._predicates: dict[_PlanKey, _SubjectPlan] = {}
         self._planning: ThreadJobs[_PlanKey, _SubjectPlan] = ThreadJobs()
         self._whole: dict[tuple[RelationTarget, bool, str], WholePlan] = {}

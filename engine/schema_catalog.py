@@ -14,7 +14,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
-from hashlib import sha256
 from math import inf
 from typing import NamedTuple
 
@@ -28,7 +27,7 @@ from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded, NotFo
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.source import MAX_SCHEMA_BYTES, require_size
-from ringward.storage.base import SchemaStore
+from ringward.storage.base import SchemaStore, version_digest
 from ringward.storage.statement_batcher import StatementBatcher
 from ringward.text.value_forms import print_size
 
@@ -70,7 +69,7 @@ class WantedVersion(NamedTuple):
 class SchemaCatalog:
     """An LRU cache of plans, by tenant and schema version.
 
-    A version never changes; it disappears only when its tenant is deleted. Equal texts share one plan.
+    A version never changes; it disappears only when its tenant is deleted. Equal texts of one era share a plan.
 
     Args:
         entries: The most versions to keep; 0 if only memory limits them.
@@ -129,7 +128,7 @@ class SchemaCatalog:
         if record is None:
             self._remove((tenant, version))
             raise NotFound(f"tenant {tenant!r} has no schema version {version!r}", ErrorCode.SCHEMA_NOT_FOUND)
-        return await self._compile((tenant, version), record.text, incarnation)
+        return await self._compile((tenant, version), record.text, incarnation, record.era)
 
     async def prefetch(self, versions: Sequence[WantedVersion]) -> None:
         """Cache some versions, with one read for all of them and one for each text that is not compiled yet.
@@ -149,7 +148,7 @@ class SchemaCatalog:
             elif record := await self._store.read(*key):
                 # The calls that need such a version report its error.
                 with suppress(InvalidSchema, LimitExceeded):
-                    await self._compile(key, record.text, wanted.incarnation)
+                    await self._compile(key, record.text, wanted.incarnation, record.era)
 
     async def draft(self, text: str) -> Plan:
         """Return the plan of a schema that is not stored.
@@ -157,7 +156,7 @@ class SchemaCatalog:
         Raises the same errors as ``compile_new``.
         """
         require_size(text, self._max_text_bytes)
-        return await self._compile((None, text_digest(text)), text, None)
+        return await self._compile((None, version_digest(text)), text, None)
 
     async def compile_new(self, text: str, *, all_errors: bool = False) -> CompiledSchema:
         """Compile the schema text of a request without caching it.
@@ -194,13 +193,13 @@ class SchemaCatalog:
     async def _read_digests(self, versions: Sequence[tuple[str, str]]) -> Sequence[str | None]:
         return await self._store.digests(versions)
 
-    async def _compile(self, key: _Key, text: str, incarnation: object) -> Plan:
-        digest = text_digest(text)
+    async def _compile(self, key: _Key, text: str, incarnation: object, era: int = 0) -> Plan:
+        digest = version_digest(text, era)
         keep = partial(self._keep, key, incarnation)
         plan = self._by_digest.get(digest)
         self._warn_if_evicted(key)
         if plan is None:
-            plan = await self._compiling.join(digest, lambda: Plan(compile_schema(text)), keep)
+            plan = await self._compiling.join(digest, lambda: Plan(compile_schema(text), era), keep)
         # The job caches the plan only under the key of the caller that started it, and other versions may have the same
         # text.
         keep(digest, plan)
@@ -260,8 +259,3 @@ class SchemaCatalog:
                 "the schemas in use do not fit into memory and are recompiled; raise service.schema.cache.max_size",
                 max_size=print_size(self.max_bytes),
             )
-
-
-def text_digest(text: str) -> str:
-    """Return the digest that identifies a schema text."""
-    return sha256(text.encode(errors="surrogatepass")).hexdigest()

@@ -19,6 +19,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapp
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
+from hashlib import sha256
 from math import inf
 from typing import NamedTuple, Protocol
 
@@ -27,6 +28,8 @@ from ringward.model.erasure import Erasure, PastErasure
 from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired, TokenFault
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.periods import Period, Relationship, text_of_time
+from ringward.model.rename_log import NO_RENAMES, RenameLog
+from ringward.model.renames import NO_NAMES, SchemaNames
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.undo import RowUndo, Undo
@@ -109,10 +112,13 @@ class RequiredSchema(NamedTuple):
 
     Attributes:
         must_be_latest: Whether it must also still be the tenant's latest version.
+        names: Given with ``era`` if the caller has pinned the version, which a rename may then have retired.
     """
 
     version: str
     must_be_latest: bool = False
+    names: SchemaNames = NO_NAMES
+    era: int = 0
 
     def not_found(self, tenant: str) -> NotFound:
         """Return the error for a tenant that does not meet the requirement."""
@@ -137,11 +143,13 @@ class DataWriter(Protocol):
     ) -> AppliedChange:
         """Apply a change in one transaction.
 
-        No other write of the tenant comes between its preconditions and its end.
+        No other write of the tenant comes between its preconditions and its end. While a rename is live, a change of
+        either name changes both, and both count in ``deleted``.
 
         Raises FailedPrecondition for the first precondition that does not hold, and NotFound (SCHEMA_NOT_FOUND) if the
         tenant lacks ``schema`` inside the transaction. Raises DeadlineExceeded if the commit has not begun by the Unix
-        time ``not_after``, and LimitExceeded if too many writes of the tenant are waiting.
+        time ``not_after``, and LimitExceeded if too many writes of the tenant are waiting. Raises NotFound for a name
+        that a rename has dropped, and for a version that it has retired.
         """
 
 
@@ -154,6 +162,7 @@ class Head:
 
     snapshot: Snapshot
     schema_version: str
+    renames: RenameLog = NO_RENAMES
 
 
 # --- the change feed ---
@@ -323,16 +332,41 @@ class ScheduleStore(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class SchemaRecord:
-    """A stored schema version: its text, and an id that sorts by time."""
+    """A stored schema version: its text, and an id that sorts by time.
+
+    Attributes:
+        era: See ``model/rename_log.py``. Only ``SchemaStore.read`` sets it.
+    """
 
     version: str
     text: str
     created_at: datetime
+    era: int = field(default=0, compare=False)
 
     def ensure_text(self, stored: str) -> None:
         """Raise Conflict (UNIQUE_CONSTRAINT) if the text that is stored under this id differs."""
         if stored != self.text:
             raise Conflict(f"schema version {self.version!r} exists with another text", ErrorCode.UNIQUE_CONSTRAINT)
+
+
+NO_COMPILED_TEXTS: Mapping[str, SchemaNames] = {}
+
+
+class NewVersion(NamedTuple):
+    """A version that is to be stored.
+
+    Attributes:
+        replacing: The version that must be the latest until then, if any.
+    """
+
+    record: SchemaRecord
+    names: SchemaNames
+    replacing: str | None = None
+
+    def ensure_follows(self, latest: str) -> None:
+        """Raise Conflict unless the version may follow the latest one."""
+        if self.replacing is not None and self.replacing != latest:
+            raise Conflict(f"schema version {self.replacing!r} is not the latest any more, {latest!r} is")
 
 
 class StoredVersion(NamedTuple):
@@ -351,17 +385,41 @@ class SchemaStore(Protocol):
     """Stores schema versions, which never change once written."""
 
     async def write(
-        self, tenant: str, text: str, *, replacing: str | None = None, author: Author = UNKNOWN_AUTHOR
+        self,
+        tenant: str,
+        text: str,
+        *,
+        names: SchemaNames = NO_NAMES,
+        replacing: str | None = None,
+        author: Author = UNKNOWN_AUTHOR,
     ) -> str:
         """Store a new version, which becomes the latest; return its id.
 
-        Raises Conflict if ``replacing`` is given and is not the latest version.
+        If the version is a step of a rename, the same transaction copies or deletes the rows. It then has no time
+        limit, and the tenant's other writes wait.
+
+        Raises Conflict if ``replacing`` is given and is not the latest version, and FailedPrecondition if the tenant's
+        renames or rows don't allow the version.
+
+        Args:
+            names: The compiled text.
         """
 
-    async def restore(self, tenant: str, records: Sequence[SchemaRecord], *, author: Author = UNKNOWN_AUTHOR) -> None:
-        """Append the versions that the tenant lacks, in order and in one transaction.
+    async def restore(
+        self,
+        tenant: str,
+        records: Sequence[SchemaRecord],
+        *,
+        names: Mapping[str, SchemaNames] = NO_COMPILED_TEXTS,
+        author: Author = UNKNOWN_AUTHOR,
+    ) -> None:
+        """Append the versions that the tenant lacks, in order.
 
-        Raises Conflict (UNIQUE_CONSTRAINT) if an id exists with another text.
+        That is one transaction, except that each step of a rename has its own. Raises Conflict (UNIQUE_CONSTRAINT) if
+        an id exists with another text, and FailedPrecondition as ``write``.
+
+        Args:
+            names: The compiled form of each text.
         """
 
     async def read(self, tenant: str, version: str) -> SchemaRecord | None:
@@ -371,7 +429,7 @@ class SchemaStore(Protocol):
         """Return the next tenants that have a schema, in byte order, whether or not they were created."""
 
     async def digests(self, versions: Sequence[tuple[str, str]]) -> Sequence[str | None]:
-        """Return the hex SHA-256 of the UTF-8 text of each (tenant, version), in order; None if it does not exist.
+        """Return the ``version_digest`` of each (tenant, version), in order; None if it does not exist.
 
         This is one statement on the writer, meant for about a hundred versions.
         """
@@ -384,6 +442,11 @@ class SchemaStore(Protocol):
 
     async def stored_times(self, tenant: str) -> Sequence[StoredVersion]:
         """Return when each version was stored, the oldest first."""
+
+
+def version_digest(text: str, era: int = 0) -> str:
+    """Return what identifies the text and the era of a version: the text's hex SHA-256, followed by any era above 0."""
+    return sha256(text.encode(errors="surrogatepass")).hexdigest() + (str(era) if era else "")
 
 
 async def schema_versions(store: SchemaStore, tenant: str) -> AsyncIterator[SchemaRecord]:

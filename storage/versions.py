@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, Protocol
 
 from ringward.model.attributes import AttributeValue
 from ringward.model.periods import Period
+from ringward.model.rename_log import NO_RENAMES, RenameLog
 from ringward.model.snapshot import Epochs, Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.storage.encoding import decode_value, encode_value
@@ -273,6 +274,7 @@ class TenantUpdate(NamedTuple):
     timed_by: int = 0
     has_gap: bool = False
     schedule: Sequence[ScheduleVersion] | None = None
+    renames: RenameLog = NO_RENAMES
 
 
 class StoreUpdate(NamedTuple):
@@ -365,6 +367,12 @@ class VersionReader(IndexedStore, Protocol):
         """Return whether the tenant has or had timed relationships.
 
         The result is False only if the snapshot shows none. The call needs no head read.
+        """
+
+    async def read_renames(self, tenant: str, snapshot: Snapshot) -> RenameLog:
+        """Return the tenant's log with at least the steps that a snapshot sees.
+
+        The call needs no head read.
         """
 
     async def count_versions(self, tenant: str, limit: int, types: TypeRange = ALL_TYPES) -> Mapping[str, int]:

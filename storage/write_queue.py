@@ -38,8 +38,17 @@ from math import inf
 from typing import NamedTuple
 
 from ringward.model.current_call import CurrentCall, Phase, current_call, set_call, waiting_for
-from ringward.model.errors import AuthzError, DeadlineExceeded, ErrorCode, LimitExceeded, OutcomeUnknown, Unavailable
+from ringward.model.errors import (
+    AuthzError,
+    Conflict,
+    DeadlineExceeded,
+    ErrorCode,
+    LimitExceeded,
+    OutcomeUnknown,
+    Unavailable,
+)
 from ringward.model.history import UNKNOWN_AUTHOR, Author
+from ringward.model.rename_log import NO_RENAMES, RenameLog
 from ringward.storage.atomic import is_broad, size_of
 from ringward.storage.base import AppliedChange, AtomicChange, RequiredSchema
 from ringward.storage.changes import ensure_no_nul
@@ -77,11 +86,22 @@ class Regroup(Exception):
     """
 
 
+class RenamesChanged(Conflict):
+    """Refuses a write that was expanded by another log of renames than the tenant has (``twins.py``).
+
+    It never leaves a store.
+    """
+
+    def __init__(self) -> None:
+        super().__init__("the tenant's renames have changed")
+
+
 @dataclass(eq=False, slots=True)
 class QueuedWrite:
     """A queued write, and the state of its caller.
 
     Attributes:
+        renames: The log of renames that the tenant must have.
         not_after: The Unix time by which its commit must have begun.
         arrived_s: When it was queued, by ``time.monotonic``.
         deadline_s: The deadline of its call, by the same clock.
@@ -95,6 +115,7 @@ class QueuedWrite:
 
     change: AtomicChange
     schema: RequiredSchema | None
+    renames: RenameLog
     author: Author
     not_after: float
     arrived_s: float
@@ -147,8 +168,8 @@ class QueuedWrite:
 class WriteGroup:
     """Writes of one tenant for one transaction.
 
-    All writes that require a schema require the same one. In each attempt, a store calls ``begin`` once it holds its
-    locks, and ``seal`` right before COMMIT. It may do so on any thread.
+    All writes that require a schema require the same one, and all have the same renames. In each attempt, a store calls
+    ``begin`` once it holds its locks, and ``seal`` right before COMMIT. It may do so on any thread.
 
     Args:
         on_sealed: Called by ``seal`` if it succeeds.
@@ -252,7 +273,7 @@ class _TenantQueue:
 
 
 class WriteQueue:
-    """Implements ``DataWriter``, and owns the tasks of the groups.
+    """Applies changes as they are given, and owns the tasks of the groups.
 
     Used from one event loop.
 
@@ -280,10 +301,11 @@ class WriteQueue:
         change: AtomicChange,
         *,
         schema: RequiredSchema | None = None,
+        renames: RenameLog = NO_RENAMES,
         author: Author = UNKNOWN_AUTHOR,
         not_after: float = inf,
     ) -> AppliedChange:
-        """See DataWriter."""
+        """See DataWriter; raises RenamesChanged unless the tenant has ``renames``."""
         ensure_no_nul(change.writes)
         loop = asyncio.get_running_loop()
         now_s = time.monotonic()
@@ -291,6 +313,7 @@ class WriteQueue:
         write = QueuedWrite(
             change,
             schema,
+            renames,
             author,
             not_after=not_after,
             arrived_s=now_s,
@@ -454,6 +477,8 @@ def _next_group(candidates: Iterator[QueuedWrite]) -> Sequence[QueuedWrite]:
             break
         # A write that is limited to smaller groups cannot join, and a group verifies only one schema version.
         if write.max_group_size < first.max_group_size or (schema and write.schema and schema != write.schema):
+            continue
+        if write.renames != first.renames:
             continue
         # Built only now, so that a lone write does not pay for it.
         if written is None:

@@ -24,6 +24,7 @@ from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key, 
 from ringward.cluster.invoker.evaluator import Evaluator, results_of
 from ringward.cluster.invoker.lookups import Lookups
 from ringward.cluster.invoker.own_writes import OwnWrites
+from ringward.cluster.invoker.renamed_requests import in_own_names
 from ringward.cluster.invoker.results import (
     Checked,
     CheckResults,
@@ -143,6 +144,8 @@ class Invoker:
 
     def _answer(self, request: CheckRequest, at: ResolvedRequest, max_steps: int | None = None) -> Checked:
         """Answer on this node: take what the cache has, evaluate the rest, and cache that."""
+        if at.renames.steps:
+            request = in_own_names(request, at)
         cache = self._cache
         scope = scope_of(request.tenant, at, "" if request.context is NO_CONTEXT else at.plan.context_digest(request))
         cached: list[Decision | None] = []
@@ -334,7 +337,13 @@ class Invoker:
 def checks_of_all(request: PermissionsRequest, plan: Plan) -> CheckRequest:
     """Return the checks that ``Invoker.permissions`` makes, or raise NotFound for an unknown type."""
     definition = plan.schema.definition(request.entity.type)
-    names = (*definition.permissions, *(definition.relations if request.with_relations else ()))
+    names = [*definition.permissions]
+    if request.with_relations:
+        names += definition.relations
+        # The old release of an application looks for the old names.
+        names += (
+            each.old for each in plan.schema.renames if each.entity_type == definition.name and not each.is_attribute
+        )
     questions = tuple(Question(request.entity, name, request.subject) for name in names)
     # In this RPC, the API's contract does not count the questions themselves as a level of depth.
     return CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from ringward.cluster.invoker.cache import AnswerCache, scope_of
 from ringward.cluster.invoker.evaluator import Evaluator, RequestMemory
 from ringward.cluster.invoker.lookup_cache import LookupCache
+from ringward.cluster.invoker.renamed_requests import in_own_names
 from ringward.cluster.invoker.routing.router import RoutedRequest, Router
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.tenants import Tenants
@@ -61,6 +62,7 @@ class Lookups:
 
         Raises as ``engine.expand``.
         """
+        request = in_own_names(request, at)
         return await expand(self.memory(at, request).reader, at.plan.schema, at.snapshot, request)
 
     def entities(self, request: EntitiesRequest, at: ResolvedRequest, *, about: int) -> Lookup:
@@ -71,6 +73,7 @@ class Lookups:
         Args:
             about: How many ids the caller expects to take.
         """
+        request = in_own_names(request, at)
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         ids = lookup_entities(memory.reader, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
@@ -81,6 +84,7 @@ class Lookups:
 
         The state must be a head, since the caller filters its newest rows. Raises as ``filter_of``.
         """
+        request = in_own_names(request, at)
         memory = self.memory(at, request)
         assert at.tenant is not None, "a filter is made at a head"
         candidates = ColumnCandidates(
@@ -90,7 +94,9 @@ class Lookups:
             snapshot=at.snapshot,
             can_scan=not at.state.is_writer_lost,
         )
-        condition = await filter_of(memory.reader, at.plan, at.snapshot, request, candidates=candidates, memory=memory)
+        condition = await filter_of(
+            memory.reader, at.plan, at.snapshot, request, candidates=candidates, memory=memory, names=at.translation()
+        )
         return ListFilter(encode_snap_token(at.snapshot, self._mark), at.state.schema_version, condition)
 
     def subjects(self, request: SubjectsRequest, at: ResolvedRequest, *, about: int) -> Lookup:
@@ -98,6 +104,7 @@ class Lookups:
 
         Iterating over its ids raises as ``engine.lookup.subjects``.
         """
+        request = in_own_names(request, at)
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         ids = lookup_subjects(memory.reader, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
@@ -110,6 +117,7 @@ class Lookups:
 
         Raises as ``subjects``.
         """
+        request = in_own_names(request, at)
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         found = await lookup_subject_list(

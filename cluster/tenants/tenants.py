@@ -26,6 +26,7 @@ from ringward.cluster.tenants.preload import Preloader
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.errors import REQUEST_ERRORS
 from ringward.model.pacer import Pacer
+from ringward.model.rename_log import RenameLog
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.base import ScheduleStore
 from ringward.storage.versions import IndexedStore
@@ -113,6 +114,10 @@ class Tenants:
         if reading is not None and tenant.accepts(reading, age_s, self.now()):
             return reading
         return self._heads.shown_by_replica(tenant, age_s)
+
+    async def read_renames(self, name: str, snapshot: Snapshot) -> RenameLog:
+        """See ``VersionReader.read_renames``."""
+        return await self._heads.store.read_renames(name, snapshot)
 
     # --- starts and ends ---
 

@@ -41,6 +41,7 @@ from ringward.model.check import Verdict
 from ringward.model.conditions import FALSE, ID, TRUE, Condition, all_of, any_of, is_true, negated, one_of
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, NotFound
 from ringward.model.lookup import FilterRequest
+from ringward.model.renames import NO_TRANSLATION, Translation
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
@@ -76,10 +77,11 @@ class _Columns(NamedTuple):
 
     Attributes:
         relations: The name of the column for each relation and type of subject.
+        attributes: The name of the column for each attribute.
     """
 
     relations: Mapping[tuple[str, RelationTarget], str]
-    attributes: Set[str]
+    attributes: Mapping[str, str]
 
 
 async def filter_of(
@@ -90,6 +92,7 @@ async def filter_of(
     *,
     candidates: ColumnCandidates,
     memory: CheckMemory | None = None,
+    names: Translation = NO_TRANSLATION,
 ) -> Condition:
     """Return a condition that holds for a row exactly if a check of it allows.
 
@@ -98,10 +101,13 @@ async def filter_of(
 
     Raises NotFound and InvalidRequest for an unknown predicate or column, LimitExceeded for a condition that is too
     large, and the error of a check that fails for some row.
+
+    Args:
+        names: Translates the names in the request's columns. The condition has the columns as the request spells them.
     """
     if not plan.schema.definition(request.entity_type).has_member(request.permission):
         raise plan.schema.unknown_member(request.entity_type, request.permission)
-    columns = _columns_of(plan.schema, request)
+    columns = _columns_of(plan.schema, request, names)
     search = EntitySearch(reader, plan, snapshot, request, memory)
     expansion = await search.expansion()
     # The entities with an attribute may far outnumber those that the subject reaches, so try a plain lookup first.
@@ -233,8 +239,8 @@ class _FilterTranslation:
         replaced = self._sources.with_contextual(self._type, (name,))
         given = {each for each in replaced if overlay.is_true(EntityAttribute(self._type, each, name), _NO_FACTS)}
         # Contextual values override stored ones: ``replaced`` has all entities with one, and ``given`` the true ones.
-        if name in self._columns.attributes:
-            by_column = all_of([is_true(name), negated(one_of(ID, replaced - given))])
+        if column := self._columns.attributes.get(name):
+            by_column = all_of([is_true(column), negated(one_of(ID, replaced - given))])
             return any_of([by_column, one_of(ID, given)])
         stored = await self._listed([WithAttribute(self._type, name, is_true=True)])
         return one_of(ID, (stored - replaced) | given)
@@ -382,11 +388,13 @@ def _ensure_within_limit(entities: int) -> None:
         raise LimitExceeded(f"the filter would have to name more than {MAX_VALUES} entities; {ADVICE}")
 
 
-def _columns_of(schema: CompiledSchema, request: FilterRequest) -> _Columns:
+def _columns_of(schema: CompiledSchema, request: FilterRequest, names: Translation) -> _Columns:
     entity = schema.definition(request.entity_type)
     relations = {}
+    attributes = {}
     for column in request.columns:
-        name, has_subject, _ = column.partition("@")
+        own = _own_spelling(column, entity.name, names)
+        name, has_subject, _ = own.partition("@")
         if any(is_grant(schema, target) for target in entity.relations.get(name, ())):
             message = (
                 f"the relation {name!r} has conditions, which a column would skip; leave out the column {column!r}"
@@ -397,16 +405,25 @@ def _columns_of(schema: CompiledSchema, request: FilterRequest) -> _Columns:
                 f"{name}@{kind}#{relation}".rstrip("#"): RelationTarget(kind, relation)
                 for kind, relation in entity.relations[name]
             }
-            if column not in choices and (has_subject or len(choices) != 1):
+            if own not in choices and (has_subject or len(choices) != 1):
                 message = (
                     f"a column holds subjects of one type: expected {' or '.join(choices) or 'none'}, got {column!r}"
                 )
                 raise InvalidRequest(message, ErrorCode.VALIDATION)
-            relations[name, choices.get(column) or next(iter(choices.values()))] = column
-        elif column not in entity.attributes:
+            relations[name, choices.get(own) or next(iter(choices.values()))] = column
+        elif own in entity.attributes:
+            attributes[own] = column
+        else:
             message = f"the column {column!r} is no relation or attribute of {request.entity_type}"
             raise InvalidRequest(message, ErrorCode.VALIDATION)
-    return _Columns(relations, entity.attributes.keys() & request.columns)
+    return _Columns(relations, attributes)
+
+
+def _own_spelling(column: str, entity_type: str, names: Translation) -> str:
+    """Return a column, such as ``viewer@team#member``, with the names that the schema declares."""
+    name, at_sign, target = column.partition("@")
+    kind, hash_sign, relation = target.partition("#")
+    return f"{names.name(entity_type, name)}{at_sign}{kind}{hash_sign}{names.name(kind, relation)}"
 
 
 def _lists_attribute(leaf: SetLeaf, columns: _Columns) -> bool:

@@ -17,6 +17,7 @@ from typing import Protocol
 
 from ringward.model.history import ItemKind
 from ringward.model.pacer import paced_step
+from ringward.model.rename_log import RenameLog
 from ringward.storage.base import RetentionReport
 from ringward.storage.history.entries import IS_HIDDEN, time_in, time_of
 from ringward.storage.history.scans import Sql, SqlRunner, windows
@@ -55,6 +56,8 @@ of removed, since only it says when a restore has stored the version. The mark o
 since it is older than the deletions that it protects from an undo.
 """
 
+_STEPS = "SELECT rename_step FROM ringward.schemas WHERE tenant = $1 AND rename_step IS NOT NULL ORDER BY sequence"
+
 OLD_SCHEMA_ENTRIES = f"""tenant = $1 AND entity_type = '' AND entity_id = '' AND changed_at < $2
     AND kind = {ItemKind.SCHEMA:d} AND NOT {IS_HIDDEN}"""
 """SQL for the entries that the retention hides, given a tenant and a time."""
@@ -78,8 +81,8 @@ class OldEntries(Protocol):
     async def hide_schema_entries(self, tenant: str, end_us: int) -> int:
         """Hide the ``OLD_SCHEMA_ENTRIES``; return how many there were."""
 
-    async def remove_window(self, window: Sql, end_us: int) -> int | None:
-        """Remove the entries of a window that are ``IS_REMOVABLE``; return how many, or None if the pass must stop."""
+    async def remove_window(self, window: Sql, is_removable: str, end_us: int) -> int | None:
+        """Remove the entries of a window that meet a condition; return how many, or None if the pass must stop."""
 
 
 @dataclass(slots=True)
@@ -144,16 +147,35 @@ class Retention:
         entries = self._entries
         report.entries_removed += await entries.hide_schema_entries(current.tenant, current.end_us)
         start, end = ((entries.stored_time(each), 0) for each in (current.start_us, current.end_us))  # ids begin at 1
+        steps = await self._runner.fetch(Sql(_STEPS, (current.tenant,)))
+        is_removable = _removable_after(RenameLog([step for (step,) in steps]))
         async for window, last in windows(
             self._runner, "history", current.tenant, after=current.after or start, until=end
         ):
             async with paced_step():
-                removed = await entries.remove_window(window, current.end_us)
+                removed = await entries.remove_window(window, is_removable, current.end_us)
             if removed is None:
                 return False
             report.entries_removed += removed
             current.after = last
         return True
+
+
+def _removable_after(renames: RenameLog) -> str:
+    """Return ``IS_REMOVABLE``, except for the entries of a row that is still stored under its new name."""
+    successors = renames.successors()
+    if not successors:
+        return IS_REMOVABLE
+    under_new_names = IS_REMOVABLE
+    for type_column, name_column in (("entity_type", "relation"), ("subject_type", "subject_relation")):
+        # These names come from compiled schemas, and have only letters, digits and underscores.
+        cases = " ".join(
+            f"WHEN history.{type_column} = '{entity_type}' AND history.{name_column} = '{old}' THEN '{new}'"
+            for (entity_type, old), new in successors.names.items()
+        )
+        column = f"history.{name_column}"
+        under_new_names = under_new_names.replace(f"= {column}", f"= CASE {cases} ELSE {column} END")
+    return f"({IS_REMOVABLE} AND {under_new_names})"
 
 
 async def raise_watermark(runner: SqlRunner, end_us: int) -> None:

@@ -14,6 +14,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.erasure import Erasure
 from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
+from ringward.model.rename_log import NO_RENAMES, RenameLog, rename_log_of
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.undo import Undo
@@ -48,9 +49,11 @@ from ringward.storage.postgres.read.key_scans import PostgresKeyScanner
 from ringward.storage.postgres.read.lists import PostgresListReader
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.replica import ReplicaLag, ReplicaReader
+from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.read.timed_scan import PostgresTimedScanner
 from ringward.storage.postgres.read.times import PostgresTimeReader
 from ringward.storage.postgres.read.versions import PostgresVersionReader
+from ringward.storage.postgres.rename_fence import RENAME_LOG
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.sizes import measure_tables
 from ringward.storage.postgres.snapshots import raised
@@ -71,8 +74,10 @@ from ringward.storage.reads import (
     TupleFilter,
 )
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
+from ringward.storage.twins import TwinWriter
 
 _MARK = f"SELECT mark, id_offset FROM {HORIZON}"  # noqa: S608 - a constant
+_RENAMES = f"SELECT {RENAME_LOG.format('$2')} AS steps WHERE {{at}} IS NOT NULL"
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +115,7 @@ class PostgresStorage:
         self._committer = committer = GroupCommitter(writer, settings)
         self._fence = FenceRetrier(pools.writer, patience_s=settings.statement_timeout_s)
         self.write_queue = committer.queue
+        self._twins = TwinWriter(committer.queue, heads.read)
         self._runner = PostgresRunner(pools.writer, writer)
         self._collector = Collector(writer)
         self._reads = reads = SnapshotReads(pools, heads)
@@ -179,12 +185,19 @@ class PostgresStorage:
         not_after: float = inf,
     ) -> AppliedChange:
         """See DataWriter."""
-        write = partial(self.write_queue.apply, tenant, change, schema=schema, author=author, not_after=not_after)
+        write = partial(self._twins.apply, tenant, change, schema=schema, author=author, not_after=not_after)
         return await self._fence.run(write, not_after=not_after)
 
     async def undo(self, tenant: str, undo: Undo, *, schema: RequiredSchema, author: Author) -> AppliedUndo:
         """See Storage."""
         return await self._fence.run(partial(self._committer.undo, tenant, undo, schema=schema, author=author))
+
+    async def read_renames(self, tenant: str, snapshot: Snapshot) -> RenameLog:
+        """See VersionReader."""
+        if not is_searchable(tenant):
+            return NO_RENAMES
+        (row,) = await self._reads.fetch(snapshot, _RENAMES, tenant)
+        return rename_log_of(row[0])
 
     async def read_tuples(
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest

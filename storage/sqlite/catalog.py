@@ -6,15 +6,25 @@ id can't decide: within one second it sorts by machine, not by time.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from hashlib import sha256
+from functools import partial
 from operator import itemgetter
 from sqlite3 import Connection
 
 from ringward.model.errors import Conflict, ErrorCode, NotFound
 from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.storage.base import Bundle, SchemaRecord, StoredVersion, Tenant
+from ringward.model.rename_log import RenameLog, RenameStep
+from ringward.model.renames import NO_NAMES, SchemaNames
+from ringward.storage.base import (
+    NO_COMPILED_TEXTS,
+    Bundle,
+    NewVersion,
+    SchemaRecord,
+    StoredVersion,
+    Tenant,
+    version_digest,
+)
 from ringward.storage.bundles import decode_bundle, encode_bundle
 from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions, time_of
 from ringward.storage.history.retention import IS_MARK
@@ -24,11 +34,13 @@ from ringward.storage.sqlite.commits import LATEST_SCHEMA, SqliteCommitter
 from ringward.storage.sqlite.layout import LIVE, for_sqlite, microseconds
 from ringward.storage.sqlite.pages import rows_in_slices
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
+from ringward.storage.sqlite.renames import ERA, current_log, mark_live_renames, read_log
 from ringward.storage.tokens import bad_token, lower_bound_of, page_of
 from ringward.storage.xid import new_xids, time_of_xid
 
 _CREATION_TIMES = "SELECT version, created_at_s FROM schemas WHERE tenant = ? ORDER BY sequence"
-_ONE = "SELECT version, text, created_at_s FROM schemas WHERE tenant = ? AND version = ?"
+_ONE = f"SELECT version, text, created_at_s, {ERA} FROM schemas AS own WHERE tenant = ? AND version = ?"  # noqa: S608
+_NEWEST_SEQUENCE = "SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = 'schemas'"
 _SEQUENCE = "SELECT sequence FROM schemas WHERE tenant = ? AND version = ?"
 _WITH_SCHEMA = "SELECT DISTINCT tenant FROM schemas WHERE tenant > ? ORDER BY tenant LIMIT ?"
 _NEWEST_FIRST = """
@@ -59,11 +71,17 @@ class SqliteSchemas:
         self._versions = new_xids(committer.clock)
         ((sequence,),) = reader.rows("SELECT max(sequence) FROM schemas")
         commit_range.publish_schema(sequence or 0)
-        self._latest_versions: dict[str, str] = {}  # by tenant; valid until anything is written
+        self._latest_versions: dict[str, tuple[str, RenameLog]] = {}  # by tenant; valid until anything is written
         self._state_of_versions = commit_range.state
 
     async def write(
-        self, tenant: str, text: str, *, replacing: str | None = None, author: Author = UNKNOWN_AUTHOR
+        self,
+        tenant: str,
+        text: str,
+        *,
+        names: SchemaNames = NO_NAMES,
+        replacing: str | None = None,
+        author: Author = UNKNOWN_AUTHOR,
     ) -> str:
         """See SchemaStore."""
         version = self._versions.next()
@@ -71,29 +89,19 @@ class SqliteSchemas:
         # A version's id has only whole seconds. Add the clock's fraction, but stay within the id's second.
         fraction_us = microseconds(self._committer.clock()) - microseconds(second.timestamp())
         record = SchemaRecord(version, text, second.replace(microsecond=min(max(fraction_us, 0), 999_999)))
-
-        def work(connection: Connection) -> int:
-            latest = _version_in(connection.execute(LATEST_SCHEMA, (tenant,)).fetchall())
-            if replacing is not None and replacing != latest:
-                raise Conflict(f"schema version {replacing!r} is not the latest any more, {latest!r} is")
-            return _insert_schema(connection, tenant, record)
-
-        await self._committer.run(work, author, publish=self._commit_range.publish_schema)
+        await self._append(tenant, [NewVersion(record, names, replacing)], author)
         return version
 
-    async def restore(self, tenant: str, records: Sequence[SchemaRecord], *, author: Author = UNKNOWN_AUTHOR) -> None:
+    async def restore(
+        self,
+        tenant: str,
+        records: Sequence[SchemaRecord],
+        *,
+        names: Mapping[str, SchemaNames] = NO_COMPILED_TEXTS,
+        author: Author = UNKNOWN_AUTHOR,
+    ) -> None:
         """See SchemaStore."""
-
-        def work(connection: Connection) -> int:
-            for record in records:
-                if rows := connection.execute(_ONE, (tenant, record.version)).fetchall():
-                    record.ensure_text(_record(rows[0]).text)
-                else:
-                    _insert_schema(connection, tenant, record)
-            ((sequence,),) = connection.execute("SELECT max(seq) FROM sqlite_sequence WHERE name = 'schemas'")
-            return sequence or 0
-
-        await self._committer.run(work, author, publish=self._commit_range.publish_schema)
+        await self._append(tenant, [NewVersion(record, names.get(record.text, NO_NAMES)) for record in records], author)
 
     async def read(self, tenant: str, version: str) -> SchemaRecord | None:
         """See SchemaStore."""
@@ -107,7 +115,7 @@ class SqliteSchemas:
     async def digests(self, versions: Sequence[tuple[str, str]]) -> Sequence[str | None]:
         """See SchemaStore."""
         records = [await self.read(tenant, version) for tenant, version in versions]
-        return [sha256(record.text.encode()).hexdigest() if record else None for record in records]
+        return [version_digest(record.text, record.era) if record else None for record in records]
 
     async def read_page(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
         """See SchemaStore."""
@@ -128,8 +136,8 @@ class SqliteSchemas:
             {version: time_of(time_us) for version, time_us in recorded},
         )
 
-    def latest_version(self, tenant: str) -> str:
-        """Return the id of the latest version; empty if there is none.
+    def latest(self, tenant: str) -> tuple[str, RenameLog]:
+        """Return the id of the latest version, which is empty if there is none, and the renames up to it.
 
         The result is cached under the state from before the lookup. A version that is stored meanwhile changes the
         state, which invalidates the cache.
@@ -138,10 +146,24 @@ class SqliteSchemas:
         if state != self._state_of_versions or len(self._latest_versions) > _MAX_VERSIONS_KEPT:
             self._state_of_versions = state
             self._latest_versions = {}
-        version = self._latest_versions.get(tenant)
-        if version is None:
-            version = self._latest_versions[tenant] = _version_in(self._reader.rows(LATEST_SCHEMA, (tenant,)))
-        return version
+        latest = self._latest_versions.get(tenant)
+        if latest is None:
+            version = _version_in(self._reader.rows(LATEST_SCHEMA, (tenant,)))
+            latest = self._latest_versions[tenant] = version, read_log(self._reader, tenant)
+        return latest
+
+    async def _append(self, tenant: str, versions: Sequence[NewVersion], author: Author) -> None:
+        """Store versions in order; only a step of a rename is a commit, which moves the head."""
+
+        def publish(result: tuple[int, Sequence[NewVersion]]) -> None:
+            self._commit_range.publish_schema(result[0])
+
+        while versions:
+            _, rest = await self._committer.run(partial(_insert_up_to_step, tenant, versions), author, publish=publish)
+            if rest:
+                plan_step = partial(_step_of, tenant, rest[0])
+                await self._committer.commit_step(tenant, plan_step, partial(_insert, tenant, rest[0]), author)
+            versions = rest[1:]
 
     def _sequence_of(self, tenant: str, token: str) -> int:
         rows = self._reader.rows(_SEQUENCE, (tenant, lower_bound_of(token)))
@@ -207,6 +229,7 @@ class SqliteTenants:
             connection.execute("DELETE FROM timed_writes WHERE tenant = ?", (tenant_id,))
             connection.execute(f"DELETE FROM history WHERE tenant = ? AND {IS_MARK}", (tenant_id,))  # noqa: S608 - a constant
             connection.execute("INSERT INTO deletions_of_tenants VALUES (?, ?)", (number, tenant_id))
+            mark_live_renames(connection)
 
         await self._committer.commit(tenant_id, work, author)
 
@@ -248,14 +271,41 @@ class SqliteBundles:
         return await self._committer.run(work, author)
 
 
-def _insert_schema(connection: Connection, tenant: str, record: SchemaRecord) -> int:
-    """Store a version, which becomes the latest; return its sequence number."""
-    cursor = connection.execute(
-        "INSERT INTO schemas (tenant, version, text, created_at_s) VALUES (?, ?, ?, ?)",
-        (tenant, record.version, record.text, record.created_at.timestamp()),  # SQLite keeps the fraction
-    )
-    assert cursor.lastrowid is not None, "a row was inserted"
-    return cursor.lastrowid
+def _insert_up_to_step(
+    tenant: str, versions: Sequence[NewVersion], connection: Connection
+) -> tuple[int, Sequence[NewVersion]]:
+    """Store the versions before the first step; return the newest sequence number, and the other versions."""
+    for place, new in enumerate(versions):
+        if _step_of(tenant, new, connection):
+            return _newest_sequence(connection), versions[place:]
+        _insert(tenant, new, connection, None)
+    return _newest_sequence(connection), ()
+
+
+def _step_of(tenant: str, new: NewVersion, connection: Connection) -> RenameStep | None:
+    """Return the step of a version that the tenant lacks; raise Conflict if the version can't be stored."""
+    new.ensure_follows(_version_in(connection.execute(LATEST_SCHEMA, (tenant,)).fetchall()))
+    if rows := connection.execute(_ONE, (tenant, new.record.version)).fetchall():
+        new.record.ensure_text(_record(rows[0]).text)
+        return None
+    return current_log(connection, tenant).step_to(new.record.version, new.names)
+
+
+def _insert(tenant: str, new: NewVersion, connection: Connection, step: RenameStep | None) -> int:
+    """Store a version as the latest, unless the tenant has it; return the newest sequence number."""
+    record = new.record
+    if not connection.execute(_SEQUENCE, (tenant, record.version)).fetchall():
+        connection.execute(
+            "INSERT INTO schemas (tenant, version, text, created_at_s, rename_step) VALUES (?, ?, ?, ?, ?)",
+            # SQLite keeps the fraction of the time.
+            (tenant, record.version, record.text, record.created_at.timestamp(), step.encode() if step else None),
+        )
+    return _newest_sequence(connection)
+
+
+def _newest_sequence(connection: Connection) -> int:
+    ((sequence,),) = connection.execute(_NEWEST_SEQUENCE).fetchall()
+    return int(sequence)
 
 
 def _version_in(rows: list[Row]) -> str:
@@ -263,8 +313,8 @@ def _version_in(rows: list[Row]) -> str:
 
 
 def _record(row: Row) -> SchemaRecord:
-    version, text, created_at_s = row
-    return SchemaRecord(version, text, datetime.fromtimestamp(int(created_at_s), UTC))
+    version, text, created_at_s, *era = row
+    return SchemaRecord(version, text, datetime.fromtimestamp(int(created_at_s), UTC), *era)
 
 
 async def _rows_in_order(reader: Reader, statement: str, arguments: Sequence[str], page: PageRequest) -> list[Row]:

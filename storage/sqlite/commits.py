@@ -10,22 +10,29 @@ from typing import TypeVar
 
 from ringward.model.errors import AuthzError
 from ringward.model.history import SCHEDULE_AUTHOR, Author
+from ringward.model.rename_log import RenameStep
 from ringward.model.snapshot import Snapshot
 from ringward.model.undo import RowUndo, Undo, plan_lost
 from ringward.storage.atomic import deletions_of
 from ringward.storage.base import AppliedChange, AppliedUndo, RequiredSchema
 from ringward.storage.history.entries import stored_author
 from ringward.storage.history.undo import changeset_of, parts_of
+from ringward.storage.rename_rows import author_of_rows
 from ringward.storage.schedule import NothingDue, TransitionsDue
 from ringward.storage.sqlite import changes
 from ringward.storage.sqlite.feed import SqliteCommitNotifier
 from ringward.storage.sqlite.layout import microseconds
 from ringward.storage.sqlite.reader import CommitRange
+from ringward.storage.sqlite.renames import apply_step, current_log, mark_live_renames
 from ringward.storage.sqlite.undo import decide_undo
 from ringward.storage.sqlite.writer import SqliteWriter
-from ringward.storage.write_queue import QueuedWrite, WriteGroup
+from ringward.storage.twins import with_twins
+from ringward.storage.write_queue import QueuedWrite, RenamesChanged, WriteGroup
 
 T = TypeVar("T")
+
+InsertVersion = Callable[[Connection, RenameStep | None], int]
+"""Stores a version with its step, and returns the newest sequence number."""
 
 LATEST_SCHEMA = "SELECT version FROM schemas WHERE tenant = ? ORDER BY sequence DESC LIMIT 1"
 _DATE_AGAIN = "UPDATE commits SET created_at_us = ? WHERE number = ?"
@@ -73,12 +80,41 @@ class SqliteCommitter:
             _ensure_schema(connection, tenant, schema)
             time = self.clock()
             rows[:] = decide_undo(connection, tenant, undo, parts, time)
-            changes.apply_changesets(
-                connection, tenant=tenant, number=number, changesets=[changeset_of(rows)], time=time
-            )
+            changeset = with_twins(changeset_of(rows), current_log(connection, tenant))
+            changes.apply_changesets(connection, tenant=tenant, number=number, changesets=[changeset], time=time)
             self._date_again(connection, number)
 
         return AppliedUndo(await self.commit(tenant, work, author), rows)
+
+    async def commit_step(
+        self, tenant: str, plan_step: Callable[[Connection], RenameStep | None], insert: InsertVersion, author: Author
+    ) -> None:
+        """Store a schema version in one commit with the rows that it copies or deletes.
+
+        Args:
+            plan_step: Returns the version's step; None if it has become an ordinary one.
+        """
+
+        def work(connection: Connection) -> tuple[int, int]:
+            number = self._commit_range.head + 1
+            self._record(connection, tenant, number)
+            if step := plan_step(connection):
+                step = step._replace(xid=number, time=self.clock())
+                with self._authored(connection, author_of_rows(author, step.version)):
+                    apply_step(connection, tenant=tenant, number=number, step=step)
+                self._date_again(connection, number)
+            with self._authored(connection, author):
+                sequence = insert(connection, step)
+            mark_live_renames(connection)
+            return sequence, number
+
+        def publish(result: tuple[int, int]) -> None:
+            sequence, number = result
+            # In this order a reader can tell that it came in between, since the step names a commit after the head.
+            self._commit_range.publish_schema(sequence)
+            self._publish(tenant, number)
+
+        await self._writer.run(work, publish=publish)
 
     async def commit(self, tenant: str, work: Callable[[Connection, int], object], author: Author) -> Snapshot:
         """Run ``work`` as the next commit, and return the snapshot that includes it.
@@ -126,11 +162,15 @@ class SqliteCommitter:
     def _apply_group(self, group: WriteGroup, connection: Connection) -> Sequence[AppliedChange]:
         tenant = group.tenant
         results: dict[QueuedWrite, AppliedChange] = {}
+        renames = current_log(connection, tenant)
         for write in group.begin():
             change = write.change
             # The head is published only after the whole group, so count the commits that the group has made so far.
             number = self._commit_range.head + len(results) + 1
             time = self.clock()
+            if write.renames != renames:
+                write.refusal = RenamesChanged()
+                continue
             try:
                 if write.schema is not None:
                     _ensure_schema(connection, tenant, write.schema)

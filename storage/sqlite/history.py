@@ -16,7 +16,6 @@ from ringward.storage.history.entries import HIDE, microseconds_of, time_of
 from ringward.storage.history.erasure import add_mark, read_erasures, read_unfinished
 from ringward.storage.history.pages import read_history
 from ringward.storage.history.retention import (
-    IS_REMOVABLE,
     OLD_SCHEMA_ENTRIES,
     Retention,
     read_oldest_time,
@@ -31,7 +30,6 @@ from ringward.storage.sqlite.undo import plan_undo
 _NEXT_TENANT = "SELECT tenant, changed_at FROM history WHERE tenant > ? ORDER BY tenant, changed_at LIMIT 1"
 _HAS_ENTRY = "SELECT 1 FROM history WHERE tenant = ? AND changed_at >= ? AND changed_at < ? LIMIT 1"
 _HIDE = f"UPDATE history INDEXED BY history_by_entity SET {HIDE} WHERE {OLD_SCHEMA_ENTRIES}"  # noqa: S608 - constants
-_REMOVE = f"DELETE FROM history WHERE {IS_REMOVABLE} AND"  # noqa: S608 - a constant
 
 
 class SqliteHistory:
@@ -86,9 +84,9 @@ class SqliteHistory:
         """See OldEntries."""
         return await self._runner.execute(Sql(_HIDE, (tenant, end_us)))
 
-    async def remove_window(self, window: Sql, end_us: int) -> int:  # noqa: ARG002 - no watermark is ever lost
+    async def remove_window(self, window: Sql, is_removable: str, end_us: int) -> int:  # noqa: ARG002 - no watermark is ever lost
         """See OldEntries."""
-        return await self._runner.execute(window.after(_REMOVE))
+        return await self._runner.execute(window.after(f"DELETE FROM history WHERE {is_removable} AND"))  # noqa: S608
 
     async def complete_since(self) -> datetime | None:
         """See HistoryStore."""

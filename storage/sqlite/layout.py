@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator, Mapping
+from enum import IntFlag
 
 from ringward.model.errors import ErrorCode, StorageFailed
 from ringward.model.history import ItemKind
@@ -29,8 +30,16 @@ CREATED = "(id >> 24)"
 
 APPLICATION_ID = 0x52574752  # "RWGR", in the file's header
 LAYOUT_VERSION = 1
-TIMED_LAYOUT_VERSION = 2
-"""The version of a file that has held times, so that earlier releases, which would ignore them, refuse it."""
+
+
+class LayoutFeature(IntFlag):
+    """What earlier releases would ignore. Each is added to the file's version, so that they refuse the file."""
+
+    TIMES = 1  # the file has held times
+    RENAMES = 2  # a rename is live
+
+
+NEWEST_LAYOUT_VERSION = LAYOUT_VERSION + sum(LayoutFeature)
 
 FIRST_TENANT = ("t1", "example tenant")
 
@@ -102,7 +111,9 @@ CREATE TABLE bundles (
 """  # noqa: S608 - nothing but a number is put in
 
 
+_HAS_RENAME_STEP = "SELECT 1 FROM pragma_table_info('schemas') WHERE name = 'rename_step'"
 _LATER_ADDITIONS = (
+    "CREATE INDEX IF NOT EXISTS schemas_with_renames ON schemas (tenant) WHERE rename_step IS NOT NULL",
     "CREATE INDEX IF NOT EXISTS attributes_by_name ON attributes (tenant, entity_type, name, entity_id, expired)",
     "CREATE INDEX IF NOT EXISTS commits_by_tenant ON commits (tenant)",
     "CREATE TABLE IF NOT EXISTS deletions_of_tenants (number INTEGER PRIMARY KEY, tenant TEXT NOT NULL)",
@@ -224,6 +235,8 @@ def ensure_layout(connection: sqlite3.Connection, *, place: str, now_us: int) ->
         if _is_empty(connection):
             _create(connection, now_us)
         _verify(connection, place)
+        if not connection.execute(_HAS_RENAME_STEP).fetchall():
+            connection.execute("ALTER TABLE schemas ADD rename_step TEXT")  # see ``model/rename_log.py``
         for statement in (*_LATER_ADDITIONS, *_HISTORY):
             connection.execute(statement)
         for name, event, statements in _history_triggers():
@@ -232,6 +245,14 @@ def ensure_layout(connection: sqlite3.Connection, *, place: str, now_us: int) ->
     except BaseException:
         connection.execute("ROLLBACK")
         raise
+
+
+def mark_layout(connection: sqlite3.Connection, feature: LayoutFeature, *, is_used: bool) -> None:
+    """Record in the file's version whether it uses a feature, as part of the running transaction."""
+    before = LayoutFeature(_pragma(connection, "user_version") - LAYOUT_VERSION)
+    after = before | feature if is_used else before & ~feature
+    if after != before:
+        connection.execute(f"PRAGMA user_version = {LAYOUT_VERSION + after:d}")
 
 
 def _is_empty(connection: sqlite3.Connection) -> bool:
@@ -253,10 +274,10 @@ def _verify(connection: sqlite3.Connection, place: str) -> None:
             f"{place} is a database of another program; point the database path at another file", ErrorCode.DATASTORE
         )
     version = _pragma(connection, "user_version")
-    if version not in (LAYOUT_VERSION, TIMED_LAYOUT_VERSION):
+    if not LAYOUT_VERSION <= version <= NEWEST_LAYOUT_VERSION:
         remedy = "start a newer Ringward" if version > LAYOUT_VERSION else "start the Ringward that wrote it"
         raise StorageFailed(
-            f"{place} has layout version {version}, this program reads {LAYOUT_VERSION} and {TIMED_LAYOUT_VERSION};"
+            f"{place} has layout version {version}, this program reads {LAYOUT_VERSION} to {NEWEST_LAYOUT_VERSION};"
             f" {remedy}, or use another file",
             ErrorCode.DATASTORE,
         )

@@ -27,7 +27,7 @@ from ringward.storage.schedule import (
     schedule_change,
 )
 from ringward.storage.sqlite.feed import SqliteChangeReader
-from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT, TIMED_LAYOUT_VERSION
+from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT, LayoutFeature, mark_layout
 from ringward.storage.sqlite.pages import SqliteSelection, read_page
 from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, run_in_slices
 from ringward.storage.tables import TUPLES, restriction_of
@@ -133,9 +133,8 @@ def update_schedule(
     connection.executemany(_INSERT, [(next(ids), tenant, *row.values) for row in added])
     if has_begun_or_ended(periods.values(), time):
         connection.execute("REPLACE INTO timed_writes VALUES (?, ?)", (tenant, number))
-    # Earlier releases would ignore the times, so the first ones raise the layout version, which shuts those out.
-    if added and connection.execute("PRAGMA user_version").fetchall() != [(TIMED_LAYOUT_VERSION,)]:
-        connection.execute(f"PRAGMA user_version = {TIMED_LAYOUT_VERSION}")
+    if added:
+        mark_layout(connection, LayoutFeature.TIMES, is_used=True)
 
 
 def last_history_row(connection: sqlite3.Connection) -> int:

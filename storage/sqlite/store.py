@@ -14,6 +14,7 @@ from ringward.model.erasure import Erasure
 from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.pacer import paced_step
+from ringward.model.rename_log import RenameLog
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import (
@@ -53,6 +54,7 @@ from ringward.storage.sqlite.times import SqliteTimeReader
 from ringward.storage.sqlite.versions import SqliteVersionReader
 from ringward.storage.sqlite.writer import SqliteWriter
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
+from ringward.storage.twins import TwinWriter
 from ringward.storage.write_queue import QueueLimits, WriteQueue
 
 
@@ -117,7 +119,7 @@ class SqliteStorage:
         self.read_versions = versions.read
         self.read_changes = versions.read_changes
         self.count_changes = versions.count_changes
-        self.apply = self.write_queue.apply
+        self.apply = TwinWriter(self.write_queue, self.head).apply
         self.apply_due = committer.apply_due
         self.undo = committer.undo
         self.has_times = schedule.has_times
@@ -200,8 +202,18 @@ class SqliteStorage:
 
     async def head(self, tenant: str) -> Head:
         """See Storage."""
-        self._reader.ensure_open()
-        return Head(self._commit_range.snapshot_at(self._commit_range.head), self._schemas.latest_version(tenant))
+        while True:
+            self._reader.ensure_open()
+            snapshot = self._commit_range.snapshot_at(self._commit_range.head)
+            version, renames = self._schemas.latest(tenant)
+            if renames.era_of(snapshot) == len(renames.steps):
+                return Head(snapshot, version, renames)
+            # The file has a step that the head lacks. The writer thread publishes right after COMMIT.
+            await asyncio.sleep(0.001)
+
+    async def read_renames(self, tenant: str, snapshot: Snapshot) -> RenameLog:  # noqa: ARG002 - any snapshot
+        """See VersionReader."""
+        return (await self.head(tenant)).renames
 
     async def collect_garbage(self, window_s: float, report: CollectionReport | None = None) -> CollectionReport:
         """See Storage; if it is cancelled or fails, it only leaves expired rows for the next pass."""

@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Sequence
 from ringward.model.snapshot import Snapshot
 from ringward.storage.reads import TimedPair, TypedRelation
 from ringward.storage.sqlite.feed import SqliteChangeReader
-from ringward.storage.sqlite.layout import ROWS_PER_COMMIT, TIMED_LAYOUT_VERSION
+from ringward.storage.sqlite.layout import LAYOUT_VERSION, ROWS_PER_COMMIT, LayoutFeature
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
 from ringward.storage.timed_scan import OF_HISTORY, OF_SCHEDULE, IndexScan, timed_pages
 
@@ -42,10 +42,11 @@ class SqliteTimedScanner:
         async for page in timed_pages(fetch, scan, source=_SOURCE, after=after):
             yield page
         # Asked last, since garbage may be collected meanwhile. The first write with times raises the layout version.
-        if self._commit_range.horizon > known and self._layout_version() >= TIMED_LAYOUT_VERSION:
+        if self._commit_range.horizon > known and LayoutFeature.TIMES in self._layout_features():
             async for page in timed_pages(fetch, OF_HISTORY, source=_SOURCE):
                 yield page
         await self._feed.ensure_kept(tenant, snapshot)
 
-    def _layout_version(self) -> int:
-        return int(self._reader.rows("PRAGMA user_version")[0][0])
+    def _layout_features(self) -> LayoutFeature:
+        ((version,),) = self._reader.rows("PRAGMA user_version")
+        return LayoutFeature(version - LAYOUT_VERSION)

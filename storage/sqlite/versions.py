@@ -19,6 +19,7 @@ from ringward.model.turns import give_way
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, run_in_slices
+from ringward.storage.sqlite.renames import read_log
 from ringward.storage.sqlite.schedule import LAST_TIMED_WRITE, NEXT_DUE, TIMED_BY, schedule_changes
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 from ringward.storage.versions import (
@@ -221,7 +222,8 @@ class SqliteVersionReader:
     ) -> StoreUpdate | None:
         """Try to read a head; return None if the file has changes that make it inconsistent.
 
-        Those are rows that were removed, or times that were applied, by a commit that the head does not show yet.
+        Those are rows that were removed, times that were applied, or a step of a rename, in a commit that the head does
+        not show yet.
         """
         horizon = self._commit_range.horizon
         number, schema = self._commit_range.state
@@ -261,8 +263,12 @@ class SqliteVersionReader:
             # The schedule and the deletions are read as they are now, which may be after the head.
             if max(deleted_by, timed_by) > number:
                 return None
+            renames = read_log(self._reader, tenant, schema)
+            if renames.era_of(head.snapshot) < len(renames.steps):
+                return None
             version = versions[0][0] if versions else ""
-            updates[tenant] = TenantUpdate(version, deleted_by, changes, due_at or inf, timed_by, has_gap, schedule)
+            update = TenantUpdate(version, deleted_by, changes, due_at or inf, timed_by, has_gap, schedule, renames)
+            updates[tenant] = update
         # If the horizon has moved meanwhile, the record of a deletion may have been collected before it was read.
         return StoreUpdate(head, changed, updates, self._clock()) if horizon == self._commit_range.horizon else None
 

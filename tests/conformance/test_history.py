@@ -221,10 +221,10 @@ async def test_a_failed_retention_counts_what_it_removed_and_continues_there(sto
     remove_window = store.history.remove_window
     allowed = []
 
-    async def fail_after_two(window, end_us):
+    async def fail_after_two(*window):
         if not allowed.pop():
             raise Unavailable("the statement took too long")
-        return await remove_window(window, end_us)
+        return await remove_window(*window)
 
     monkeypatch.setattr(store.history, "remove_window", fail_after_two)
     report = RetentionReport()

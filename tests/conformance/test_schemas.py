@@ -7,9 +7,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from ringward.engine.schema_catalog import text_digest
 from ringward.model.errors import Conflict, ErrorCode, InvalidRequest
-from ringward.storage.base import SchemaRecord, Storage
+from ringward.storage.base import SchemaRecord, Storage, version_digest
 from ringward.storage.reads import PageRequest
 from ringward.storage.xid import time_of_xid
 
@@ -42,7 +41,7 @@ async def test_digests_identify_the_texts_of_existing_versions(store: Storage) -
     long = await store.schemas.write("t1", text)
     empty = await store.schemas.write("other", "")
     asked = [("t1", long), ("other", long), ("t1", ""), ("other", empty), ("a", empty), ("t1", long)]
-    expected = [text_digest(text), None, None, text_digest(""), None, text_digest(text)]
+    expected = [version_digest(text), None, None, version_digest(""), None, version_digest(text)]
     assert await store.schemas.digests(asked) == expected
     assert await store.schemas.digests([]) == []
 

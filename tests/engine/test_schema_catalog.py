@@ -13,11 +13,12 @@ from structlog.testing import capture_logs
 from ringward.engine.lookup.reverse_expand import reverse_expand
 from ringward.engine.overlay import NO_OVERLAY
 from ringward.engine.plan import Plan
-from ringward.engine.schema_catalog import ENTRY_BYTES, SchemaCatalog, WantedVersion, text_digest
+from ringward.engine.schema_catalog import ENTRY_BYTES, SchemaCatalog, WantedVersion
 from ringward.insight.explain.dependents import reverse_schema
 from ringward.insight.replay.masked_rules import masked_plan
 from ringward.model.tuples import SubjectRef
 from ringward.schema.compiler import compile_schema
+from ringward.storage.base import version_digest
 from ringward.storage.sqlite import SqliteStorage
 
 ANN = SubjectRef("user", "ann")
@@ -119,7 +120,7 @@ async def test_a_prefetch_skips_bad_versions_and_trusts_none_of_another_incarnat
     assert [catalog.has(*each) for each in (bad, gone, good)] == [False, False, True]
     again = good._replace(incarnation="second")
     other = await catalog.draft(schema("b"))
-    with patch.object(store, "digests", return_value=[text_digest(schema("b"))]):
+    with patch.object(store, "digests", return_value=[version_digest(schema("b"))]):
         await catalog.prefetch([again])
     assert catalog.peek(*again) is other
 

@@ -13,12 +13,12 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
-from ringward.engine.schema_catalog import text_digest
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import SnapshotExpired, Unavailable
+from ringward.model.rename_log import NO_RENAMES
 from ringward.model.snapshot import Epochs, Snapshot
 from ringward.model.tuples import RelationTuple
-from ringward.storage.base import SchemaRecord
+from ringward.storage.base import SchemaRecord, version_digest
 from ringward.storage.versions import ALL_TYPES, StoreHead, StoreUpdate, TenantUpdate, VersionPage, Versions
 from tests.support.memory_reader import MemoryReader
 
@@ -158,6 +158,9 @@ class ConcurrentStore:
     async def has_times(self, _tenant, _snapshot):
         return False
 
+    async def read_renames(self, _tenant, _snapshot):
+        return NO_RENAMES
+
     async def count_versions(self, _tenant, limit, types=ALL_TYPES):
         """Sometimes overlooks a type, as if it had been written just afterwards."""
         await self._pause()
@@ -225,7 +228,7 @@ class ConcurrentStore:
 
     async def _digests(self, versions):
         records = [await self._read_schema(*each) for each in versions]
-        return [record and text_digest(record.text) for record in records]
+        return [record and version_digest(record.text) for record in records]
 
     async def _reader(self, snapshot):
         self.reads += 1

@@ -17,6 +17,7 @@ from ringward.cluster.invoker.state.state import (
     Missing,
     State,
     StateRequest,
+    TokenUse,
     choose_state,
     head_for_batch,
     is_overtaken_by_outage,
@@ -31,6 +32,8 @@ from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost, set_writer_lost
 from ringward.model.errors import AuthzError, SnapshotExpired, Unavailable
+from ringward.model.rename_log import NO_RENAMES, RenameLog
+from ringward.model.renames import Translation
 from ringward.model.snapshot import decode_snap_token
 from ringward.storage.base import Head
 
@@ -38,15 +41,26 @@ T = TypeVar("T")
 
 
 class ResolvedRequest(TenantView):
-    """The state of a request, with its plan and its view of the tenant."""
+    """The state of a request, with its plan and its view of the tenant.
 
-    __slots__ = ("plan", "state")
+    Attributes:
+        renames: The tenant's log of renames; for a question about the past, as it was then.
+    """
 
-    def __init__(self, state: State, plan: Plan, tenant: TenantHead | None = None) -> None:
+    __slots__ = ("plan", "renames", "state")
+
+    def __init__(
+        self, state: State, plan: Plan, tenant: TenantHead | None = None, renames: RenameLog = NO_RENAMES
+    ) -> None:
         # A state without a database may be of another timeline, so neither the index nor the cache applies to it.
         TenantView.__init__(self, tenant if state.database else None, state.snapshot, state.uncertainty)
         self.state = state
         self.plan = plan
+        self.renames = renames
+
+    def translation(self) -> Translation:
+        """Return the translation of both names of each live rename to the one that the plan declares."""
+        return self.renames.translation_for(self.plan.schema)
 
 
 Work = Callable[[ResolvedRequest], Awaitable[T]]
@@ -120,9 +134,17 @@ class SnapshotResolver:
         if tenant is not None:
             known = self._known(wanted, tenant, is_fresh, is_leased)
             state = choose_state(wanted, known, advances_tokens=self.advances_tokens)
-            if isinstance(state, State):
+            # At a token that no head confirms, the tenant's renames must be read.
+            if isinstance(state, State) and state.database is not None:
                 plan = self.tenants.catalog.peek(wanted.tenant, state.schema_version, tenant.log)
-                resolved = ResolvedRequest(state, plan, tenant) if plan else None
+                if plan and (plan.era or tenant.renames.steps):
+                    if error := _misfit(wanted, state, plan, tenant.renames):
+                        # Applications keep tokens for long, so one from before a rename must not cost a read each time.
+                        again = state.is_at_token and request_to_retry(wanted, state, error, may_be_slow=False)
+                        return self.resolve_now(again, arrived) if again else None
+                    resolved = _fitting(wanted, state, plan, tenant, tenant.renames)
+                elif plan:
+                    resolved = ResolvedRequest(state, plan, tenant)
         if resolved is not None:
             self._count(wanted, resolved.state, tenant)
         if lease.usable_s:
@@ -245,6 +267,13 @@ class SnapshotResolver:
         (tenant,) = await self.tenants.read_heads(name)
         return await self.tenants.catalog.plan(name, schema_version or latest_version(name, tenant), tenant.log)
 
+    async def renames_at(self, name: str, state: State, tenant: TenantHead | None) -> RenameLog:
+        """Return a tenant's log of renames, with at least the steps that a state sees."""
+        if tenant is not None and state.database is not None:
+            return tenant.renames
+        # No head confirms the token, which may be from after a step that this node has not seen.
+        return await self.tenants.read_renames(name, state.snapshot)
+
     async def _choose(self, wanted: StateRequest, arrived: float | None) -> tuple[State, TenantHead | None]:
         """Call ``choose_state``, and do the read that it asks for, until it returns a state."""
         tenants = self.tenants
@@ -323,7 +352,10 @@ class SnapshotResolver:
 
     async def _with_plan(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> ResolvedRequest:
         plan = await self.tenants.catalog.plan(wanted.tenant, state.schema_version, tenant.log if tenant else None)
-        return ResolvedRequest(state, plan, tenant)
+        renames = await self.renames_at(wanted.tenant, state, tenant)
+        if error := _misfit(wanted, state, plan, renames):
+            raise error
+        return _fitting(wanted, state, plan, tenant, renames)
 
     def _count(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> None:
         """Count a resolved request, record that its tenant is in use, and start applying what it has found due."""
@@ -354,6 +386,20 @@ def latest_version(tenant: str, head: Head | TenantHead) -> str:
     if not head.schema_version:
         raise no_schema(tenant)
     return head.schema_version
+
+
+def _misfit(wanted: StateRequest, state: State, plan: Plan, renames: RenameLog) -> AuthzError | None:
+    """Return why a rename keeps a plan from being used at a state; None if nothing does."""
+    # A retired version may still fit an old token. But the application that pins it must learn that it is outdated.
+    is_pinned = wanted.schema_version and wanted.use is not TokenUse.PAST
+    retirement = renames.retirement(plan.schema, plan.era) if is_pinned else None
+    return retirement or renames.misfit(plan.schema, plan.era, state.snapshot)
+
+
+def _fitting(
+    wanted: StateRequest, state: State, plan: Plan, tenant: TenantHead | None, renames: RenameLog
+) -> ResolvedRequest:
+    return ResolvedRequest(state, plan, tenant, renames.at(state.snapshot) if wanted.use is TokenUse.PAST else renames)
 
 
 def _has_waited(tenant: TenantHead | None, arrived: float | None) -> bool:

@@ -17,6 +17,7 @@ from ringward.cluster.tenants.heads.invalidation_log import InvalidationLog
 from ringward.cluster.tenants.heads.schedule_window import ScheduleWindow
 from ringward.engine.lookup.columns import ColumnTracker
 from ringward.model.errors import SnapshotExpired, TokenFault
+from ringward.model.rename_log import NO_RENAMES, RenameLog
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.lease import CLOCK_MARGIN
 from ringward.storage.versions import StoreHead, TenantUpdate
@@ -97,6 +98,7 @@ class TenantHead:
     former_version: str = ""
     versions_known_after: float = -inf
     schedule: ScheduleWindow | None = None
+    renames: RenameLog = NO_RENAMES
 
     @property
     def is_due(self) -> bool:
@@ -121,6 +123,7 @@ class TenantHead:
             self.revision = object()
         self.reading = reading
         self.schema_version = update.schema_version
+        self.renames = update.renames
         self.deleted_by = update.deleted_by
         self.due_at = update.due_at
         self.timed_by = update.timed_by

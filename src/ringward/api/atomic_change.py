@@ -92,20 +92,26 @@ def admit_filter(schema: CompiledSchema, where: DataFilter) -> None:
     # Without an entity type, a name is valid if any type declares it.
     entities = [schema.entities[where.entity_type]] if where.entity_type else schema.entities.values()
     if isinstance(where, AttributeFilter):
-        attributes = {name for entity in entities for name in entity.attributes}
+        attributes = {name for entity in entities for name in _with_old_names(schema, entity.name, entity.attributes)}
         for name in where.names:
             require("attribute", name, attributes, ErrorCode.ATTRIBUTE_DEFINITION_NOT_FOUND)
         return
     if where.relation:
-        relations = {name for entity in entities for name in entity.relations}
+        relations = {name for entity in entities for name in _with_old_names(schema, entity.name, entity.relations)}
         require("relation", where.relation, relations, ErrorCode.RELATION_DEFINITION_NOT_FOUND)
     if where.subject_type:
         require("subject type", where.subject_type, schema.entities, ErrorCode.SUBJECT_TYPE_NOT_FOUND)
     if where.subject_relation:
         subjects = [schema.entities[where.subject_type]] if where.subject_type else schema.entities.values()
         # The relation of a subject, as in group:1#member, may also be a permission.
-        members = {name for entity in subjects for name in (*entity.relations, *entity.permissions)}
+        members = {name for entity in subjects for name in _with_old_names(schema, entity.name, entity.relations)}
+        members.update(name for entity in subjects for name in entity.permissions)
         require("subject relation", where.subject_relation, members, ErrorCode.RELATION_DEFINITION_NOT_FOUND)
+
+
+def _with_old_names(schema: CompiledSchema, entity_type: str, names: Collection[str]) -> Iterable[str]:
+    yield from names
+    yield from (each.old for each in schema.renames if each.entity_type == entity_type and each.new in names)
 
 
 async def ensure_can_match(
@@ -151,11 +157,12 @@ def _admit_subject(schema: CompiledSchema, where: DataFilter) -> None:
     """Raise NotFound, naming the filter, if it names a relation and subjects that this relation cannot hold."""
     if isinstance(where, AttributeFilter) or not (where.relation and where.subject_type):
         return
+    new_name = schema.new_names.name
     targets = [
         target
         for entity in schema.entities.values()
-        if where.entity_type in ("", entity.name) and where.relation in entity.relations
-        for target in entity.targets_with_wildcards(where.relation)
+        if where.entity_type in ("", entity.name) and new_name(entity.name, where.relation) in entity.relations
+        for target in entity.targets_with_wildcards(new_name(entity.name, where.relation))
     ]
     is_exact = isinstance(where, RelationTuple)
     # A filter without subject ids also matches the wildcard.
@@ -166,7 +173,8 @@ def _admit_subject(schema: CompiledSchema, where: DataFilter) -> None:
     relations = {target.relation for target in targets if target.type in types}
     # An empty subject relation means "none" in a tuple, but "any" in a filter.
     matches_any_relation = not is_exact and not where.subject_relation
-    can_match = bool(relations) if matches_any_relation else where.subject_relation in relations
+    subject_relation = new_name(where.subject_type, where.subject_relation)
+    can_match = bool(relations) if matches_any_relation else subject_relation in relations
     if not can_match:
         # Print each target as in a schema: "user" or "group#member".
         accepted = ", ".join(dict.fromkeys("#".join(filter(None, target)) for target in targets))

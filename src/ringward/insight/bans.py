@@ -94,12 +94,13 @@ class ExcludedMembers:
 
     def __init__(self, plan: Plan) -> None:
         self._reverse = reverse_schema(plan)
+        self._new_names = plan.schema.new_names
         self._excludable: dict[MemberKind, bool] = {}
         self._only_excluded: dict[MemberKind, bool] = {}
 
     def may_be_ban(self, row: RelationTuple) -> bool:
         """Return whether a relationship is a ban for some stored data."""
-        return self.may_deny(member_of(row))
+        return self.may_deny(member_of(self._new_names.relation_tuple(row)))
 
     def may_deny(self, kind: MemberKind) -> bool:
         """Return whether the rows of a relation or attribute are bans for some stored data."""

@@ -21,6 +21,7 @@ from ringward.model.tuples import WILDCARD, EntityRef
 from ringward.proto.ringward.v1 import erasure_pb2 as pb
 from ringward.storage.base import AppliedChange, AtomicChange, Changeset, Storage
 from ringward.storage.reads import PageRequest
+from ringward.storage.twins import forms_of
 
 SETTLE_S = 2.0  # the minimum pause between the deletion and the removal of its rows
 _ROWS_PER_SETTLING = 20_000  # so many deleted rows add another ``SETTLE_S``, since watchers need longer for them
@@ -108,7 +109,8 @@ class ErasureService:
         reader = FactReader(self._storage, tenant, head.snapshot)
         facts = await reader.facts_of(subject)
         bans = await BanFinder(reader, plan, subject=subject, facts=facts).bans() if plan else []
-        kept = {ban.key for ban in bans if request.keep_bans}
+        # Deleting the twin of a ban would delete the ban too.
+        kept = {form for ban in bans if request.keep_bans for form in forms_of(ban.key, head.renames)}
         erasure = Erasure(tenant, await self._mentions_of(tenant, subject, plan), request.dry_run, kept)
         # The caller passes ``erased_at`` on from node to node. A dry run at a node must not count for a real erasure.
         erased_at = {name for name in request.erased_at if request.dry_run or not name.startswith(_DRY_RUN)}

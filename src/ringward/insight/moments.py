@@ -21,6 +21,7 @@ from ringward.cluster.invoker.state.state import State, StateRequest, TokenUse
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, SnapshotExpired, TokenFault
 from ringward.model.history import HistoryFilter
 from ringward.model.periods import text_of_time
+from ringward.model.rename_log import RenameLog
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.storage.base import Storage, StoredVersion, newest_entry
 
@@ -47,6 +48,21 @@ class Moment(NamedTuple):
 def version_at(versions: Sequence[StoredVersion], time: datetime) -> str:
     """Return the version that was the latest at a time; empty if there was none."""
     return next((each.version for each in reversed(versions) if each.time <= time), "")
+
+
+def _version_of_era(versions: Sequence[StoredVersion], version: str, renames: RenameLog, snapshot: Snapshot) -> str:
+    """Return the version nearest to a given one that was stored between the same steps of renames as a snapshot.
+
+    A step and its rows are committed together, but are dated a moment apart.
+    """
+    era = renames.era_of(snapshot)
+    places = {each.version: place for place, each in enumerate(versions)}
+    # A step that was written after ``versions`` was read comes after all of them.
+    starts = [0, *(places.get(step.version, len(versions)) for step in renames.steps), len(versions)]
+    of_era = versions[starts[era] : starts[era + 1]]
+    if not of_era or starts[era] <= places[version] < starts[era + 1]:
+        return version
+    return of_era[0 if places[version] < starts[era] else -1].version
 
 
 class Moments:
@@ -96,6 +112,8 @@ class Moments:
             time = await self._not_in_future(as_of)
             version = await self._version_at(tenant, versions, time)
             snapshot = await self._state_at(tenant, time)
+        if head := self._resolver.tenants.head(tenant):
+            version = _version_of_era(versions, version, head.renames, snapshot)
         if time < await self._last_unfinished_erasure(tenant):
             raise SnapshotExpired(
                 f"the state of {text_of_time(time)} is gone: a subject is being erased", token_fault=TokenFault.ERASED

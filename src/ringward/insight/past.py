@@ -17,6 +17,7 @@ from ringward.api.rpc.reads import ReadHandler
 from ringward.api.rpc.relationships import RelationshipService, snap_token_of
 from ringward.api.validation import check_fields
 from ringward.cluster.invoker.invoker import Invoker, checks_of_all
+from ringward.cluster.invoker.renamed_requests import in_own_names
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.convert import RESULTS, time_from_proto, time_to_proto
 from ringward.engine.check.check import check
@@ -123,6 +124,7 @@ class PastService:
         return base.PermissionSubjectPermissionResponse(results=results)
 
     async def _answers(self, request: CheckRequest, at: ResolvedRequest) -> Sequence[CheckAnswer]:
+        request = in_own_names(request, at)
         memory = self._invoker.lookups.memory(at, request)
         return await check(memory.reader, at.plan, at.snapshot, request, memory=memory)
 

@@ -24,6 +24,7 @@ from ringward.insight.history import author_to_proto, entry_to_proto
 from ringward.insight.missing_bans import MissingRows, erased_rows, risk_of, truncated_rows
 from ringward.insight.undo_selection import (
     SelectedChanges,
+    ensure_apart_from_renames,
     history_cut,
     history_gaps,
     possible_gaps,
@@ -35,6 +36,7 @@ from ringward.model.erasure import REDACTED
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
 from ringward.model.history import HistoryFilter
 from ringward.model.periods import ALWAYS, Relationship
+from ringward.model.renames import Translation
 from ringward.model.snapshot import decode_snap_token, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
@@ -141,6 +143,7 @@ class UndoService:
             raise _nothing_found(tenant, where)
         ensure_complete(selection.since, complete_since)
         head = await self._storage.head(tenant)
+        ensure_apart_from_renames(selection, head.renames)
         plan = await self._invoker.resolver.plan(tenant, latest_version(tenant, head))
         undo = Undo(
             selected=selection.ids,
@@ -181,12 +184,16 @@ class UndoService:
 
     async def _lifted_bans(self, tenant: str, plan: Plan, rows: Sequence[RowUndo]) -> Mapping[RowKey, str]:
         """Return the rows that are bans and restrict less after the undo, each with a permission that it restricts."""
-        facts = [SubjectFact(_fact_of(row.current)) for row in rows if row.current and row.takes_away()]
+        names = plan.schema.new_names
+        facts = {row.key: SubjectFact(_fact_of(row.current, names)) for row in rows if row.current and row.takes_away()}
         if not facts:
             return {}
         reader = FactReader(self._storage, tenant, (await self._storage.head(tenant)).snapshot)
-        bans = await BanFinder(reader, plan, subject=None, facts=facts).bans()
-        return {ban.key: ban.denies for ban in bans}
+        # During a rename, twins are the same fact.
+        distinct = {fact.key: fact for fact in facts.values()}
+        bans = await BanFinder(reader, plan, subject=None, facts=[*distinct.values()]).bans()
+        denied = {ban.key: ban.denies for ban in bans}
+        return {key: denied[fact.key] for key, fact in facts.items() if fact.key in denied}
 
 
 def _filter_of(request: pb.UndoRequest) -> HistoryFilter:
@@ -229,8 +236,8 @@ def _admits(schema: CompiledSchema, row: StoredRow) -> bool:
     return True
 
 
-def _fact_of(row: StoredRow) -> RelationTuple | Attribute:
-    return row.key if isinstance(row, Relationship) else row
+def _fact_of(row: StoredRow, names: Translation) -> RelationTuple | Attribute:
+    return names.relation_tuple(row.key) if isinstance(row, Relationship) else names.attribute(row)
 
 
 async def _messages_of(rows: Sequence[RowUndo], bans: Mapping[RowKey, str]) -> AsyncIterator[pb.UndoResponse]:

@@ -11,15 +11,17 @@ from typing import cast
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.insight.bans import ExcludedMembers
 from ringward.insight.moments import version_at
-from ringward.model.errors import LimitExceeded, SnapshotExpired
-from ringward.model.history import SCHEDULE_AUTHOR, Author, HistoryEntry, HistoryFilter, ItemKind
+from ringward.model.errors import FailedPrecondition, LimitExceeded, SnapshotExpired
+from ringward.model.history import RENAME_CALLER, SCHEDULE_AUTHOR, Author, HistoryEntry, HistoryFilter, ItemKind
 from ringward.model.periods import ALWAYS, Period, Relationship, text_of_time
+from ringward.model.rename_log import RenameLog
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way, in_slices
 from ringward.model.undo import HistoryGaps, RowKey, key_of_entry, needs_earlier_state
 from ringward.storage.base import HistoryStore, Storage, newest_entry
 from ringward.storage.reads import PageRequest, TupleFilter
+from ringward.storage.twins import names_in
 
 MAX_CHANGES = 250_000
 """The most changes of one undo. The node needs 1 to 2 kB of memory for each."""
@@ -150,6 +152,19 @@ async def possible_gaps(
                 " The undo takes back only the earlier changes, which can allow more than was ever allowed."
             )
     return warnings
+
+
+def ensure_apart_from_renames(selection: SelectedChanges, renames: RenameLog) -> None:
+    """Raise FailedPrecondition for the changes of a rename, and for those whose name a rename has dropped since."""
+    if any(author.caller == RENAME_CALLER for author in selection.calls):
+        raise FailedPrecondition(
+            "the rows that a rename has copied or deleted can't be undone, since that would change both names; to go"
+            " back, write a schema"
+        )
+    dropped = renames.dropped_since(selection.since)
+    for key in selection.first_entries if dropped else ():
+        if found := next(filter(None, map(dropped.get, names_in(key))), None):
+            raise FailedPrecondition(f"these changes can't be undone any more: after them, {found}")
 
 
 async def history_gaps(

@@ -37,6 +37,9 @@ UNKNOWN_AUTHOR = Author()
 SCHEDULE_AUTHOR = Author("(schedule)")
 """The author of the starts and ends of timed relationships."""
 
+RENAME_CALLER = "(rename)"
+"""The caller in the entries of the rows that a rename copies or deletes; their request id is the schema version."""
+
 
 class ItemKind(IntEnum):
     """The kind of item that a change applies to.

@@ -2,12 +2,40 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from enum import StrEnum
+from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import RelationTuple, SubjectRef
+
+
+class NameUse(StrEnum):
+    """Where the name of a member stands in a row.
+
+    The values are stored.
+    """
+
+    RELATION = "relation"  # doc:1#viewer@…
+    USERSET = "userset"  # …@team:1#member, which may also name a permission
+    ATTRIBUTE = "attribute"
+
+
+class DataName(NamedTuple):
+    """The name of a member in one place of a row.
+
+    Attributes:
+        entity_type: In the name of a filter, it may be empty and then stands for any type.
+    """
+
+    use: NameUse
+    entity_type: str
+    name: str
+
+    def __str__(self) -> str:
+        """Return the name as ``document#blocked`` or ``document$public``."""
+        return f"{self.entity_type}{'$' if self.use is NameUse.ATTRIBUTE else '#'}{self.name}"
 
 
 class Rename(NamedTuple):
@@ -26,9 +54,35 @@ class Rename(NamedTuple):
         """Return the new name for the old one, and the old name for the new one."""
         return self.new if name == self.old else self.old
 
+    def uses(self, name: str) -> tuple[DataName, ...]:
+        """Return the places where rows can have one of the two names; the first is that of the member itself."""
+        uses = (NameUse.ATTRIBUTE,) if self.is_attribute else (NameUse.RELATION, NameUse.USERSET)
+        return tuple(DataName(use, self.entity_type, name) for use in uses)
+
     def __str__(self) -> str:
         """Return the rename for a message, as ``document#blocked to banned``."""
         return f"{self.pattern(self.old)} to {self.new}"
+
+
+class SchemaNames(Protocol):
+    """The part of a schema that decides about renames."""
+
+    @property
+    def renames(self) -> Sequence[Rename]:
+        """Its clauses, sorted."""
+
+    def has_name(self, name: DataName) -> bool:
+        """Return whether it declares a name for that use; the old name of a clause is not declared."""
+
+
+class _NoNames:
+    renames: Sequence[Rename] = ()
+
+    def has_name(self, name: DataName) -> bool:  # noqa: ARG002 - for SchemaNames
+        return False
+
+
+NO_NAMES: SchemaNames = _NoNames()
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, OutsideSchema
-from ringward.model.renames import Rename, Translation
+from ringward.model.renames import DataName, NameUse, Rename, Translation
 from ringward.model.tuples import WILDCARD, SubjectRef
 from ringward.schema.rules.rules import Rule
 
@@ -222,6 +222,13 @@ class CompiledSchema:
         """Return whether an entity type has a relation, or an attribute, of a name."""
         definition = self.entities.get(entity_type)
         return definition is not None and name in (definition.attributes if is_attribute else definition.relations)
+
+    def has_name(self, name: DataName) -> bool:
+        """See SchemaNames."""
+        definition = self.entities.get(name.entity_type)
+        if definition is not None and name.use is NameUse.USERSET and name.name in definition.permissions:
+            return True
+        return self.declares(name.entity_type, name.name, is_attribute=name.use is NameUse.ATTRIBUTE)
 
     def definition(self, entity_type: str) -> EntityDefinition:
         """Return the definition of an entity type, or raise OutsideSchema if there is none."""

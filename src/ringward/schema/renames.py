@@ -6,7 +6,7 @@ from ringward.model.errors import ErrorCode, InvalidSchema
 from ringward.model.renames import Rename
 from ringward.schema.faults import Faults
 from ringward.schema.source import SchemaText
-from ringward.schema.syntax.ast import AttributeNode, EntityNode, Name, SchemaNode
+from ringward.schema.syntax.ast import AttributeNode, EntityNode, Name, PermissionNode, SchemaNode
 
 
 def renames_of(schema: SchemaNode, faults: Faults) -> tuple[Rename, ...]:
@@ -19,10 +19,10 @@ def _in_entity(entity: EntityNode, source: SchemaText, faults: Faults) -> list[R
     entity_type = entity.name.text
     declared = {member.name.text for member in entity.members}
     by_old_name: dict[str, Rename] = {}
-    for member in (*entity.relations, *entity.attributes):
-        old = member.renamed_from
-        if old is None:
+    for member in entity.members:
+        if isinstance(member, PermissionNode) or member.renamed_from is None:
             continue
+        old = member.renamed_from
         new = member.name.text
         if old.text in declared:
             message = f"`{new}` is renamed from `{old.text}`, which entity `{entity_type}` still declares"

@@ -37,6 +37,7 @@ from ringward.storage.postgres.admin.readiness import NEWER_TABLES, ensure_serve
 from ringward.storage.postgres.errors import translated
 from ringward.storage.postgres.pool.connection import READ_ONLY_IN_RECOVERY
 from ringward.storage.postgres.pool.sessions import MAINTENANCE
+from ringward.storage.postgres.rename_fence import RENAMING_TENANTS
 
 Connect = Callable[[], Awaitable[asyncpg.Connection]]
 """Opens a connection to the writer; raises our errors."""
@@ -44,7 +45,7 @@ Connect = Callable[[], Awaitable[asyncpg.Connection]]
 LATEST = 0
 
 _SCHEDULE_STEP = 5
-_SEPARATE_STEPS = (11, 12, 13)
+_SEPARATE_STEPS = (11, 12, 13, 14)
 
 _LOCK = 0x72696E6777617264  # "ringward" in bytes; the key space of advisory locks is shared by the whole database
 
@@ -298,6 +299,18 @@ def _ensure_revertible(connection: Connection, *, before: int, goal: int) -> Non
         _ensure_no_times(connection)
     if 0 < goal < readiness.LEASE_STEP <= before:
         _ensure_no_lease(connection)
+    if 0 < goal < readiness.RENAME_STEP <= before:
+        _ensure_no_live_rename(connection)
+
+
+def _ensure_no_live_rename(connection: Connection) -> None:
+    """Raise StorageFailed while a rename is live, since writes would change only one of its names."""
+    connection.execute(text("LOCK TABLE ringward.schemas IN SHARE MODE"))
+    if tenants := connection.execute(text(RENAMING_TENANTS)).scalars().all():
+        raise StorageFailed(
+            f"a rename is not finished in the tenants {', '.join(map(repr, tenants))}; write a schema without the"
+            " `renamed from` clause to each"
+        )
 
 
 def _ensure_no_times(connection: Connection) -> None:

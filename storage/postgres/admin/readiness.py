@@ -29,7 +29,10 @@ OLDEST_SERVER = 13
 LEASE_STEP = 12
 """The migration that adds the read lease."""
 
-COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8, 9, 10, 11, 12, 13})
+RENAME_STEP = 14
+"""The migration that adds the steps of renames."""
+
+COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14})
 """The migrations that earlier releases can run on without knowing them.
 
 A node refuses to start if it does not know Alembic's version. So that version stays at the step before these, and only

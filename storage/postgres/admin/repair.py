@@ -42,6 +42,7 @@ from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.lease_fence import ADD_FENCE, LACKING_FENCE
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import MAINTENANCE
+from ringward.storage.postgres.rename_fence import ADD_RENAME_FENCE, LACKING_RENAME_FENCE
 from ringward.storage.postgres.sequences import lagging_sequences, set_sequences
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.truncation import ADD_TRIGGERS, LACKING_TRIGGERS, RETRY_WHILE_LOCKED
@@ -65,6 +66,7 @@ _MIN_STEP_TO_LOWER = 5
 _MIN_STEP_FOR_TRIGGERS = 9
 _MIN_STEP_FOR_MOMENT = 10
 _MIN_STEP_FOR_LEASE = 12
+_MIN_STEP_FOR_RENAMES = 14
 
 _COUNTER = f"""
 SELECT next_id, newest_id, pg_snapshot_xmin(pg_current_snapshot())::text::numeric AS running_from,
@@ -241,6 +243,7 @@ class Repair:
             lacking = {
                 "TRUNCATE": [name for (name,) in await connection.fetch(LACKING_TRIGGERS)],
                 "the read lease": await _lacking_fence(connection),
+                "renames": await _lacking_rename_fence(connection),
             }
         return {purpose: tables for purpose, tables in lacking.items() if tables}
 
@@ -252,9 +255,11 @@ class Repair:
         async with self._connection() as connection:
             _ensure_primary(connection)
             await _change_triggers(connection, ADD_TRIGGERS)
-            if await _lacking_fence(connection):
-                with suppress(asyncpg.InsufficientPrivilegeError):  # the result names those tables
+            with suppress(asyncpg.InsufficientPrivilegeError):  # the result names those tables
+                if await _lacking_fence(connection):
                     await _change_triggers(connection, RETRY_WHILE_LOCKED.format(ADD_FENCE))
+                if await _lacking_rename_fence(connection):
+                    await _change_triggers(connection, RETRY_WHILE_LOCKED.format(ADD_RENAME_FENCE))
         lacking = await self.lacking_triggers()
         return [*dict.fromkeys(table for tables in lacking.values() for table in tables)]
 
@@ -360,6 +365,12 @@ async def _lacking_fence(connection: PooledConnection) -> Sequence[str]:
     if await current_step(connection.fetch) < _MIN_STEP_FOR_LEASE:  # the migration will add it
         return []
     return [name for (name,) in await connection.fetch(LACKING_FENCE)]
+
+
+async def _lacking_rename_fence(connection: PooledConnection) -> Sequence[str]:
+    if await current_step(connection.fetch) < _MIN_STEP_FOR_RENAMES:  # the migration will add it
+        return []
+    return [name for (name,) in await connection.fetch(LACKING_RENAME_FENCE)]
 
 
 async def _change_triggers(connection: PooledConnection, statement: str) -> None:

@@ -29,6 +29,7 @@ from ringward.storage.postgres.pool.connection import READ_ONLY_IN_RECOVERY, Poo
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.pool.sessions import POOLED, time_limits
 from ringward.storage.postgres.pool.watchdog import Watchdog
+from ringward.storage.postgres.rename_fence import RENAME_MARK
 from ringward.storage.postgres.settings import PostgresSettings
 
 log = structlog.get_logger(__name__)
@@ -154,7 +155,7 @@ class Pool:
             if connection.is_standby or not connection.is_direct:
                 begin = f"{begin};{READ_ONLY_IN_RECOVERY}"
             with waiting_for("lock" if first else "store"):
-                await connection.execute(f"{begin};{MARK};{first}")
+                await connection.execute(f"{begin};{MARK};{RENAME_MARK};{first}")
             yield connection
             await commit(connection, patience_s=self._settings.statement_timeout_s)
 

@@ -26,6 +26,7 @@ from typing import Any
 import asyncpg
 
 from ringward.model.errors import ErrorCode, StorageFailed
+from ringward.model.rename_log import rename_log_of
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.admin.readiness import ensure_counter
 from ringward.storage.postgres.epochs import ORIGIN, with_origin
@@ -42,6 +43,7 @@ from ringward.storage.postgres.read.changed_tenants import (
 from ringward.storage.postgres.read.lease import LEASE, parse_lease
 from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.read.unseen import unseen_transactions
+from ringward.storage.postgres.rename_fence import RENAME_LOG
 from ringward.storage.postgres.snapshots import (
     LIVE,
     is_possible,
@@ -126,7 +128,7 @@ _NEXT_DUE_SINCE = f"""least({NEXT_DUE.format("asked.tenant", "asked.due")}, (
 ))"""  # noqa: S608 - names are constants
 _TENANT_ROWS = f"""
 SELECT (SELECT version FROM ringward.schemas WHERE tenant = asked.tenant ORDER BY sequence DESC LIMIT 1),
-    {{transactions}}::text, {{next_due}}::text, {{schedule}}, NULL, NULL,
+    {{transactions}}::text, {{next_due}}::text, {{schedule}}, {RENAME_LOG.format("asked.tenant")}, NULL,
     (SELECT id FROM ringward.deletions_of_tenants WHERE tenant = asked.tenant ORDER BY id DESC LIMIT 1),
     {_TIMED_BY}, {_TENANT}, place
 FROM {{asked}}
@@ -305,7 +307,7 @@ class HeadRows:
         return StoreUpdate(head, changed, updates, float(time))
 
     def _tenant(self, place: int, since: Snapshot | None, head: StoreHead) -> TenantUpdate:
-        ((version, transactions, due_at, schedule, _, _, deletion, timed_by, _, _),) = self._rows[_TENANT, place]
+        ((version, transactions, due_at, schedule, steps, _, deletion, timed_by, _, _),) = self._rows[_TENANT, place]
         deleted_by = deletion + self.id_offset if deletion else 0
         # Snapshots from before that deletion are behind the horizon, and are rejected anyway.
         if head.horizon.sees(deleted_by):
@@ -333,6 +335,7 @@ class HeadRows:
             schedule=self._schedule(schedule)
             if schedule and is_kept and int(transactions) <= MAX_CHANGED_ROWS
             else None,
+            renames=rename_log_of(steps),
         )
 
     def _schedule(self, text: str) -> Sequence[ScheduleVersion] | None:

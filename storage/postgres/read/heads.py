@@ -205,7 +205,7 @@ class HeadReader:
         # A ``Head`` has no next transition, so the search starts at infinity and reads nothing.
         no_search = dict.fromkeys(names, inf)
         head, _, tenants, _ = await self._read(None, dict.fromkeys(names), no_search, None)
-        return [Head(head.snapshot, tenants[name].schema_version) for name in names]
+        return [Head(head.snapshot, tenants[name].schema_version, tenants[name].renames) for name in names]
 
     async def _read(
         self,

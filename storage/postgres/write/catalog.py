@@ -7,7 +7,7 @@ turns, so the sequence is the order in which they committed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from operator import itemgetter
 
 import asyncpg
@@ -15,47 +15,40 @@ import asyncpg
 from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import Conflict, ErrorCode, NotFound, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.storage.base import Bundle, SchemaRecord, StoredVersion, Tenant
+from ringward.model.renames import NO_NAMES, SchemaNames
+from ringward.storage.base import NO_COMPILED_TEXTS, Bundle, NewVersion, SchemaRecord, StoredVersion, Tenant
 from ringward.storage.bundles import decode_bundle, encode_bundle
 from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions
 from ringward.storage.history.retention import IS_MARK
 from ringward.storage.postgres.pool.pools import Pools
 from ringward.storage.postgres.read.heads import HeadReader
-from ringward.storage.postgres.sequences import sequence_behind
+from ringward.storage.postgres.rename_fence import ERA
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
-from ringward.storage.postgres.write.locks import locks_on_schemas, locks_on_tenant
+from ringward.storage.postgres.write.locks import locks_on_tenant
+from ringward.storage.postgres.write.new_versions import append_versions
 from ringward.storage.postgres.write.schedule import FORGET_TIMED_WRITES
 from ringward.storage.postgres.write.writer import PostgresWriter
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tokens import bad_token, lower_bound_of, page_of
 from ringward.storage.xid import new_xids, time_of_xid
 
-_LATEST = "SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1"
-_IS_LATEST = """
-SELECT (SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version = $2) > ALL (
-    SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version <> $2 ORDER BY sequence DESC LIMIT 1
-)
-"""
-_INSERT_SCHEMA = "INSERT INTO ringward.schemas (tenant, version, text, created_at) VALUES ($1, $2, $3, $4)"
-# $4 is the whole second in the version's id. The fraction is added from the server's clock, which dates transactions.
-_INSERT_SCHEMA_NOW = """
-INSERT INTO ringward.schemas (tenant, version, text, created_at)
-VALUES ($1, $2, $3, least(greatest(clock_timestamp(), $4), $4 + interval '0.999999 s'))
-"""
 _CREATION_TIMES = "SELECT version, created_at FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence"
-_SCHEMA = (
-    "SELECT version, text, date_trunc('second', created_at) FROM ringward.schemas WHERE tenant = $1 AND version = $2"
-)
+_SCHEMA = f"""
+SELECT version, text, date_trunc('second', created_at), {ERA.format("$1", "own.sequence")}
+FROM ringward.schemas AS own WHERE tenant = $1 AND version = $2
+"""  # noqa: S608 - a constant
 # Only the primary key has this order. With "=", a plan that is made while the table is small would scan it.
-_DIGESTS = """
+_DIGESTS = f"""
 SELECT (
-    SELECT encode(sha256(convert_to(text, 'UTF8')), 'hex') FROM (
-        SELECT tenant, version, text FROM ringward.schemas WHERE (tenant, version) >= (given.tenant, given.version)
-        ORDER BY tenant, version LIMIT 1
+    SELECT concat(
+        encode(sha256(convert_to(text, 'UTF8')), 'hex'), nullif({ERA.format("found.tenant", "found.sequence")}, 0)
+    ) FROM (
+        SELECT tenant, version, text, sequence FROM ringward.schemas
+        WHERE (tenant, version) >= (given.tenant, given.version) ORDER BY tenant, version LIMIT 1
     ) AS found WHERE (tenant, version) = (given.tenant, given.version)
 ) FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS given (tenant, version, place) ORDER BY place
-"""
+"""  # noqa: S608 - a constant
 _WITH_SCHEMA = "SELECT DISTINCT tenant FROM ringward.schemas WHERE tenant > $1 ORDER BY tenant LIMIT $2"
 # $2 is the version to begin at; null for the latest.
 _NEWEST_FIRST = f"""
@@ -114,35 +107,33 @@ class PostgresSchemas(_CatalogPart):
         self._versions = new_xids(clock)
 
     async def write(
-        self, tenant: str, text: str, *, replacing: str | None = None, author: Author = UNKNOWN_AUTHOR
+        self,
+        tenant: str,
+        text: str,
+        *,
+        names: SchemaNames = NO_NAMES,
+        replacing: str | None = None,
+        author: Author = UNKNOWN_AUTHOR,
     ) -> str:
         """See SchemaStore."""
         await self._heads.ensure_usable()
         version = self._versions.next()
-
-        async def work(connection: asyncpg.Connection) -> None:
-            latest = await connection.fetchval(_LATEST, tenant) or ""
-            if replacing is not None and replacing != latest:
-                raise Conflict(f"schema version {replacing!r} is not the latest any more, {latest!r} is")
-            await connection.execute(_INSERT_SCHEMA_NOW, tenant, version, text, time_of_xid(version))
-            await _ensure_latest(connection, tenant, version)
-
-        await self._writer.run(work, locks_on_schemas(tenant), author=author)
+        new = NewVersion(SchemaRecord(version, text, time_of_xid(version)), names, replacing)
+        await append_versions(self._writer, tenant, [new], author=author, is_restored=False)
         return version
 
-    async def restore(self, tenant: str, records: Sequence[SchemaRecord], *, author: Author = UNKNOWN_AUTHOR) -> None:
+    async def restore(
+        self,
+        tenant: str,
+        records: Sequence[SchemaRecord],
+        *,
+        names: Mapping[str, SchemaNames] = NO_COMPILED_TEXTS,
+        author: Author = UNKNOWN_AUTHOR,
+    ) -> None:
         """See SchemaStore."""
-
-        async def work(connection: asyncpg.Connection) -> None:
-            for record in records:
-                if row := await connection.fetchrow(_SCHEMA, tenant, record.version):
-                    record.ensure_text(row["text"])
-                else:
-                    await connection.execute(_INSERT_SCHEMA, tenant, record.version, record.text, record.created_at)
-                    await _ensure_latest(connection, tenant, record.version)
-
         await self._heads.ensure_usable()
-        await self._writer.run(work, locks_on_schemas(tenant), author=author)
+        versions = [NewVersion(record, names.get(record.text, NO_NAMES)) for record in records]
+        await append_versions(self._writer, tenant, versions, author=author, is_restored=True)
 
     async def read(self, tenant: str, version: str) -> SchemaRecord | None:
         """See SchemaStore.
@@ -279,12 +270,3 @@ def _first_of(page: PageRequest) -> str:
     if "\0" in first:
         raise bad_token(page.token)
     return first
-
-
-async def _ensure_latest(connection: asyncpg.Connection, tenant: str, version: str) -> None:
-    """Raise StorageFailed if a new version is not the latest.
-
-    That happens if its sequence is behind the rows, which a running node may meet after a switch of servers.
-    """
-    if not await connection.fetchval(_IS_LATEST, tenant, version):
-        raise sequence_behind("schemas")

@@ -24,6 +24,7 @@ import asyncpg
 from ringward.model.attributes import EntityAttribute
 from ringward.model.errors import Conflict, FailedPrecondition, LimitExceeded, NotFound, OutcomeUnknown, Unavailable
 from ringward.model.history import SCHEDULE_AUTHOR, Author
+from ringward.model.rename_log import RenameLog
 from ringward.model.tuples import RelationTuple
 from ringward.model.undo import RowUndo, Undo
 from ringward.storage.atomic import Deletion, deletions_of
@@ -42,6 +43,7 @@ from ringward.storage.postgres.write.filters import have_matches, read_matches
 from ringward.storage.postgres.write.history import authors_setting, decide_undo
 from ringward.storage.postgres.write.locks import locks_on_stripes, locks_on_tenant
 from ringward.storage.postgres.write.permits import TransactionKind
+from ringward.storage.postgres.write.renames import read_rename_log
 from ringward.storage.postgres.write.schedule import (
     FENCE,
     WITH_TIMES,
@@ -61,7 +63,16 @@ from ringward.storage.schedule import (
     transitions_of,
     with_additions,
 )
-from ringward.storage.write_queue import MAX_GROUP_ROWS, QueuedWrite, QueueLimits, Regroup, WriteGroup, WriteQueue
+from ringward.storage.twins import with_twins
+from ringward.storage.write_queue import (
+    MAX_GROUP_ROWS,
+    QueuedWrite,
+    QueueLimits,
+    Regroup,
+    RenamesChanged,
+    WriteGroup,
+    WriteQueue,
+)
 
 _MAX_RUNNING = 4  # groups of one tenant; an import sends as many batches at once
 _NO_CHANGES = Changeset()
@@ -72,6 +83,7 @@ class _Changes(NamedTuple):
 
     Attributes:
         authors: The result of ``authors_setting``.
+        renames: The log that the tenant must have; None if the changes are right for any.
         statements: Those of the changesets, if they are encoded already.
     """
 
@@ -79,6 +91,7 @@ class _Changes(NamedTuple):
     authors: str
     deletions: Sequence[Deletion] = ()
     schema: RequiredSchema | None = None
+    renames: RenameLog | None = None
     statements: Sequence[ChangeStatement] | None = None
 
 
@@ -123,7 +136,8 @@ class GroupCommitter:
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
             rows[:] = await decide_undo(connection, tenant, undo, parts)
-            record = await _apply(connection, tenant, _Changes([changeset_of(rows)], authors, schema=schema))
+            changes = with_twins(changeset_of(rows), await read_rename_log(connection, tenant))
+            record = await _apply(connection, tenant, _Changes([changes], authors, schema=schema))
             return await finish_long(connection, record)
 
         kind = TransactionKind(locks_on_tenant(tenant), FIND_BY_KEY, is_unbounded=True)
@@ -216,13 +230,17 @@ async def _apply_together(
         for write in writes:
             write.refusal = error if write.schema else None
         raise Regroup from error
+    except RenamesChanged as error:
+        for write in writes:
+            write.refusal = error
+        raise Regroup from error
     return record, [len(deletions[write].keys) if write in deletions else 0 for write in writes]
 
 
 def _changes_alone(write: QueuedWrite) -> _Changes:
     change = write.change
     deletions = list(deletions_of(change.deletes, change.tuples_written))
-    return _Changes(change.writes, authors_setting([(write.author, ())]), deletions, write.schema)
+    return _Changes(change.writes, authors_setting([(write.author, ())]), deletions, write.schema, write.renames)
 
 
 def _changes_together(writes: Sequence[QueuedWrite], deletions: Mapping[QueuedWrite, Changeset]) -> _Changes:
@@ -235,7 +253,8 @@ def _changes_together(writes: Sequence[QueuedWrite], deletions: Mapping[QueuedWr
     steps = [(deletions.get(write, _NO_CHANGES), *write.change.writes) for write in writes]
     changesets = [*map(_merged, zip_longest(*steps, fillvalue=_NO_CHANGES))]
     authors = authors_setting([(write.author, own) for write, own in zip(writes, steps, strict=True)])
-    return _Changes(changesets, authors, schema=next((write.schema for write in writes if write.schema), None))
+    schema = next((write.schema for write in writes if write.schema), None)
+    return _Changes(changesets, authors, schema=schema, renames=writes[0].renames)
 
 
 def _prepared(group: WriteGroup) -> _Changes | None:
@@ -299,13 +318,13 @@ def _merged(changesets: Sequence[Changeset]) -> Changeset:
 
 async def _apply(connection: asyncpg.Connection, tenant: str, wanted: _Changes) -> TransactionRecord:
     """Record the transaction, delete by filter, apply the changesets, and update the schedule."""
-    changesets, authors, deletions, schema, statements = wanted
+    changesets, authors, deletions, schema, renames, statements = wanted
     expiries = deletion_statements(deletions)
     is_timed = has_periods(changesets)
     if is_timed:
         # Which tuples to write depends on the time in the record, so no change can be sent together with it.
         await connection.execute(WITH_TIMES + FENCE)
-        record = await record_transaction(connection, tenant, schema=schema, authors=authors)
+        record = await record_transaction(connection, tenant, schema=schema, renames=renames, authors=authors)
         time = record.created_at.timestamp()
         changesets = [
             with_additions(each, await read_stored(connection, tenant, each.tuples_written), time)
@@ -318,7 +337,7 @@ async def _apply(connection: asyncpg.Connection, tenant: str, wanted: _Changes) 
         changes = chain(expiries, changeset_statements(changesets) if statements is None else statements)
         # Send the first change with the record, which saves a round trip.
         record = await record_transaction(
-            connection, tenant, change=next(changes, None), schema=schema, authors=authors
+            connection, tenant, change=next(changes, None), schema=schema, renames=renames, authors=authors
         )
         # The history's trigger rejects a write to a tenant with times unless it declares that it maintains them.
         if record.has_times:

@@ -20,7 +20,6 @@ from ringward.storage.history.entries import COLUMNS, HIDE, microseconds_of, sto
 from ringward.storage.history.erasure import MARKS, add_mark, read_erasures, read_unfinished
 from ringward.storage.history.pages import read_history
 from ringward.storage.history.retention import (
-    IS_REMOVABLE,
     OLD_SCHEMA_ENTRIES,
     WATERMARK,
     WATERMARK_TENANT,
@@ -60,7 +59,6 @@ _HIDE = f"""
 UPDATE ringward.history SET {HIDE}
 WHERE ctid = ANY (ARRAY(SELECT ctid FROM ringward.history WHERE {OLD_SCHEMA_ENTRIES} FOR UPDATE SKIP LOCKED))
 """  # noqa: S608 - constants
-_UNLESS_LOCKED = f"AND {IS_REMOVABLE} FOR UPDATE SKIP LOCKED))"
 
 # Parameters: $1 tenant, then the fields of the windows. The range and its order leave the planner only the index by
 # that side, since sorting is disabled. IS TRUE makes it hash the other ids, instead of repeating the search for each.
@@ -193,9 +191,9 @@ class PostgresHistory:
         """See OldEntries."""
         return await self._runner.execute(Sql(_HIDE, (tenant, time_of(end_us))))
 
-    async def remove_window(self, window: Sql, end_us: int) -> int | None:
+    async def remove_window(self, window: Sql, is_removable: str, end_us: int) -> int | None:
         """See OldEntries."""
-        text, arguments = window.after(_REMOVE).then(_UNLESS_LOCKED)
+        text, arguments = window.after(_REMOVE).then(f"AND {is_removable} FOR UPDATE SKIP LOCKED))")
         async with self._pool.transaction(FIND_BY_KEY) as connection:
             if not await connection.fetchval(_TRY_LOCK):
                 return None

@@ -48,6 +48,11 @@ def locks_on_schemas(tenant: str) -> Locks:
     return Locks([_first_number(tenant) + _SCHEMAS], [False])
 
 
+def locks_on_tenant_and_schemas(tenant: str) -> Locks:
+    """Return the locks for a schema version that changes data too."""
+    return Locks([_first_number(tenant), _first_number(tenant) + _SCHEMAS], [False, False])
+
+
 def lock_statement(locks: Locks, *first: str) -> str:
     """Return SQL that takes the locks in order, until the transaction ends; empty if there are none.
 

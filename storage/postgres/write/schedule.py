@@ -36,8 +36,11 @@ from ringward.storage.schedule import (
 from ringward.storage.tables import TUPLES, restriction_of
 from ringward.storage.versions import ScheduleVersion
 
-WITH_TIMES = f"SET LOCAL ringward.has_times = 'on'; {FIND_BY_KEY}"
+MAINTAINS_TIMES = "SET LOCAL ringward.has_times = 'on';"
 """SQL that a transaction runs before it reads or changes the schedule; see migration 5."""
+
+WITH_TIMES = f"{MAINTAINS_TIMES} {FIND_BY_KEY}"
+"""The same, for the statements of this module."""
 
 FENCE = "INSERT INTO ringward.schedule (tenant) SELECT '' WHERE false"
 """SQL whose trigger shuts out earlier releases. It may give the transaction its id, so it must follow the locks."""

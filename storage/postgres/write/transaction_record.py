@@ -1,8 +1,8 @@
 """Records a write transaction, in one statement that also makes its first change.
 
 The statement begins when all locks are held, so its snapshot sees all transactions that held them before, including a
-deletion of the tenant. It also checks the required schema and the server's counter. If either check fails, it changes
-nothing and uses no transaction id.
+deletion of the tenant. It also checks the required schema and renames, and the server's counter. If a check fails, it
+changes nothing and uses no transaction id.
 """
 
 from __future__ import annotations
@@ -13,29 +13,34 @@ from typing import NamedTuple
 
 import asyncpg
 
+from ringward.model.rename_log import RenameLog
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import RequiredSchema
 from ringward.storage.postgres.admin.readiness import ensure_counter
 from ringward.storage.postgres.horizon import HORIZON
+from ringward.storage.postgres.rename_fence import LAST_STEP
 from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, snapshot_with, trimmed
 from ringward.storage.postgres.write.changes import COUNT_DELETED, ChangeStatement
+from ringward.storage.write_queue import RenamesChanged
 
 _RECORD = """
 WITH state AS (
     SELECT pg_current_snapshot() AS taken,
-        coalesce((SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1), '0') AS newest
+        coalesce((SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1), '0') AS newest,
+        {has_renames} AS has_renames
 ), recorded AS (
     INSERT INTO ringward.transactions (tenant)
-    SELECT $1::text FROM state WHERE newest < pg_snapshot_xmax(taken) AND {has_schema}
+    SELECT $1::text FROM state WHERE newest < pg_snapshot_xmax(taken) AND has_renames AND {has_schema}
     RETURNING id, created_at, epoch
 ){change}
 SELECT id, created_at, epoch, taken, newest, (SELECT id_offset FROM {horizon}),
     (SELECT id FROM ringward.schedule WHERE tenant = $1 ORDER BY id DESC LIMIT 1) IS NOT NULL, ({deleted}),
-    set_config('ringward.authors', ${authors}, true) IS NULL
+    has_renames, set_config('ringward.authors', ${authors}, true) IS NULL
 FROM state LEFT JOIN recorded ON true
 """
 _IS_LATEST = "${} = (SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1)"
 _EXISTS = "EXISTS (SELECT FROM ringward.schemas WHERE tenant = $1 AND version = ${})"
+_LAST_STEP = LAST_STEP.format("$1")
 _RECORD_HISTORY_NOW = "SET CONSTRAINTS ALL IMMEDIATE"  # runs the history's deferred trigger
 # The conditions are those of ``read/head_query.py``, which keep the planner to the indexes by transaction.
 _OWN_ROWS = " UNION ALL ".join(
@@ -73,6 +78,7 @@ class TransactionRecord(NamedTuple):
     snapshot: Snapshot
     has_times: bool = False
     deleted: int = 0
+    id_offset: int = 0
 
 
 async def record_transaction(
@@ -81,11 +87,13 @@ async def record_transaction(
     *,
     change: ChangeStatement | None = None,
     schema: RequiredSchema | None = None,
+    renames: RenameLog | None = None,
     authors: str = "",
 ) -> TransactionRecord:
     """Give the transaction its id and its row, and make a change.
 
-    Raises as ``ensure_counter``, and NotFound (SCHEMA_NOT_FOUND) if the tenant lacks the required schema.
+    Raises as ``ensure_counter``, and NotFound (SCHEMA_NOT_FOUND) if the tenant lacks the required schema. Raises
+    RenamesChanged if it has another log than ``renames``.
 
     Args:
         authors: The result of ``authors_setting``.
@@ -95,16 +103,23 @@ async def record_transaction(
     if schema is not None:
         arguments = (*arguments, schema.version)
         has_schema = _IS_LATEST if schema.must_be_latest else _EXISTS
-    statement = _statement(template, has_schema, 1 + len(arguments), COUNT_DELETED if is_counted else "0")
+        has_schema = has_schema.format(1 + len(arguments))
+    has_renames = "true"
+    if renames is not None:
+        arguments = (*arguments, renames.last_text)
+        has_renames = f"{_LAST_STEP} = ${1 + len(arguments)}"
+    statement = _statement(template, has_schema, has_renames, 1 + len(arguments), COUNT_DELETED if is_counted else "0")
     (row,) = await connection.fetch(statement, tenant, *arguments, authors)
-    xid, created_at, epoch, taken, newest, id_offset, has_times, deleted, _ = row
-    # No row was inserted, so the counter is behind or the schema is missing.
+    xid, created_at, epoch, taken, newest, id_offset, has_times, deleted, are_renames_same, _ = row
+    # No row was inserted, so one of the checks has failed.
     if xid is None:
         ensure_counter(next_id=snapshot_of(taken).xmax, newest_id=newest)
+        if not are_renames_same:
+            raise RenamesChanged
         assert schema is not None, "there is no other precondition"
         raise schema.not_found(tenant)
     snapshot = raised(trimmed(snapshot_with(snapshot_of(taken), xid), xid), id_offset)._replace(epoch=epoch)
-    return TransactionRecord(tenant, xid, created_at, snapshot, has_times, deleted)
+    return TransactionRecord(tenant, xid, created_at, snapshot, has_times, deleted, id_offset)
 
 
 async def finish_long(connection: asyncpg.Connection, record: TransactionRecord) -> TransactionRecord:
@@ -121,12 +136,13 @@ async def finish_long(connection: asyncpg.Connection, record: TransactionRecord)
 
 
 @lru_cache(256)
-def _statement(template: str, has_schema: str, last_parameter: int, deleted: str) -> str:
+def _statement(template: str, has_schema: str, has_renames: str, last_parameter: int, deleted: str) -> str:
     change = template.format(guard="EXISTS (SELECT FROM recorded)")
     return _RECORD.format(
         horizon=HORIZON,
         deleted=deleted,
         authors=last_parameter + 1,
-        has_schema=has_schema.format(last_parameter),
+        has_schema=has_schema,
+        has_renames=has_renames,
         change=change and f", changed AS ({change})",
     )

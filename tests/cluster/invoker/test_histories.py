@@ -59,7 +59,6 @@ from ringward.engine.lookup.entities import lookup_entities
 from ringward.engine.lookup.subjects import lookup_subjects
 from ringward.engine.plan import Plan
 from ringward.engine.records import slot_of
-from ringward.engine.schema_catalog import text_digest
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question
 from ringward.model.current_call import EXACT
@@ -72,6 +71,7 @@ from ringward.node.check_stack import CheckStack
 from ringward.node.settings import NodeSettings
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.storage.base import version_digest
 from tests.support.cases import IDS, TYPES, Case, cases
 from tests.support.concurrent_store import ConcurrentStore, Item
 from tests.support.memory_reader import MemoryReader
@@ -141,7 +141,7 @@ class Node:
         )
         self.stack = stack = CheckStack.over(history.store, limits)
         stack.heads.now = count().__next__  # so that a history can be replayed
-        plans = {text_digest(text): _plan(text) for text in history.schemas}
+        plans = {version_digest(text): _plan(text) for text in history.schemas}
         stack.tenants.catalog._by_digest.update(plans)  # no threads, for the same
         self.me = address
         self.ring = _ring_of(frozenset({address}))

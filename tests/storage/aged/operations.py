@@ -25,6 +25,7 @@ from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.model.periods import Period, Relationship
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.model.undo import HistoryGaps, Undo
+from ringward.schema.compiler import compile_schema
 from ringward.storage.atomic import Precondition
 from ringward.storage.base import AtomicChange, Bundle, Changeset, RequiredSchema, Storage, Tenant
 from ringward.storage.commit_changes import MAX_WHOLE_ROWS
@@ -185,7 +186,8 @@ async def catalog(db):
     await store.schemas.read_page(TENANT, PageRequest(1, token))
     await store.schemas.stored_times(TENANT)
     await store.schemas.restore("restored", [record])
-    await store.schemas.write(TENANT, record.text)
+    await store.schemas.write(TENANT, record.text, replacing=version)
+    await store.read_renames(TENANT, db.at)
     tenant = await store.tenants.create("new", "a name")
     await store.tenants.restore(Tenant(tenant.id, "another", tenant.created_at))
     await store.tenants.read("new")
@@ -363,6 +365,13 @@ async def decisions(db):
         await db.store.decisions.add([decision(0, db.recent.time)])
         assert await db.store.decisions.read(DecisionQuery(TENANT, since=db.recent.time), None, 10)
         assert await db.store.decisions.remove(_LONG_AGO + timedelta(seconds=1)) == 1
+
+
+@growing(_PASSES_OVER_VERSIONS)
+async def rename(db):
+    for member in (f"scarce @user renamed from {RARE_RELATION}", "scarce @user"):
+        schema = compile_schema(f"entity user {{}} entity document {{ relation {member} }}")
+        await db.store.schemas.write(TENANT, schema.text, names=schema)
 
 
 @operation

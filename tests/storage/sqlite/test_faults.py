@@ -16,7 +16,7 @@ from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.reads import AttributeFilter, EntityRead, PageRequest, TupleFilter, Wanted
 from ringward.storage.sqlite import SqliteSettings, SqliteStorage
-from ringward.storage.sqlite.layout import LAYOUT_VERSION, TIMED_LAYOUT_VERSION
+from ringward.storage.sqlite.layout import LAYOUT_VERSION, NEWEST_LAYOUT_VERSION
 from tests.support.store_examples import ALL, head_of, tuples, tuples_at
 from tests.support.writes import write_to
 
@@ -71,7 +71,7 @@ async def test_a_database_of_another_program_is_left_as_it_is(path: Path) -> Non
 
 @pytest.mark.parametrize(
     ("version", "remedy"),
-    [(TIMED_LAYOUT_VERSION + 1, "start a newer Ringward"), (LAYOUT_VERSION - 1, "start the Ringward that wrote it")],
+    [(NEWEST_LAYOUT_VERSION + 1, "start a newer Ringward"), (LAYOUT_VERSION - 1, "start the Ringward that wrote it")],
 )
 async def test_another_layout_is_refused_saying_what_to_do(path: Path, version: int, remedy: str) -> None:
     await (await SqliteStorage.open(path)).close()

@@ -130,9 +130,11 @@ async def test_the_latest_schema_version_is_found_without_sorting(store: SqliteS
     await store.schemas.write("t1", "entity user {}")
     with watching(store) as watch:
         await store.head("t1")
-    (statement,) = watch.statements
-    ((*_, detail),) = store._connections.writing.execute(f"EXPLAIN QUERY PLAN {statement}")
-    assert detail == "SEARCH schemas USING INDEX schemas_by_tenant (tenant=?)"
+    plans = (store._connections.writing.execute(f"EXPLAIN QUERY PLAN {each}") for each in watch.statements)
+    assert [detail for plan in plans for *_, detail in plan] == [
+        "SEARCH schemas USING INDEX schemas_by_tenant (tenant=?)",
+        "SEARCH schemas USING INDEX schemas_with_renames (tenant=? AND rowid<?)",
+    ]
 
 
 async def test_expired_rows_are_found_by_the_index_of_expired_rows(store: SqliteStorage) -> None:

@@ -50,7 +50,7 @@ async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store
         if "SELECT" in statement
         for *_, detail in store._connections.writing.execute(f"EXPLAIN QUERY PLAN {statement}")
     ]
-    assert len(plan) == 17
+    assert len(plan) == 18
     assert all(step.startswith("SEARCH") for step in plan)
 
 

@@ -74,8 +74,8 @@ class BackupService:
         InvalidSchema, and as ``SchemaStore.restore``.
         """
         times = [_creation_time(each.created_at).replace(microsecond=0) for each in request.versions]
-        for text in dict.fromkeys(each.schema for each in request.versions):
-            await self._invoker.tenants.catalog.compile_new(text)
+        texts = dict.fromkeys(each.schema for each in request.versions)
+        names = {text: await self._invoker.tenants.catalog.compile_new(text) for text in texts}
         is_dated_now = Role.ADMIN not in current_call().caller.roles
         if is_dated_now:
             times = [datetime.now(UTC)] * len(times)
@@ -83,7 +83,7 @@ class BackupService:
             SchemaRecord(each.version, each.schema, time) for each, time in zip(request.versions, times, strict=True)
         ]
         async with self._invoker.writes.writing(request.tenant_id):
-            await self._storage.schemas.restore(request.tenant_id, records, author=current_author())
+            await self._storage.schemas.restore(request.tenant_id, records, names=names, author=current_author())
         return pb.BackupWriteSchemasResponse(times_replaced=is_dated_now)
 
     async def _read_versions(self, request: pb.BackupListSchemasRequest, wanted: PageRequest) -> Page[SchemaRecord]:

@@ -40,6 +40,7 @@ from ringward.convert import (
     tuple_filter_from_proto,
     tuple_from_proto,
 )
+from ringward.engine.plan import Plan
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.current_call import current_call
 from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, NotFound
@@ -71,6 +72,7 @@ from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
 from ringward.storage.atomic import size_of
 from ringward.storage.base import AtomicChange, Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
+from ringward.storage.twins import names_in, names_in_change
 
 log = structlog.get_logger(__name__)
 
@@ -112,12 +114,16 @@ class DataService:
         """Return a page of tuples, in order of writing."""
         read = partial(self._relationships, request)
         token = request.metadata.snap_token
-        return await read_rows(self._invoker, request.tenant_id, read, snap_token=token, use=TokenUse.CURRENT_ROWS)
+        names = [*names_in(tuple_filter_from_proto(request.filter))]
+        use = TokenUse.CURRENT_ROWS
+        return await read_rows(self._invoker, request.tenant_id, read, snap_token=token, use=use, names=names)
 
     async def read_attributes(self, request: AttributeReadRequest) -> AttributeReadResponse:
         """Return a page of attributes, in order of writing."""
         read = partial(self.attributes_at, request)
-        return await read_rows(self._invoker, request.tenant_id, read, snap_token=request.metadata.snap_token)
+        token = request.metadata.snap_token
+        names = [*names_in(attribute_filter_from_proto(request.filter))]
+        return await read_rows(self._invoker, request.tenant_id, read, snap_token=token, names=names)
 
     async def _relationships(self, request: RelationshipReadRequest, snapshot: Snapshot) -> RelationshipReadResponse:
         read = partial(self._storage.read_tuples, request.tenant_id, snapshot, tuple_filter_from_proto(request.filter))
@@ -161,7 +167,7 @@ class DataService:
         change = AtomicChange(writes=changesets)
 
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
-            await _admit(tenant, schema, change)
+            await self._admit(tenant, schema, change)
             return await self._apply(tenant, change, schema=required, bundle=bundle.name)
 
         if any(changes.tuples_written or changes.attributes_written for changes in changesets):
@@ -186,10 +192,11 @@ class DataService:
         not_after = _not_after_of(request)
 
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
+            self._ensure_not_dropped(tenant, change)
             for where in filters:
                 admit_filter(schema, where)
             await ensure_can_match(self._storage.schemas, tenant, schema, change.deletes)
-            await _admit(tenant, schema, change)
+            await self._admit(tenant, schema, change)
             # From here on the store enforces not_after, since only it knows whether the commit has begun.
             limit.reschedule(None)
             return await self._apply(tenant, change, schema=required, not_after=not_after)
@@ -213,7 +220,7 @@ class DataService:
 
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
             change = AtomicChange(writes=[changes])
-            await _admit(request.tenant_id, schema, change)
+            await self._admit(request.tenant_id, schema, change)
             return await self._apply(request.tenant_id, change, schema=required)
 
         return await self._under_schema(request.tenant_id, request.schema_version, commit)
@@ -241,7 +248,7 @@ class DataService:
             tuples = await _converted(tuple_messages, tuple_from_proto)
             changes = await self._changeset(tuples, attribute_messages)
             change = AtomicChange(writes=[changes])
-            await _admit(tenant, schema, change)
+            await self._admit(tenant, schema, change)
             return await self._apply(tenant, change, schema=required)
 
         return (await self._under_schema(tenant, version, commit)).snap_token
@@ -255,10 +262,7 @@ class DataService:
         bundle: str = "",
         not_after: float = inf,
     ) -> ApplyResponse:
-        """Apply a change to the store.
-
-        Every RPC that changes data ends here.
-        """
+        """Apply a change to the store; all RPCs of this class that change data end here."""
         author = current_author()._replace(bundle=bundle)
         async with self._invoker.writes.writing(tenant):
             snapshot, deleted = await self._storage.apply(
@@ -269,6 +273,19 @@ class DataService:
         if self._storage.locks_stripes and written > _MAX_SMALL_WRITE:
             current_call().set_header(WRITE_LOCKS, "stripes")
         return ApplyResponse(snap_token=encode_snap_token(snapshot, self._storage.mark), deleted=deleted)
+
+    async def _admit(self, tenant: str, schema: CompiledSchema, change: AtomicChange) -> None:
+        self._ensure_not_dropped(tenant, change)
+        await _admit_rows(tenant, schema, change)
+
+    def _ensure_not_dropped(self, tenant: str, change: AtomicChange) -> None:
+        """Raise the error that names the rename, where the schema would only find an unknown name.
+
+        The known head may be outdated in the first attempt of ``_under_schema``, but not in the second.
+        """
+        known = self._invoker.tenants.head(tenant)
+        if known is not None and known.renames.steps:
+            known.renames.ensure_not_dropped(names_in_change(change))
 
     async def _timed_changeset(self, request: ApplyRequest | AddRequest) -> tuple[Changeset, Sequence[Relationship]]:
         relationships = await _converted(request.relationships, relationship_from_proto)
@@ -295,21 +312,26 @@ class DataService:
             # Nothing was written after these errors, so the second attempt is safe.
             with suppress(InvalidRequest, NotFound):
                 plan = await self._invoker.resolver.plan(tenant, assumed)
-                return await commit(plan.schema, RequiredSchema(assumed, must_be_latest=not version))
+                required = _pinned(version, plan) if version else RequiredSchema(assumed, must_be_latest=True)
+                return await commit(plan.schema, required)
         if version:
             plan = await self._invoker.resolver.plan_for_write(tenant, version)
-        else:
-            # This version was the latest at some time after the call arrived. That is enough, so the transaction does
-            # not require it to be the latest still.
-            (head,) = await self._invoker.tenants.read_heads(tenant)
-            version = latest_version(tenant, head)
-            plan = await self._invoker.resolver.plan(tenant, version)
+            return await commit(plan.schema, _pinned(version, plan))
+        # This version was the latest at some time after the call arrived. That is enough, so the transaction does not
+        # require it to be the latest still.
+        (head,) = await self._invoker.tenants.read_heads(tenant)
+        version = latest_version(tenant, head)
+        plan = await self._invoker.resolver.plan(tenant, version)
         return await commit(plan.schema, RequiredSchema(version))
 
     def _ensure_within_limit(self, items: int, kinds: str = "tuples and attributes") -> None:
         if items > self._max_data_per_write:
             message = f"{items} {kinds} in one write; at most {self._max_data_per_write} are accepted"
             raise InvalidRequest(message, ErrorCode.MAX_DATA_PER_WRITE_EXCEEDED)
+
+
+def _pinned(version: str, plan: Plan) -> RequiredSchema:
+    return RequiredSchema(version, names=plan.schema, era=plan.era)
 
 
 def _not_after_of(request: ApplyRequest) -> float:
@@ -348,7 +370,7 @@ async def _converted(messages: Sequence[M], convert: Callable[[M], T]) -> Sequen
     return items
 
 
-async def _admit(tenant: str, schema: CompiledSchema, change: AtomicChange) -> None:
+async def _admit_rows(tenant: str, schema: CompiledSchema, change: AtomicChange) -> None:
     """Raise for the first tuple, or else attribute, that the schema does not admit."""
     admitted: set[tuple[str, str, str, str]] = set()
     async for rows in in_slices(change.tuples_written, _ITEMS_PER_SLICE):

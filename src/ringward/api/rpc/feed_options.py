@@ -8,6 +8,8 @@ from typing import Any
 
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.convert import ensure_names
+from ringward.model.rename_log import RenameLog
+from ringward.model.renames import DataName, NameUse
 from ringward.model.snapshot import Snapshot
 from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
 from ringward.schema.compiled import CompiledSchema
@@ -48,7 +50,8 @@ class FeedOptions:
         if not version:
             warnings = [f"tenant {tenant!r} has no schema, so nothing can be written to it; check the tenant's id"]
         elif self.has_filter:
-            warnings = [*self._unknown_names((await self._invoker.resolver.plan(tenant, version)).schema)]
+            schema = (await self._invoker.resolver.plan(tenant, version)).schema
+            warnings = [*self._unknown_names(schema, self._head.renames)]
         reported = version if request.with_schemas else ""
         if reported or warnings:
             # The schema may have been written or deleted while the stream was waiting to open.
@@ -82,13 +85,17 @@ class FeedOptions:
         """Wait until the exact answers of all nodes use the schema version that has just been read."""
         await self._invoker.tenants.commit_wait.wait()
 
-    def _unknown_names(self, schema: CompiledSchema) -> Iterator[str]:
+    def _unknown_names(self, schema: CompiledSchema, renames: RenameLog) -> Iterator[str]:
         """Yield a warning for each name in the filter that the schema lacks.
 
-        These are not errors: a stream must be able to resume after its schema has changed.
+        These are not errors: a stream must be able to resume after its schema has changed. But a relation that a
+        rename has dropped raises NotFound, since its changes go on under another name.
         """
         for name in sorted(self._types - schema.entities.keys()):
             yield f"the schema has no entity type {name[:200]!r}, which the filter names"
-        entities = (each for each in schema.entities.values() if not self._types or each.name in self._types)
-        for name in sorted(self._relations - {relation for each in entities for relation in each.relations}):
+        watched = self._types or schema.entities.keys()
+        known = {relation for each in schema.entities.values() if each.name in watched for relation in each.relations}
+        known.update(each.old for each in schema.renames if each.entity_type in watched)
+        for name in sorted(self._relations - known):
+            renames.ensure_not_dropped(DataName(NameUse.RELATION, entity_type, name) for entity_type in watched)
             yield f"no watched type of the schema has the relation {name[:200]!r}, which the filter names"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Generic, TypeVar
@@ -19,9 +19,11 @@ from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.cluster.peers.forwarding import Forwarder, common_fields, fields_of
+from ringward.cluster.tenants import TenantHead
 from ringward.model.current_call import StalenessBound, current_call
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
+from ringward.model.renames import DataName
 from ringward.model.snapshot import Snapshot
 from ringward.model.turns import give_way
 from ringward.proto.base.v1 import service_pb2 as public
@@ -128,15 +130,21 @@ async def read_rows(
     snap_token: str = "",
     use: TokenUse = TokenUse.ROWS,
     before: Callable[[str], Awaitable[None]] | None = None,
+    names: Sequence[DataName] = (),
 ) -> T:
     """Run a read of the store at the token's snapshot or at the head, and return its result.
 
     Args:
         read: The read; it may run twice.
         before: Called first, with the schema version of that state; empty if none is known.
+        names: The names in the read's filter. The read fails if a rename has dropped one, or has copied its rows only
+            after the token, since it would find none.
     """
 
-    async def noted(state: State, _tenant: object) -> T:
+    async def noted(state: State, head: TenantHead | None) -> T:
+        if names:
+            renames = await invoker.resolver.renames_at(tenant, state, head)
+            renames.ensure_readable(names, state.snapshot)
         if before is not None:
             await before(state.schema_version)
         result = await read(state.snapshot)

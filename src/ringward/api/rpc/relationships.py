@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
@@ -14,6 +14,7 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.convert import ensure_names, fill_period, fill_tuple, period_from_proto, tuple_filter_from_proto
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.periods import Period, Relationship
+from ringward.model.renames import DataName
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1 import relationships_pb2 as pb
@@ -23,6 +24,7 @@ from ringward.storage.reads import Page, PageRequest, TupleFilter
 from ringward.storage.schedule import ACTIVE, PENDING, SCHEDULE, ScheduleRow, relationship_of
 from ringward.storage.tables import TUPLES, Table
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
+from ringward.storage.twins import names_in
 
 _SCHEDULE_ROWS_PER_READ = 500
 
@@ -38,6 +40,11 @@ class _RequestFilter(NamedTuple):
     @property
     def is_narrowed(self) -> bool:
         return bool(self.prefix or self.relations)
+
+    @property
+    def names(self) -> Sequence[DataName]:
+        filters = [self.where, *(TupleFilter(self.where.entity_type, relation=each) for each in self.relations)]
+        return [name for where in filters for name in names_in(where)]
 
     def in_table(self, table: Table) -> KeyFilter:
         return KeyFilter.of(table, self.where, prefix=self.prefix, relations=self.relations)
@@ -62,14 +69,18 @@ class RelationshipService:
         must_validate = selection.is_narrowed and not request.continuous_token
         before = partial(self._ensure_can_match, selection) if must_validate else None
         read = partial(self._page, request, selection)
-        return await read_rows(self._invoker, request.tenant_id, read, snap_token=snap_token_of(request), before=before)
+        names = () if request.continuous_token else selection.names
+        token = snap_token_of(request)
+        return await read_rows(self._invoker, request.tenant_id, read, snap_token=token, before=before, names=names)
 
     async def count(self, request: pb.CountRelationshipsRequest) -> pb.CountRelationshipsResponse:
         """Return the number of active relationships."""
         selection = _selection_of(request)
         count = partial(self._count, selection)
         before = partial(self._ensure_can_match, selection)
-        return await read_rows(self._invoker, request.tenant_id, count, snap_token=request.snap_token, before=before)
+        return await read_rows(
+            self._invoker, request.tenant_id, count, snap_token=request.snap_token, before=before, names=selection.names
+        )
 
     async def read_as_of(
         self, request: pb.ReadRelationshipsRequest, snapshot: Snapshot

@@ -30,11 +30,13 @@ class SchemaService:
     async def write(self, request: pb.SchemaWriteRequest) -> pb.SchemaWriteResponse:
         """Store a schema, with its comments and layout, as the new latest version.
 
-        Raises InvalidSchema.
+        Raises InvalidSchema, and as ``SchemaStore.write``.
         """
-        text = (await self._invoker.tenants.catalog.compile_new(request.schema)).text
+        schema = await self._invoker.tenants.catalog.compile_new(request.schema)
         async with self._invoker.writes.writing(request.tenant_id):
-            version = await self._storage.schemas.write(request.tenant_id, text, author=current_author())
+            version = await self._storage.schemas.write(
+                request.tenant_id, schema.text, names=schema, author=current_author()
+            )
         return pb.SchemaWriteResponse(schema_version=version)
 
     async def partial_write(self, request: pb.SchemaPartialWriteRequest) -> pb.SchemaPartialWriteResponse:
@@ -53,11 +55,11 @@ class SchemaService:
             latest = await self._latest(tenant)
             plan = await self._invoker.resolver.plan_for_write(tenant, base or latest)
             merged = await asyncio.to_thread(apply_partials, plan.schema.text, partials)
-            text = (await self._invoker.tenants.catalog.compile_new(merged)).text
+            schema = await self._invoker.tenants.catalog.compile_new(merged)
             try:
                 async with self._invoker.writes.writing(tenant):
                     version = await self._storage.schemas.write(
-                        tenant, text, replacing=None if base else latest, author=current_author()
+                        tenant, schema.text, names=schema, replacing=None if base else latest, author=current_author()
                     )
             except Conflict:
                 # Another write has replaced the latest version meanwhile, so merge again on top of it.

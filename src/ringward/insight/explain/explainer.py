@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from ringward.api.headers import note_state
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.renamed_requests import in_own_names
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.engine.plan import Plan
@@ -25,7 +26,7 @@ from ringward.insight.explain.explanation import (
     entities_in,
 )
 from ringward.insight.explain.forecast import forecast_of
-from ringward.insight.explain.provenance import entry_of_times, event_of, evidence_of, revocations_of
+from ringward.insight.explain.provenance import TenantHistory, entry_of_times, event_of, evidence_of, revocations_of
 from ringward.insight.explain.unknown_ids import unknown_ids
 from ringward.insight.moments import Moment, Moments
 from ringward.model.check import Verdict
@@ -52,6 +53,7 @@ class _ExplainedState(NamedTuple):
     snapshot: Snapshot
     plan: Plan
     past: datetime | None
+    history: TenantHistory
 
 
 class Explainer:
@@ -94,7 +96,10 @@ class Explainer:
         return replace(explanation, latest_schema_version=moment.latest_version, at=moment.time)
 
     async def _explain(self, request: ExplainRequest, past: datetime | None, resolved: ResolvedRequest) -> Explanation:
-        state = _ExplainedState(resolved.snapshot, resolved.plan, past)
+        without = [*map(resolved.translation().relation_tuple, request.without)]
+        request = replace(request, check=in_own_names(request.check, resolved), without=without)
+        history = TenantHistory(self._store.history, request.check.tenant, resolved.renames)
+        state = _ExplainedState(resolved.snapshot, resolved.plan, past, history)
         await self._ensure_stored(request, state)
         explanation = await explain(self._store, state.plan, state.snapshot, request)
         if request.question.permission not in state.plan.schema.rules:
@@ -137,13 +142,12 @@ class Explainer:
     ) -> Explanation:
         """Add the other paths of an allowed check or the removals behind a denial, and the forecast."""
         tenant = request.check.tenant
-        history = self._store.history
         evaluation = ExplainEvaluation(self._store, state.plan, state.snapshot, request.check, request.without)
         if explanation.verdict is Verdict.ALLOWED:
             explanation = await with_other_paths(evaluation, explanation)
         else:
-            revoked = await revocations_of(history, evaluation, request, explanation, until=state.past)
-            events = [await event_of(history, tenant, entry) for entry in revoked]
+            revoked = await revocations_of(state.history, evaluation, request, explanation, until=state.past)
+            events = [await event_of(state.history, entry) for entry in revoked]
             explanation = replace(explanation, revoked=revoked, events=events)
         if not await self._store.has_times(tenant, state.snapshot):
             return explanation
@@ -164,7 +168,7 @@ class Explainer:
         events = list(explanation.events)
         for event in coming:
             row = event.relationship
-            write = await entry_of_times(self._store.history, tenant, row, periods[row].ends_at, state.past)
+            write = await entry_of_times(state.history, row, periods[row].ends_at, state.past)
             events.append(event._replace(author=write.author if write else None))
         return replace(
             explanation,
@@ -187,13 +191,12 @@ class Explainer:
             period = periods.get(fact, ALWAYS) if isinstance(fact, RelationTuple) else ALWAYS
             # The relationship is due, but its start has not been applied yet, so it has no stored row to date it by.
             if since is None and period.starts_at is not None:
-                write = await entry_of_times(self._store.history, tenant, fact, period.ends_at, state.past)
+                write = await entry_of_times(state.history, fact, period.ends_at, state.past)
                 found = Evidence(fact, since=time_at(period.starts_at), author=write.author if write else None)
             elif since is None:
                 continue
             elif len(dated) < _MAX_AUTHORS:
-                history = self._store.history
-                found = await evidence_of(history, tenant, fact, since=since, period=period, until=state.past)
+                found = await evidence_of(state.history, fact, since=since, period=period, until=state.past)
             else:
                 found = Evidence(fact, since=since.time, since_at_latest=since.is_at_latest)
             dated[fact] = found._replace(until=None if period.ends_at is None else time_at(period.ends_at))

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from itertools import dropwhile, pairwise, takewhile
-from typing import cast
+from typing import NamedTuple, cast
 
 from ringward.engine.decisions import ALLOWED
 from ringward.insight.explain.evaluation import ExplainEvaluation
@@ -21,20 +21,34 @@ from ringward.insight.explain.explanation import (
     FactChange,
 )
 from ringward.model.errors import InvalidRequest, LimitExceeded, NotFound
-from ringward.model.history import SCHEDULE_AUTHOR, HistoryEntry, HistoryFilter, ItemKind
+from ringward.model.history import RENAME_CALLER, SCHEDULE_AUTHOR, HistoryEntry, HistoryFilter, ItemKind
 from ringward.model.periods import Period, time_at
+from ringward.model.rename_log import RenameLog
+from ringward.model.renames import Translation
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.admission import admit_tuple
 from ringward.storage.base import HistoryStore, StoredSince
-from ringward.storage.reads import PageRequest
+from ringward.storage.reads import Page, PageRequest
 
 _PAGE = PageRequest(50, "")
 _MAX_ENTITIES = 16  # entities whose deletions are read
 _MAX_CANDIDATES = 24  # each costs up to three checks
 
 
+class TenantHistory(NamedTuple):
+    """The history of one tenant, and the renames that link its names."""
+
+    store: HistoryStore
+    tenant: str
+    renames: RenameLog
+
+    async def read(self, where: HistoryFilter) -> Page[HistoryEntry]:
+        """Return the newest page of entries."""
+        return await self.store.read(self.tenant, where, _PAGE)
+
+
 async def evidence_of(
-    store: HistoryStore, tenant: str, fact: Fact, *, since: StoredSince, period: Period, until: datetime | None
+    history: TenantHistory, fact: Fact, *, since: StoredSince, period: Period, until: datetime | None
 ) -> Evidence:
     """Return a stored fact with who wrote it and who last changed its times, as far as the history has that.
 
@@ -43,10 +57,10 @@ async def evidence_of(
         until: That moment; None for the present.
     """
     earliest = None if since.is_at_latest else since.time
-    writes = await _last_writes(store, tenant, fact, since=earliest, until=since.time)
+    writes = await _last_writes(history, fact, since=earliest, until=since.time)
     # A large write's entries have the time of its start, and its rows that of its end.
     if earliest and not writes:
-        writes = await _last_writes(store, tenant, fact, until=since.time)
+        writes = await _last_writes(history, fact, until=since.time)
     if not writes:
         evidence = Evidence(fact, since=since.time, since_at_latest=since.is_at_latest)
     elif writes[0].author != SCHEDULE_AUTHOR:
@@ -55,38 +69,37 @@ async def evidence_of(
         # The schedule stored the row when its start came. Its real author is the caller who wrote it as pending.
         start = writes[0].period.starts_at
         began = writes[0].time if start is None else time_at(start)  # the entry only has when the start was applied
-        earlier = await _last_writes(store, tenant, fact, until=writes[0].time, whole=True)
+        earlier = await _last_writes(history, fact, until=writes[0].time, whole=True)
         writes = _while_pending(_of_callers(earlier))
         evidence = Evidence(fact, since=began, author=writes[-1].author if writes else None)
         evidence = evidence._replace(rescheduled=writes[0] if len(writes) > 1 else None)
     # The end differs from the one that was written, so a later write changed it.
     if writes and writes[0].period.ends_at != period.ends_at:
-        evidence = evidence._replace(rescheduled=await entry_of_times(store, tenant, fact, period.ends_at, until))
+        evidence = evidence._replace(rescheduled=await entry_of_times(history, fact, period.ends_at, until))
     return evidence
 
 
 async def entry_of_times(
-    store: HistoryStore, tenant: str, fact: Fact, ends_at: int | None, until: datetime | None
+    history: TenantHistory, fact: Fact, ends_at: int | None, until: datetime | None
 ) -> HistoryEntry | None:
     """Return the last write by a caller, up to ``until``, that gave a relationship the end ``ends_at``."""
-    writes = _of_callers(await _last_writes(store, tenant, fact, until=until))
+    writes = _of_callers(await _last_writes(history, fact, until=until))
     return next((entry for entry in writes if entry.period.ends_at == ends_at), None)
 
 
-async def event_of(store: HistoryStore, tenant: str, deletion: HistoryEntry) -> Event:
+async def event_of(history: TenantHistory, deletion: HistoryEntry) -> Event:
     """Return whether a deleted relationship was revoked, was cancelled or expired, and who decided that."""
     row = cast(RelationTuple, deletion.item)
     starts_at, ends_at = deletion.period
     if deletion.author == SCHEDULE_AUTHOR and ends_at is not None:
-        write = await entry_of_times(store, tenant, row, ends_at, deletion.time)
+        write = await entry_of_times(history, row, ends_at, deletion.time)
         return Event(EventKind.EXPIRED, row, time_at(ends_at), write.author if write else None)
     was_pending = starts_at is not None and time_at(starts_at) > deletion.time
     return Event(EventKind.CANCELLED if was_pending else EventKind.REVOKED, row, deletion.time, deletion.author)
 
 
 async def _last_writes(
-    store: HistoryStore,
-    tenant: str,
+    history: TenantHistory,
     fact: Fact,
     *,
     until: datetime | None,
@@ -107,7 +120,7 @@ async def _last_writes(
         searches = [where, replace(where, entity_id="")]
     writes: list[HistoryEntry] = []
     for search in searches:
-        page = await store.read(tenant, search, _PAGE)
+        page = await history.read(search)
         of_fact = (one for one in page.items if one.item == fact)
         entries = list(dropwhile(lambda entry: entry.is_deletion, of_fact))
         found = list(takewhile(lambda entry: not entry.is_deletion, entries))
@@ -115,7 +128,14 @@ async def _last_writes(
         # Stop if the search was exhaustive, reached the deletion before the writes, or found the write that is needed.
         if not page.next_token or len(writes) < len(entries) or (_of_callers(writes) and not whole):
             break
-    return writes
+    if not writes or writes[-1].author.caller != RENAME_CALLER:
+        return writes
+    # The fact is a copy, and was granted by whoever wrote its original.
+    *later, copy = writes
+    names = history.renames.to_originals(copy.author.request_id)
+    original = names.relation_tuple(fact) if isinstance(fact, RelationTuple) else names.attribute(fact)
+    earlier = await _last_writes(history, original, until=copy.time, whole=whole) if original != fact else ()
+    return [*later, *(earlier or [copy])]
 
 
 def _while_pending(writes: Sequence[HistoryEntry]) -> Sequence[HistoryEntry]:
@@ -134,7 +154,7 @@ def _of_callers(entries: Iterable[HistoryEntry]) -> Sequence[HistoryEntry]:
 
 
 async def revocations_of(
-    store: HistoryStore,
+    history: TenantHistory,
     evaluation: ExplainEvaluation,
     request: ExplainRequest,
     denial: Explanation,
@@ -146,7 +166,11 @@ async def revocations_of(
     A single one is preferred, the newest first. Otherwise deletions are undone from the newest on until the check is
     allowed, and those that are not needed are dropped.
     """
-    deleted = await _recent_deletions(store, request.check.tenant, denial, until)
+    schema = evaluation.plan.schema
+    # A row may have been revoked under a name that it no longer has.
+    former = {key: name for key, name in history.renames.successors().names.items() if key not in schema.reach}
+    names = Translation({**former, **history.renames.translation_for(schema).names})
+    deleted = await _recent_deletions(history, denial, until, names)
     rows = [row for row in deleted if row not in request.without and _is_admitted(evaluation, row)]
     subject = request.question.subject
     own = (subject, subject._replace(id=WILDCARD))
@@ -169,7 +193,7 @@ async def revocations_of(
 
 
 async def _recent_deletions(
-    store: HistoryStore, tenant: str, denial: Explanation, until: datetime | None
+    history: TenantHistory, denial: Explanation, until: datetime | None, names: Translation
 ) -> dict[RelationTuple, HistoryEntry]:
     """Return the last deletion of relationships of the subject and of the entities that were examined, newest first."""
     deletions = HistoryFilter(kinds=frozenset({ItemKind.RELATIONSHIP}), is_deletion=True, until=until)
@@ -180,11 +204,11 @@ async def _recent_deletions(
         replace(deletions, subject_type=subject.type, subject_id=subject.id),
         *(replace(deletions, entity_type=entity.type, entity_id=entity.id) for entity in entities),
     ):
-        entries += (await store.read(tenant, where, _PAGE)).items
+        entries += (await history.read(where)).items
     newest: dict[RelationTuple, HistoryEntry] = {}
     for entry in sorted(entries, key=lambda entry: entry.time, reverse=True):
-        if isinstance(entry.item, RelationTuple):
-            newest.setdefault(entry.item, entry)
+        if isinstance(entry.item, RelationTuple) and entry.author.caller != RENAME_CALLER:
+            newest.setdefault(names.relation_tuple(entry.item), entry)
     return newest
 
 

@@ -49,6 +49,7 @@ class SchemaComparer:
             InvalidSchema: The draft does not compile.
             NotFound: The stored version does not exist.
             FailedPrecondition: The latest version was replaced meanwhile, so storing the draft would undo that change.
+                Or the draft begins a rename.
         """
         for name, maximum in (("time_limit_ms", _MAX_TIME_LIMIT_MS), ("examples", _MAX_EXAMPLES)):
             if getattr(request, name) > maximum:
@@ -59,6 +60,7 @@ class SchemaComparer:
         draft = await self._invoker.tenants.catalog.draft(request.schema)
         wanted = StateRequest(tenant, schema_version=request.schema_version)
         at = await resolver.resolve(wanted)
+        at.renames.ensure_can_try(draft.schema)
         data = TenantSnapshot(self._invoker.lookups.memory(at, CheckRequest(tenant, (), 0)).reader, tenant, at.snapshot)
         affected = await asyncio.to_thread(AffectedMembers, at.plan, draft)
         examples = request.examples or _DEFAULT_EXAMPLES

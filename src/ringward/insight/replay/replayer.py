@@ -9,18 +9,19 @@ from functools import partial
 from typing import NamedTuple
 
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.renamed_requests import in_own_names
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import Known, State, StateRequest, TokenUse, choose_state
 from ringward.cluster.task_group import all_results
 from ringward.cluster.tenants import TenantHead
 from ringward.engine.check.check import check
 from ringward.engine.plan import Plan
-from ringward.engine.schema_catalog import text_digest
 from ringward.insight.explain.explain import sentence_of
 from ringward.insight.replay.masked_rules import masked_plan
 from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, RuleFailed, SnapshotExpired
 from ringward.model.snapshot import is_of_store
+from ringward.storage.base import version_digest
 
 _ANY_VERSION = "any"  # a placeholder, since only the state is resolved: each check gets its plan from ``_Plans``
 _CHECKS_AT_ONCE = 32
@@ -90,16 +91,24 @@ class Replayer:
             InvalidSchema: The text does not compile.
         """
         if schema:
-            name = f"unstored {text_digest(schema)}"  # for the keys of cached sub-checks
+            name = f"unstored {version_digest(schema)}"  # for the keys of cached sub-checks
             draft = await self._invoker.tenants.catalog.draft(schema)
             plans: _Plans = dict.fromkeys((one.schema_version for one in checks), (name, draft))
         else:
             plans = await self._plans(tenant, {one.schema_version for one in checks})
         wanted = StateRequest(tenant, schema_version=_ANY_VERSION)
-        return await self._invoker.resolver.run(wanted, partial(self._replay_all, checks, plans, explains=explains))
+        replay_all = partial(self._replay_all, checks, plans, explains=explains, is_draft=bool(schema))
+        return await self._invoker.resolver.run(wanted, replay_all)
 
     async def _replay_all(
-        self, checks: Sequence[RecordedCheck], plans: _Plans, present: State, head: TenantHead | None, *, explains: bool
+        self,
+        checks: Sequence[RecordedCheck],
+        plans: _Plans,
+        present: State,
+        head: TenantHead | None,
+        *,
+        explains: bool,
+        is_draft: bool,
     ) -> list[ReplayedCheck]:
         assert head is not None, "the present is a head"
         tenant = head.name
@@ -111,14 +120,23 @@ class Replayer:
             if isinstance(plan, NotFound):
                 return ReplayedCheck(plan, is_at_present=not token)
             version, compiled = plan
+            era = compiled.era
+            if is_draft:
+                head.renames.ensure_can_try(compiled.schema)
+                era = len(head.renames.steps)
             if token:
                 with suppress(SnapshotExpired):
                     past = choose_state(
                         StateRequest(tenant, token, version, use=TokenUse.PAST), known, advances_tokens=False
                     )
                     assert isinstance(past, State), "a fresh head decides about every token"
-                    return await self._replay_at(tenant, one, ResolvedRequest(past, compiled, head), explains=explains)
-            at = ResolvedRequest(replace(present, schema_version=version), compiled, head)
+                    # With a rename in between, the version would find no rows of one name.
+                    if not head.renames.misfit(compiled.schema, era, past.snapshot):
+                        at = ResolvedRequest(past, compiled, head, head.renames.at(past.snapshot))
+                        return await self._replay_at(tenant, one, at, explains=explains)
+            if error := head.renames.misfit(compiled.schema, era, present.snapshot):
+                return ReplayedCheck(error, is_at_present=True)
+            at = ResolvedRequest(replace(present, schema_version=version), compiled, head, head.renames)
             return (await self._replay_at(tenant, one, at, explains=explains))._replace(is_at_present=True)
 
         found: list[ReplayedCheck] = []
@@ -129,13 +147,16 @@ class Replayer:
     async def _replay_at(
         self, tenant: str, one: RecordedCheck, at: ResolvedRequest, *, explains: bool
     ) -> ReplayedCheck:
-        request = CheckRequest(tenant, (one.question,), one.depth, context=one.context)
+        try:
+            request = in_own_names(CheckRequest(tenant, (one.question,), one.depth, context=one.context), at)
+        except NotFound as error:
+            return ReplayedCheck(error.copy(), is_at_present=False)
         plan = masked_plan(at.plan, one.masks)
         has_masked_rules = plan is not at.plan
         if has_masked_rules:
             # Another version name keeps the sub-checks of this plan apart from the real ones in the cache.
             version = f"{at.state.schema_version} without {one.masks}"
-            at = ResolvedRequest(replace(at.state, schema_version=version), plan, at.tenant)
+            at = ResolvedRequest(replace(at.state, schema_version=version), plan, at.tenant, at.renames)
         memory = self._invoker.lookups.memory(at, request)
         try:
             (answer,) = await check(memory.reader, at.plan, at.snapshot, request, memory=memory)
@@ -154,11 +175,13 @@ class Replayer:
 
     async def _plans(self, tenant: str, versions: Collection[str]) -> _Plans:
         """Return the plan of each stored version, or its NotFound; the empty version is the latest."""
+        resolver = self._invoker.resolver
         plans: _Plans = {}
         for version in versions:
             try:
-                resolved = await self._invoker.resolver.resolve(StateRequest(tenant, schema_version=version))
-                plans[version] = resolved.state.schema_version, resolved.plan
+                # A version that a rename has retired still answers the checks from before that.
+                name = version or (await resolver.resolve(StateRequest(tenant))).state.schema_version
+                plans[version] = name, await resolver.plan_for_write(tenant, name)
             except NotFound as error:
                 plans[version] = error.copy()
         return plans

@@ -12,6 +12,7 @@ A step that has been released is never changed. Earlier releases can run on the 
     0011         the transaction of each schema version, by which head reads find new ones
     0012         the read lease, and the triggers that refuse the writes of earlier releases while it is on
     0013         the entity types that a large transaction has changed
+    0014         the steps of renames, and the triggers that refuse the writes of earlier releases during one
 
 Start at 0001_tables.py.
 """

@@ -20,12 +20,14 @@ from ringward.cluster.tenants.heads.head_tracker import HeadTracker
 from ringward.cluster.tenants.heads.outage import PATIENCE_S
 from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost
 from ringward.model.errors import Unavailable
+from ringward.model.rename_log import NO_RENAMES
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, Versions
 from tests.support.leaping_loop import leaping
 
 TENANT = "t1"
 CATALOG = AsyncMock()
+CATALOG.plan.return_value.era = 0
 
 
 class Store:
@@ -58,6 +60,9 @@ class Store:
 
     async def has_times(self, _tenant, _snapshot):
         return False
+
+    async def read_renames(self, _tenant, _snapshot):
+        return NO_RENAMES
 
     def acknowledged_before(self, time: float) -> Snapshot:
         """The snapshot that shows what was acknowledged before a time, and no more."""

@@ -111,7 +111,7 @@ async def test_deleted_keys_are_found_by_index(connection: asyncpg.Connection, i
         await connection.execute("ANALYZE ringward.tuples")
     columns = tuple(zip(*_MANY[:500], strict=True))
     alone = [template.format(guard="true") for template in (changes._EXPIRE_TUPLES, changes._FORGET_TUPLES)]
-    for statement in (*alone, transaction_record._statement(changes._EXPIRE_TUPLES, "true", 7, "0")):
+    for statement in (*alone, transaction_record._statement(changes._EXPIRE_TUPLES, "true", "true", 7, "0")):
         async with connection.transaction():
             await connection.execute(changes.planner_settings(AtomicChange(writes=[Changeset((), (), _MANY)])))
             arguments = ("t1", *columns) if statement in alone else ("t1", *columns, "")
