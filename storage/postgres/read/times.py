@@ -78,23 +78,27 @@ SELECT greatest(
 ) FROM {HORIZON}
 """  # noqa: S608 - a constant
 
-# A transaction that ran concurrently with the newest has a lower id, but may have ended later.
+# A transaction that ran concurrently with the newest has a lower id, but may have ended later. With "=" in the
+# subquery, a plan that is made while the table is small would scan it.
 _TIME_OF = f"""
 SELECT greatest(created_at, (
-    SELECT max(created_at) FROM ringward.transactions
-    WHERE id = ANY (ARRAY({CONCURRENT})) AND pg_visible_in_snapshot(id, {{at}})
+    SELECT max(other.created_at) FROM ({CONCURRENT}) AS running (id), LATERAL (
+        SELECT id, created_at FROM ringward.transactions WHERE id >= running.id ORDER BY id LIMIT 1
+    ) AS other WHERE other.id = running.id AND pg_visible_in_snapshot(other.id, {{at}})
 )) AS created_at FROM (
     SELECT * FROM ringward.transactions
     WHERE id < pg_snapshot_xmax({{at}}) AND pg_visible_in_snapshot(id, {{at}}) ORDER BY id DESC LIMIT 1
 ) AS recorded
 """  # noqa: S608 - a constant
 
-# Parameters: $2 tenant, $3 time. Live rows are found by ``due_at``, which the others have lost.
+# Parameters: $2 tenant, $3 time. Live rows are found by ``due_at``, which the others have lost. Ranges with two
+# unknown ends keep the planner from scanning the table.
 _IS_DUE = f"""
 SELECT true AS is_due FROM (
-    SELECT * FROM ringward.schedule WHERE tenant = $2 AND due_at <= $3
-    UNION ALL
-    SELECT * FROM ringward.schedule WHERE tenant = $2 AND expired >= pg_snapshot_xmin({{at}}) AND expired < '{LIVE}'
+    SELECT * FROM ringward.schedule WHERE tenant = $2 AND due_at >= (SELECT 0::bigint) AND due_at <= $3
+    UNION ALL SELECT * FROM ringward.schedule
+    WHERE tenant = $2 AND expired >= pg_snapshot_xmin({{at}}) AND expired < '{LIVE}'
+        AND expired < (SELECT '{LIVE}'::xid8)
 ) AS versions
 WHERE {visible("{at}")} AND {DUE_AT} <= $3 LIMIT 1
 """  # noqa: S608 - constants
