@@ -583,7 +583,7 @@ class HistoryStore(Protocol):
         """Remove the entries of all tenants that are older than ``retention_s``; return how many were removed.
 
         These entries are kept at any age: deletions of tenants, all entries of a relationship that still holds or is
-        pending, and the writes of an attribute's present value. Once that relationship or value is deleted, its old
+        pending, and the last write of a stored attribute. Once that relationship or value is deleted, its old
         entries may stay for another day, or for ``retention_s`` if that is shorter.
 
         After a call that failed or was cancelled, the next one continues where that call stopped.

@@ -38,19 +38,29 @@ _IS_STORED = f"""EXISTS (
 _SAME_TUPLE = " AND ".join(f"stored.{column} = history.{column}" for column in TUPLES.columns)
 _SAME_VALUE = """stored.entity_type = history.entity_type AND stored.entity_id = history.entity_id
     AND stored.name = history.relation AND stored.value = history.value"""
+# The range of ids and the order leave the planner only the index by entity.
+_IS_WRITTEN_AGAIN = f"""EXISTS (
+    SELECT 1 FROM ringward.history AS later
+    WHERE history.tenant = later.tenant AND history.entity_type = later.entity_type
+        AND (history.entity_id, history.changed_at, history.id) < (later.entity_id, later.changed_at, later.id)
+        AND history.entity_id >= later.entity_id AND history.relation = later.relation
+        AND later.kind = {ItemKind.ATTRIBUTE:d} AND NOT later.is_deletion
+    ORDER BY later.entity_id, later.changed_at, later.id LIMIT 1 OFFSET 0
+)"""
 
 IS_REMOVABLE = f"""CASE
     WHEN kind = {ItemKind.RELATIONSHIP:d}
         THEN NOT {_IS_STORED.format("tuples", _SAME_TUPLE)} AND NOT {_IS_STORED.format("schedule", _SAME_TUPLE)}
     WHEN {IS_MARK} THEN false
     WHEN is_deletion THEN kind <> {ItemKind.TENANT:d}
-    WHEN kind = {ItemKind.ATTRIBUTE:d} THEN NOT {_IS_STORED.format("attributes", _SAME_VALUE)}
+    WHEN kind = {ItemKind.ATTRIBUTE:d} THEN NOT {_IS_STORED.format("attributes", _SAME_VALUE)} OR {_IS_WRITTEN_AGAIN}
     ELSE kind <> {ItemKind.SCHEMA:d}
 END"""
 """SQL for the rows that the retention applies to.
 
 Entries of a relationship or value that is still stored are kept, since they say who granted it. That includes the
-relationship's earlier deletions, which tell its earlier grants from the present one. The deletion of a tenant is kept
+relationship's earlier deletions, which tell its earlier grants from the present one. Of an attribute, only the last
+write is kept, or a nightly job that writes the same value would fill the history. The deletion of a tenant is kept
 because it must outlast the tenant's records in the decision log. The entry of a schema version is hidden instead
 of removed, since only it says when a restore has stored the version. The mark of an unfinished erasure is kept,
 since it is older than the deletions that it protects from an undo.

@@ -160,6 +160,15 @@ async def test_retention_keeps_the_writes_of_what_is_still_stored(store):
     assert await store.history.remove(0) == 2
 
 
+async def test_retention_keeps_only_the_last_write_of_an_attribute(store):
+    for number, value in enumerate(("false", "true", "false", "false")):
+        written = attributes(f"doc:1$public|boolean:{value}")
+        await write_to(store, "t", [Changeset(attributes_written=written)], author=Author(f"job {number}"))
+    await write_to(store, "t", [Changeset(attributes_written=attributes("doc:1$size|integer:1"))], author=Author("ann"))
+    await store.history.remove(0)
+    assert [entry.author.caller for entry in await entries(store)] == ["ann", "job 3"]
+
+
 async def test_retention_keeps_the_deletion_between_two_grants(store):
     (row,) = tuples("doc:1#viewer@user:1")
     for change in (Changeset([row]), Changeset(tuples_deleted=[row]), Changeset([row])):
