@@ -11,6 +11,7 @@ from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from tests.console.data import MEMBERS, ODD_ID, key_of
 from tests.support.eventually import eventually
+from tests.support.renamed_schemas import LIVE, NEW, OLD
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -171,6 +172,30 @@ async def test_a_draft_with_a_rename_counts_the_rows_to_copy(validate):
     assert found["warnings"] == ["the rename copies 1 stored row; the tenant's writes wait until the copy is done"]
     (hint,) = (await validate("level integer", "rank integer"))["warnings"]
     assert "`renamed from level`" in hint
+
+
+async def test_a_draft_says_which_orphans_are_bans(served):
+    await served[1].write_schema(OLD, "bans")
+    rows = [row("a", "blocked", "user:eve"), row("a", "viewer", "team:a#member")]
+    rows.append({"tuple": row("a", "member", "user:ann")["tuple"] | {"entity": {"type": "team", "id": "a"}}})
+    await post(served, "tenants/bans/changes/apply", key="admin", relationships=rows)
+    found = await post(served, "tenants/bans/schemas/validate", key="admin", schema=NEW, find_orphans=True)
+    assert [each.partition(":")[0] for each in found["warnings"] if "bans" in each] == [
+        "the rows of doc#blocked are bans",
+        "the rows of team#member may be bans",
+    ]
+
+
+async def test_the_owner_of_a_check_is_found_under_both_names_of_a_live_rename(served):
+    async def owners(permission, status=200):
+        check = CHECK | {"entity": {"type": "doc", "id": "a"}, "permission": permission}
+        return await post(served, "tenants/owned/permissions/owner", key="admin", status=status, **check)
+
+    for text in (OLD, LIVE):
+        await served[1].write_schema(text, "owned")
+    assert await owners("blocked") == await owners("banned")
+    await served[1].write_schema(NEW, "owned")
+    await owners("blocked", 404)
 
 
 async def test_a_search_for_orphans_says_when_it_was_cut_short(validate, monkeypatch):

@@ -10,11 +10,12 @@ from functools import partial
 from ringward.api.errors import shorten
 from ringward.api.rpc.pages import page_request
 from ringward.api.rpc.reads import read_rows
-from ringward.api.rpc.stored_orphans import OrphanSearch
+from ringward.api.rpc.stored_orphans import Exclusions, OrphanSearch
 from ringward.api.settings import DecisionSink
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.peers.admin import ClusterAdmin
 from ringward.convert import entity_from_proto, subject_from_proto
+from ringward.engine.plan import Plan
 from ringward.model.check import Question
 from ringward.model.current_call import current_call
 from ringward.model.errors import InvalidSchema
@@ -36,6 +37,7 @@ class InspectService:
     Args:
         describe: Describes the cluster, with the tenants that match the given patterns and search text.
         cluster: None for a single node.
+        exclusions_of: Finds the exclusions of a schema version.
         decision_sink: None if the node logs no decisions.
     """
 
@@ -46,12 +48,14 @@ class InspectService:
         *,
         describe: Callable[[Sequence[str], str], Awaitable[pb.DescribeClusterResponse]],
         cluster: ClusterAdmin | None,
+        exclusions_of: Callable[[Plan], Exclusions],
         decision_sink: DecisionSink | None = None,
     ) -> None:
         self._storage = storage
         self._invoker = invoker
         self._describe = describe
         self._cluster = cluster
+        self._exclusions_of = exclusions_of
         self._decision_sink = decision_sink.value if decision_sink else ""
 
     async def describe_cluster(self, request: pb.DescribeClusterRequest) -> pb.DescribeClusterResponse:
@@ -64,21 +68,20 @@ class InspectService:
         return response
 
     async def find_owner(self, request: pb.FindOwnerRequest) -> pb.FindOwnerResponse:
-        """Return the owners of a check.
+        """Return the owners of a check, which may have either name of a live rename.
 
         Raises NotFound if the latest schema lacks its entity type or its permission.
         """
         tenant = request.tenant_id
         entity = entity_from_proto(request.entity)
-        permission = request.permission
         schema = (await self._invoker.resolver.plan(tenant, "")).schema
+        permission = schema.new_names.name(entity.type, request.permission)
         if not schema.definition(entity.type).has_member(permission) and permission not in schema.rules:
             raise schema.unknown_member(entity.type, permission)
         if self._cluster is None:
             return pb.FindOwnerResponse(owners=[pb.CheckOwner(address=socket.gethostname())])
-        found = await self._cluster.owners(
-            tenant, "", Question(entity, permission, subject_from_proto(request.subject))
-        )
+        subject = schema.new_names.subject(subject_from_proto(request.subject))
+        found = await self._cluster.owners(tenant, "", Question(entity, permission, subject))
         return pb.FindOwnerResponse(owners=[pb.CheckOwner(address=one.address, zone=one.zone) for one in found.owners])
 
     async def validate_schema(self, request: pb.ValidateSchemaRequest) -> pb.ValidateSchemaResponse:
@@ -102,7 +105,8 @@ class InspectService:
         if not head.schema_version:
             return pb.ValidateSchemaResponse()
         latest = await self._invoker.resolver.plan(tenant, head.schema_version)
-        return await OrphanSearch(self._storage, tenant, snapshot).report(latest.schema, draft)
+        exclusions = self._exclusions_of(latest)
+        return await OrphanSearch(self._storage, tenant, snapshot, exclusions=exclusions).report(latest.schema, draft)
 
     async def list_ids(self, request: pb.ListIdsRequest) -> pb.ListIdsResponse:
         """Return a page of ids.

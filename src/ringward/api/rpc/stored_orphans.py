@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
+from typing import Protocol
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
@@ -15,6 +16,7 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.orphans import (
     MAX_COUNTED,
     DataKind,
+    ban_notice,
     copied_kinds,
     copy_notice,
     new_wildcards,
@@ -37,21 +39,35 @@ _Row = RelationTuple | Relationship | Attribute
 _Read = Callable[[PageRequest], Awaitable[Page[RelationTuple] | Page[Relationship] | Page[Attribute]]]
 
 
+class Exclusions(Protocol):
+    """Finds out from a schema whether a relation or attribute, given as entity type and name, leads to an exclusion."""
+
+    def may_deny(self, kind: tuple[str, str]) -> bool:
+        """Return whether its rows are bans for some stored data."""
+
+    def is_only_excluded(self, kind: tuple[str, str]) -> bool:
+        """Return whether every use of it leads to an exclusion."""
+
+
 class OrphanSearch:
     """One search for orphans at one snapshot.
 
     It reads up to MAX_COUNTED rows of each kind, and stops when its budget is spent.
+
+    Args:
+        exclusions: Those of the stored version.
     """
 
-    def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot) -> None:
+    def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot, *, exclusions: Exclusions) -> None:
         self._storage = storage
         self._tenant = tenant
         self._snapshot = snapshot
+        self._exclusions = exclusions
         self._reads_left = _MAX_READS
         self._rows_left = _MAX_ROWS
 
     async def report(self, before: CompiledSchema, after: CompiledSchema) -> pb.ValidateSchemaResponse:
-        """Return the orphans, the revived rows, and warnings about renames and about rows that become wildcards."""
+        """Return the orphans, the revived rows, and warnings about bans, renames and rows that become wildcards."""
         ended = (step for step in rename_steps(before, after) if step.effect is not RenameEffect.STARTS)
         response = pb.ValidateSchemaResponse(warnings=map(str, ended))
         await self._add_rows(response, before, after)
@@ -78,10 +94,17 @@ class OrphanSearch:
                     response.truncated |= found.truncated
                 elif rows is not None:
                     rows.append(found)
-                    if rows is response.orphans and (hint := rename_hint(kind)):
-                        response.warnings.append(hint)
+                    if rows is response.orphans:
+                        response.warnings.extend(self._notes_on_orphans(kind))
                 else:
                     response.warnings.append(new_wildcard_warning(found.examples[0], kind.subject_type))
+
+    def _notes_on_orphans(self, kind: DataKind) -> Iterator[str]:
+        if self._exclusions.may_deny(kind.member):
+            # Whether an attribute denies depends on its value.
+            yield ban_notice(kind, is_certain=not kind.attribute and self._exclusions.is_only_excluded(kind.member))
+        if hint := rename_hint(kind):
+            yield hint
 
     @property
     def _is_spent(self) -> bool:
