@@ -228,17 +228,9 @@ class RenameLog:
 
     # --- new versions ---
 
-    def ensure_can_try(self, schema: SchemaNames) -> None:
-        """Raise FailedPrecondition unless a schema that is not stored fits the newest data.
-
-        It does not if it needs copies that only storing it would make, or if ``step_to`` refuses it.
-        """
-        step = self.step_to("", schema)
-        if step and step.filled:
-            raise FailedPrecondition(
-                f"the schema begins the rename of {step.filled[0].rename}, and can't be tried before its rows are"
-                " copied; write a version that only renames, which changes no answer, and then try the other changes"
-            )
+    def followed_by(self, step: RenameStep) -> RenameLog:
+        """Return the log as it would be after a step that is not stored."""
+        return RenameLog([each.encode() for each in (*self.steps, step)])
 
     def step_to(self, version: str, schema: SchemaNames) -> RenameStep | None:
         """Return what a new version has to do; None if it is no step.

@@ -37,6 +37,20 @@ def test_a_diff_shows_a_rename_and_the_rows_to_copy(cli):
     } in report["changes"]
 
 
+@pytest.mark.parametrize(
+    ("stored", "draft"), [(OLD, LIVE), (LIVE, NEW), (LIVE, OLD)], ids=["starts", "finishes", "goes back"]
+)
+def test_a_draft_that_only_renames_passes_both_gates(cli, stored, draft):
+    cli("schema", "write", "-", stdin=stored)
+    output = cli("schema", "diff", "-", "--fail-on-gain", "--fail-on-loss", stdin=draft).stdout
+    assert output.endswith("all permissions are unchanged\n")
+
+
+def test_a_gain_beside_a_rename_stops_a_pipeline(cli):
+    output = cli("schema", "diff", "-", "--fail-on-gain", stdin=LIVE.replace(" not banned", ""), code=3).stdout
+    assert "doc.view   widens: 2 users gain it on 2 docs, such as eve on doc:1\n" in output
+
+
 def test_a_write_announces_the_copy_and_has_no_orphans(cli):
     assert cli("schema", "write", "-", "--fail-on-orphans", stdin=LIVE).stderr == f"{COPY}\n"
     assert cli("schema", "diff", "-", stdin=LIVE).output == "nothing changes\n"

@@ -4,6 +4,8 @@ It compares both schemas over all stored entities at one snapshot, and stores no
 a limit or a rule that reads context data, is reported as unknown and never as unchanged.
 
     comparer.py      handles CompareSchema: concurrency, the time limit, progress
+    aligned_schemas.py
+                     gives renamed members the same name in both schemas
     affected.py      finds the members whose meaning may differ, from the schemas alone
     comparison.py    compares those members entity by entity, and counts the changes
     lookup.py        finds the subjects of many entities under both schemas, as the bit sets of bitsets.py

@@ -10,15 +10,19 @@ from ringward.api.streams import Responses
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.state import StateRequest
 from ringward.insight.impact.affected import AffectedMembers
+from ringward.insight.impact.aligned_schemas import align_schemas
 from ringward.insight.impact.comparison import SchemaComparison
 from ringward.insight.impact.data import TenantSnapshot
 from ringward.model.check import CheckRequest
 from ringward.model.errors import FailedPrecondition, InvalidRequest
+from ringward.model.rename_log import RenameLog, RenameStep, name_in_use
+from ringward.model.renames import DataName, NameUse
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.schema.compiled import CompiledSchema
 from ringward.storage.base import Storage
-from ringward.storage.reads import PageRequest, TupleFilter
+from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
 
 _DEFAULT_TIME_LIMIT_MS = 120_000
 _MAX_TIME_LIMIT_MS = 3_600_000
@@ -49,7 +53,7 @@ class SchemaComparer:
             InvalidSchema: The draft does not compile.
             NotFound: The stored version does not exist.
             FailedPrecondition: The latest version was replaced meanwhile, so storing the draft would undo that change.
-                Or the draft begins a rename.
+                Or the node would refuse the draft because of a rename.
         """
         for name, maximum in (("time_limit_ms", _MAX_TIME_LIMIT_MS), ("examples", _MAX_EXAMPLES)):
             if getattr(request, name) > maximum:
@@ -60,11 +64,12 @@ class SchemaComparer:
         draft = await self._invoker.tenants.catalog.draft(request.schema)
         wanted = StateRequest(tenant, schema_version=request.schema_version)
         at = await resolver.resolve(wanted)
-        at.renames.ensure_can_try(draft.schema)
         data = TenantSnapshot(self._invoker.lookups.memory(at, CheckRequest(tenant, (), 0)).reader, tenant, at.snapshot)
-        affected = await asyncio.to_thread(AffectedMembers, at.plan, draft)
+        step = await self._step_to(draft.schema, at.renames, data)
+        schemas = await asyncio.to_thread(align_schemas, at.plan, draft, live=at.renames.live, step=step)
+        affected = await asyncio.to_thread(AffectedMembers, schemas.before, schemas.after)
         examples = request.examples or _DEFAULT_EXAMPLES
-        comparison = SchemaComparison(data, at.plan, draft, affected=affected, examples=examples)
+        comparison = SchemaComparison(data, schemas, affected=affected, examples=examples)
         token = encode_snap_token(at.snapshot, self._storage.mark)
         response = partial(pb.CompareSchemaResponse, snap_token=token, schema_version=at.state.schema_version)
         yield response()
@@ -93,6 +98,28 @@ class SchemaComparer:
         for impact in comparison.results(f"the time limit of {limit_s:g} s was reached{waited}"):
             await give_way()
             yield response(progress=1, result=impact)
+
+    async def _step_to(self, draft: CompiledSchema, renames: RenameLog, data: TenantSnapshot) -> RenameStep | None:
+        """Return what storing a draft would do to the tenant's renames, or raise the error that storing it would."""
+        step = renames.step_to("", draft)
+        for change in step.filled if step else ():
+            if await self._has_rows(data, change.name):
+                raise name_in_use(change)
+        return step
+
+    async def _has_rows(self, data: TenantSnapshot, name: DataName) -> bool:
+        """Return whether any stored or pending row has a name."""
+        at = (data.tenant, data.snapshot)
+        page = PageRequest(1)
+        if name.use is NameUse.ATTRIBUTE:
+            attribute = AttributeFilter(name.entity_type, names=[name.name])
+            return bool((await self._storage.read_attributes(*at, attribute, page)).items)
+        where = TupleFilter(name.entity_type, relation=name.name)
+        if name.use is NameUse.USERSET:
+            where = TupleFilter(subject_type=name.entity_type, subject_relation=name.name)
+        if (await self._storage.read_tuples(*at, where, page)).items:
+            return True
+        return bool((await self._storage.schedule.read_pending(*at, where, page)).items)
 
     def _is_busy(self, tenant: str) -> bool:
         if self._running.locked():

@@ -11,10 +11,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 
 from ringward.engine.lookup.equations import STRANGER
-from ringward.engine.plan import Plan
 from ringward.insight.context_mask import EVERYTHING
 from ringward.insight.explain.dependents import MemberKind
 from ringward.insight.impact.affected import AffectedMembers
+from ringward.insight.impact.aligned_schemas import AlignedSchemas
 from ringward.insight.impact.bitsets import BitExtent
 from ringward.insight.impact.data import TenantSnapshot
 from ringward.insight.impact.lookup import BatchLookup
@@ -45,10 +45,12 @@ class SchemaComparison:
     """
 
     def __init__(
-        self, data: TenantSnapshot, before: Plan, after: Plan, *, affected: AffectedMembers, examples: int
+        self, data: TenantSnapshot, schemas: AlignedSchemas, *, affected: AffectedMembers, examples: int
     ) -> None:
         self._data = data
-        self._plans = (masked_plan(before, [EVERYTHING]), masked_plan(after, [EVERYTHING]))
+        self._plans = (masked_plan(schemas.before, [EVERYTHING]), masked_plan(schemas.after, [EVERYTHING]))
+        self._draft_names = schemas.draft_names
+        self._helpers = schemas.helpers
         self._affected = affected
         self._examples = examples
         self._changes: dict[MemberKind, list[pb.AccessChange]] = defaultdict(list)
@@ -85,13 +87,14 @@ class SchemaComparison:
         Args:
             interruption: The reason to give for members that ``run`` has not finished.
         """
-        for member in self._affected.reported:
+        shown = (member for member in self._affected.reported if member not in self._helpers)
+        for member in sorted(shown, key=lambda member: (member[0], self._draft_names.name(*member))):
             changes = sorted(self._changes[member], key=lambda change: change.kind)
             kinds = {change.kind for change in changes}
             is_incomplete = self._passes_left[member] > 0
             impact = pb.PermissionImpact(
                 entity_type=member[0],
-                permission=member[1],
+                permission=self._draft_names.name(*member),
                 affected=member in self._affected.members,
                 incomplete=self._limits.get(member, interruption) if is_incomplete else "",
                 changes=changes,
@@ -121,7 +124,13 @@ class SchemaComparison:
         Raises:
             LimitExceeded: A single entity is too large, or there are too many.
         """
-        counters = {name: _ChangeCounter(lookup, self._changes[entity_type, name], self._examples) for name in names}
+        subject_type = "#".join(filter(None, (lookup.target.type, self._draft_names.name(*lookup.target))))
+        counters = {
+            name: _ChangeCounter(
+                lookup, self._changes[entity_type, name], subject_type=subject_type, examples=self._examples
+            )
+            for name in names
+        }
         for start in range(0, len(ids), _GROUPED_AT_ONCE):
             part = ids[start : start + _GROUPED_AT_ONCE]
             groups = await self._data.group_alike(entity_type, part, plans=self._plans, target=lookup.target)
@@ -158,7 +167,10 @@ class SchemaComparison:
 class _ChangeCounter:
     """Counts the changes of one permission for one type of subject, in messages that it appends to a list."""
 
-    def __init__(self, lookup: BatchLookup, changes: list[pb.AccessChange], examples: int) -> None:
+    def __init__(
+        self, lookup: BatchLookup, changes: list[pb.AccessChange], *, subject_type: str, examples: int
+    ) -> None:
+        self._subject_type = subject_type
         self._lookup = lookup
         self._changes = changes
         self._examples = examples
@@ -192,7 +204,7 @@ class _ChangeCounter:
 
     def _count(self, kind: pb.AccessChangeKind, entity_id: str, subjects: int, alike: int) -> None:
         if kind not in self._by_kind:
-            self._by_kind[kind] = pb.AccessChange(kind=kind, subject_type="#".join(filter(None, self._lookup.target)))
+            self._by_kind[kind] = pb.AccessChange(kind=kind, subject_type=self._subject_type)
             self._changes.append(self._by_kind[kind])
         change = self._by_kind[kind]
         new = subjects & ~self._subjects[kind]

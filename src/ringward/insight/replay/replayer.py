@@ -17,11 +17,14 @@ from ringward.cluster.tenants import TenantHead
 from ringward.engine.check.check import check
 from ringward.engine.plan import Plan
 from ringward.insight.explain.explain import sentence_of
+from ringward.insight.replay.draft_rows import CopiedRowsReader, DraftRenames
 from ringward.insight.replay.masked_rules import masked_plan
 from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, RuleFailed, SnapshotExpired
+from ringward.model.renames import SchemaNames
 from ringward.model.snapshot import is_of_store
 from ringward.storage.base import version_digest
+from ringward.storage.reads import GraphReader
 
 _ANY_VERSION = "any"  # a placeholder, since only the state is resolved: each check gets its plan from ``_Plans``
 _CHECKS_AT_ONCE = 32
@@ -89,7 +92,9 @@ class Replayer:
 
         Raises:
             InvalidSchema: The text does not compile.
+            FailedPrecondition: The tenant's renames don't allow the text as its next version.
         """
+        draft = None
         if schema:
             name = f"unstored {version_digest(schema)}"  # for the keys of cached sub-checks
             draft = await self._invoker.tenants.catalog.draft(schema)
@@ -97,7 +102,7 @@ class Replayer:
         else:
             plans = await self._plans(tenant, {one.schema_version for one in checks})
         wanted = StateRequest(tenant, schema_version=_ANY_VERSION)
-        replay_all = partial(self._replay_all, checks, plans, explains=explains, is_draft=bool(schema))
+        replay_all = partial(self._replay_all, checks, plans, explains=explains, draft=draft)
         return await self._invoker.resolver.run(wanted, replay_all)
 
     async def _replay_all(
@@ -108,11 +113,14 @@ class Replayer:
         head: TenantHead | None,
         *,
         explains: bool,
-        is_draft: bool,
+        draft: Plan | None,
     ) -> list[ReplayedCheck]:
         assert head is not None, "the present is a head"
         tenant = head.name
         known = Known(head.database, head, is_fresh=True)
+        # Under a draft, a request may have the names that the node would accept once the draft is stored.
+        drafted = DraftRenames(draft.schema, head.renames) if draft else None
+        replay_at = partial(self._replay_at, tenant, drafted=drafted, explains=explains)
 
         async def replay_one(one: RecordedCheck) -> ReplayedCheck:
             token = self._readable(one.snap_token)
@@ -120,10 +128,8 @@ class Replayer:
             if isinstance(plan, NotFound):
                 return ReplayedCheck(plan, is_at_present=not token)
             version, compiled = plan
-            era = compiled.era
-            if is_draft:
-                head.renames.ensure_can_try(compiled.schema)
-                era = len(head.renames.steps)
+            names: SchemaNames = drafted or compiled.schema
+            era = len(head.renames.steps) if drafted else compiled.era
             if token:
                 with suppress(SnapshotExpired):
                     past = choose_state(
@@ -131,13 +137,14 @@ class Replayer:
                     )
                     assert isinstance(past, State), "a fresh head decides about every token"
                     # With a rename in between, the version would find no rows of one name.
-                    if not head.renames.misfit(compiled.schema, era, past.snapshot):
-                        at = ResolvedRequest(past, compiled, head, head.renames.at(past.snapshot))
-                        return await self._replay_at(tenant, one, at, explains=explains)
-            if error := head.renames.misfit(compiled.schema, era, present.snapshot):
+                    if not head.renames.misfit(names, era, past.snapshot):
+                        renames = drafted.log if drafted else head.renames.at(past.snapshot)
+                        return await replay_at(one, ResolvedRequest(past, compiled, head, renames))
+            if error := head.renames.misfit(names, era, present.snapshot):
                 return ReplayedCheck(error, is_at_present=True)
-            at = ResolvedRequest(replace(present, schema_version=version), compiled, head, head.renames)
-            return (await self._replay_at(tenant, one, at, explains=explains))._replace(is_at_present=True)
+            renames = drafted.log if drafted else head.renames
+            at = ResolvedRequest(replace(present, schema_version=version), compiled, head, renames)
+            return (await replay_at(one, at))._replace(is_at_present=True)
 
         found: list[ReplayedCheck] = []
         for start in range(0, len(checks), _CHECKS_AT_ONCE):
@@ -145,7 +152,7 @@ class Replayer:
         return found
 
     async def _replay_at(
-        self, tenant: str, one: RecordedCheck, at: ResolvedRequest, *, explains: bool
+        self, tenant: str, one: RecordedCheck, at: ResolvedRequest, *, drafted: DraftRenames | None, explains: bool
     ) -> ReplayedCheck:
         try:
             request = in_own_names(CheckRequest(tenant, (one.question,), one.depth, context=one.context), at)
@@ -158,8 +165,14 @@ class Replayer:
             version = f"{at.state.schema_version} without {one.masks}"
             at = ResolvedRequest(replace(at.state, schema_version=version), plan, at.tenant, at.renames)
         memory = self._invoker.lookups.memory(at, request)
+        reader: GraphReader = memory.reader
+        if drafted and drafted.originals:
+            reader = CopiedRowsReader(reader, drafted.originals)
         try:
-            (answer,) = await check(memory.reader, at.plan, at.snapshot, request, memory=memory)
+            # The memory has facts and sub-checks of the rows as they are stored, so it is of no use with copies.
+            (answer,) = await check(
+                reader, at.plan, at.snapshot, request, memory=memory if reader is memory.reader else None
+            )
         except LimitExceeded as error:
             return ReplayedCheck(error.copy(), is_at_present=False)
         if has_masked_rules and isinstance(answer.outcome, AuthzError):
@@ -170,7 +183,7 @@ class Replayer:
         sentence = ""
         if explains and isinstance(answer.outcome, Verdict) and answer.outcome is not one.recorded:
             with suppress(LimitExceeded):
-                sentence = await sentence_of(memory.reader, at.plan, at.snapshot, request)
+                sentence = await sentence_of(reader, at.plan, at.snapshot, request)
         return ReplayedCheck(answer.outcome, is_at_present=False, sentence=sentence)
 
     async def _plans(self, tenant: str, versions: Collection[str]) -> _Plans:
@@ -179,9 +192,12 @@ class Replayer:
         plans: _Plans = {}
         for version in versions:
             try:
-                # A version that a rename has retired still answers the checks from before that.
-                name = version or (await resolver.resolve(StateRequest(tenant))).state.schema_version
-                plans[version] = name, await resolver.plan_for_write(tenant, name)
+                if version:
+                    # A version that a rename has retired still answers the checks from before that.
+                    plans[version] = version, await resolver.plan_for_write(tenant, version)
+                else:
+                    latest = await resolver.resolve(StateRequest(tenant))
+                    plans[version] = latest.state.schema_version, latest.plan
             except NotFound as error:
                 plans[version] = error.copy()
         return plans
