@@ -100,7 +100,7 @@ class SqliteCommitter:
             self._record(connection, tenant, number)
             if step := plan_step(connection):
                 step = step._replace(xid=number, time=self.clock())
-                with self._authored(connection, author_of_rows(author, step.version)):
+                with self._writer.long_work(), self._authored(connection, author_of_rows(author, step.version)):
                     apply_step(connection, tenant=tenant, number=number, step=step)
                 self._date_again(connection, number)
             with self._authored(connection, author):

@@ -258,13 +258,13 @@ class SqliteStorage:
             erasure.report.remaining.append(f"the free space of the database file has the id: {error}; erase again")
 
     async def ping(self) -> None:
-        """See Storage; it waits in the writer thread's queue, unless the file is being rewritten."""
+        """See Storage; it waits in the writer thread's queue, unless that thread has long work."""
         self._writer.ensure_open()
         if self._ownership is not None:
             self._ownership.ensure_in_place()
         self._reader.rows("SELECT number FROM horizon")
-        # A rewrite can take longer than a node waits for this, and the node would stop getting checks.
-        if not self._writer.is_rewriting:
+        # Such work can take longer than a node waits for this, and the node would stop getting checks.
+        if not self._writer.is_in_long_work:
             await self._writer.run(lambda _: None)
 
     async def close(self) -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from threading import BoundedSemaphore, Lock
 from typing import TypeVar
 
@@ -29,7 +29,7 @@ class SqliteWriter:
         ensure_in_place: Raises if the file has been removed or replaced.
 
     Attributes:
-        is_rewriting: Whether the thread is rewriting the file.
+        is_in_long_work: Whether the thread is rewriting the file, or copying or deleting the rows of a rename.
     """
 
     def __init__(
@@ -41,7 +41,7 @@ class SqliteWriter:
         max_waiting: int,
         ensure_in_place: Callable[[], None],
     ) -> None:
-        self.is_rewriting = False
+        self.is_in_long_work = False
         self._connection = connection
         self._gate = gate
         self._place = place
@@ -87,6 +87,15 @@ class SqliteWriter:
         self.ensure_open()
         await asyncio.wrap_future(self._thread.submit(self._empty_log))
 
+    @contextmanager
+    def long_work(self) -> Iterator[None]:
+        """Set ``is_in_long_work`` for a block on the writer thread."""
+        self.is_in_long_work = True
+        try:
+            yield
+        finally:
+            self.is_in_long_work = False
+
     def ensure_open(self) -> None:
         """Raise Unavailable once ``stop`` was called."""
         if self._stopped is not None:
@@ -120,9 +129,8 @@ class SqliteWriter:
 
     def _rewrite_file(self) -> None:
         execute = self._connection.execute
-        self.is_rewriting = True
         try:
-            with self._gate:
+            with self.long_work(), self._gate:
                 execute("PRAGMA auto_vacuum = INCREMENTAL")  # see ``free_space.py``
                 execute("PRAGMA temp_store = FILE")  # the copy is as large as the database
                 try:
@@ -133,8 +141,6 @@ class SqliteWriter:
                 raise Unavailable(f"the store {self._place} is being read by another process", ErrorCode.DATASTORE)
         except DRIVER_ERRORS as error:
             raise translated(error, place=self._place, code=ErrorCode.DATASTORE) from error
-        finally:
-            self.is_rewriting = False
 
     def _empty_log(self) -> bool:
         """Return whether the log could be emptied."""

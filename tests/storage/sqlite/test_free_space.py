@@ -75,7 +75,7 @@ async def test_reads_and_pings_do_not_wait_for_the_rewrite_of_an_old_file(path):
     loop = asyncio.get_running_loop()
 
     def hold():
-        if store._writer.is_rewriting and not may_go_on.is_set():
+        if store._writer.is_in_long_work and not may_go_on.is_set():
             loop.call_soon_threadsafe(is_held.set)
             may_go_on.wait(PATIENCE_S)
 
