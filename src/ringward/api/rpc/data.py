@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache, partial
@@ -192,9 +192,9 @@ class DataService:
         not_after = _not_after_of(request)
 
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
-            self._ensure_not_dropped(tenant, change)
-            for where in filters:
-                admit_filter(schema, where)
+            with self._naming_renames(tenant, change):
+                for where in filters:
+                    admit_filter(schema, where)
             await ensure_can_match(self._storage.schemas, tenant, schema, change.deletes)
             await self._admit(tenant, schema, change)
             # From here on the store enforces not_after, since only it knows whether the commit has begun.
@@ -275,17 +275,21 @@ class DataService:
         return ApplyResponse(snap_token=encode_snap_token(snapshot, self._storage.mark), deleted=deleted)
 
     async def _admit(self, tenant: str, schema: CompiledSchema, change: AtomicChange) -> None:
-        self._ensure_not_dropped(tenant, change)
-        await _admit_rows(tenant, schema, change)
+        with self._naming_renames(tenant, change):
+            await _admit_rows(tenant, schema, change)
 
-    def _ensure_not_dropped(self, tenant: str, change: AtomicChange) -> None:
-        """Raise the error that names the rename, where the schema would only find an unknown name.
+    @contextmanager
+    def _naming_renames(self, tenant: str, change: AtomicChange) -> Iterator[None]:
+        """Replace the error for a name that the schema lacks, if a rename has dropped a name of the change.
 
         The known head may be outdated in the first attempt of ``_under_schema``, but not in the second.
         """
-        known = self._invoker.tenants.head(tenant)
-        if known is not None and known.renames.steps:
-            known.renames.ensure_not_dropped(names_in_change(change))
+        try:
+            yield
+        except NotFound:
+            if known := self._invoker.tenants.head(tenant):
+                known.renames.ensure_not_dropped(names_in_change(change))
+            raise
 
     async def _timed_changeset(self, request: ApplyRequest | AddRequest) -> tuple[Changeset, Sequence[Relationship]]:
         relationships = await _converted(request.relationships, relationship_from_proto)
