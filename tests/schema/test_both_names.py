@@ -72,6 +72,11 @@ def test_no_step_of_a_rename_orphans_or_revives_rows(before, after, effects):
     assert bool(patterns(copied_kinds, before, after)) == (before == OLD)
 
 
+def test_the_clause_of_a_finished_rename_copies_the_rows_of_the_new_name():
+    assert patterns(copied_kinds, NEW, LIVE) == ["doc#banned", "doc#viewer@team#people", "doc$open", "team#people"]
+    assert patterns(revived_kinds, NEW, LIVE) == patterns(orphaned_kinds, NEW, LIVE) == []
+
+
 def test_usersets_are_copied_and_no_row_is_counted_twice():
     assert patterns(copied_kinds, OLD, LIVE) == ["doc#blocked", "doc#viewer@team#member", "doc$public", "team#member"]
 

@@ -237,8 +237,8 @@ class RenameLog:
 
         Raises FailedPrecondition if the version has no single meaning after the latest one.
         """
-        ended = [rename for rename in self.live if rename not in schema.renames]
-        started = [rename for rename in schema.renames if rename not in self.live]
+        ended = [rename for rename in self.live if not rename.is_among(schema.renames)]
+        started = [rename for rename in schema.renames if not rename.is_among(self.live)]
         _ensure_apart(ended, started)
         dropped = [change for rename in ended for change in _dropped_by(schema, rename)]
         filled = [change for rename in started for change in self._filled_by(rename)]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple, Protocol
@@ -53,6 +53,10 @@ class Rename(NamedTuple):
     def other(self, name: str) -> str:
         """Return the new name for the old one, and the old name for the new one."""
         return self.new if name == self.old else self.old
+
+    def is_among(self, renames: Collection[Rename]) -> bool:
+        """Return whether some renames keep the same two names equal, in either direction."""
+        return self in renames or self._replace(old=self.new, new=self.old) in renames
 
     def uses(self, name: str) -> tuple[DataName, ...]:
         """Return the places where rows can have one of the two names; the first is that of the member itself."""

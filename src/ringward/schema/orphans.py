@@ -15,7 +15,7 @@ from ringward.model.renames import Translation
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.both_names import with_both_names
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
-from ringward.schema.rename_steps import RenameEffect, rename_steps
+from ringward.schema.rename_steps import RenameEffect, rename_steps, started_renames
 
 MAX_COUNTED = 10_000
 """How many stored rows of one kind are counted."""
@@ -107,17 +107,18 @@ def copied_kinds(before: CompiledSchema, after: CompiledSchema) -> Iterator[Data
 
     No row is of two kinds.
     """
-    old_names = {(entity_type, old) for (entity_type, _), old in _to_stored_names(before, after).names.items()}
-    if not old_names:
+    stored = _to_stored_names(before, after)
+    originals = {(each.entity_type, stored.name(each.entity_type, each.new)) for each in started_renames(before, after)}
+    if not originals:
         return
     for name, entity in sorted(_with_stored_names(before, after).items()):
         for relation, targets in sorted(entity.relations.items()):
-            if (name, relation) in old_names:
+            if (name, relation) in originals:
                 yield DataKind(entity, entity, relation=relation)
                 continue
-            for kind, userset in sorted(old_names.intersection(targets)):
+            for kind, userset in sorted(originals.intersection(targets)):
                 yield DataKind(entity, entity, relation=relation, subject_type=kind, subject_relation=userset)
-        yield from (DataKind(entity, entity, attribute=each) for each in entity.attributes if (name, each) in old_names)
+        yield from (DataKind(entity, entity, attribute=each) for each in entity.attributes if (name, each) in originals)
 
 
 def copy_notice(count: int, *, is_truncated: bool) -> str:
@@ -163,8 +164,13 @@ def _only_in(entities: _Entities, others: _Entities) -> Iterator[DataKind]:
 
 def _to_stored_names(before: CompiledSchema, after: CompiledSchema) -> Translation:
     """Return the translation of the names whose rows the second version has yet to copy."""
-    started = (each for each in after.renames if each not in before.renames)
-    return Translation({(each.entity_type, each.new): each.old for each in started})
+    names = {}
+    for each in started_renames(before, after):
+        has_old, has_new = (before.has_name(each.uses(name)[0]) for name in (each.old, each.new))
+        # If the clause of a finished rename is back, the new name has the rows.
+        if has_old or not has_new:
+            names[each.entity_type, each.new] = each.old
+    return Translation(names)
 
 
 def _with_stored_names(before: CompiledSchema, after: CompiledSchema) -> _Entities:

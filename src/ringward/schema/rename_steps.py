@@ -46,10 +46,13 @@ class RenameOutcome(NamedTuple):
 
 def rename_steps(before: CompiledSchema, after: CompiledSchema) -> list[RenameOutcome]:
     """Return the renames that the second version ends, and then those that it starts."""
-    # A clause in the other direction keeps both names, so nothing ends.
-    kept = {*after.renames, *(each._replace(old=each.new, new=each.old) for each in after.renames)}
-    ended = [RenameOutcome(each, _ending(each, after)) for each in before.renames if each not in kept]
-    return ended + [RenameOutcome(each, RenameEffect.STARTS) for each in after.renames if each not in before.renames]
+    ended = [RenameOutcome(each, _ending(each, after)) for each in before.renames if not each.is_among(after.renames)]
+    return ended + [RenameOutcome(each, RenameEffect.STARTS) for each in started_renames(before, after)]
+
+
+def started_renames(before: CompiledSchema, after: CompiledSchema) -> list[Rename]:
+    """Return the renames for which the second version copies rows."""
+    return [each for each in after.renames if not each.is_among(before.renames)]
 
 
 def _ending(rename: Rename, after: CompiledSchema) -> RenameEffect:

@@ -237,6 +237,16 @@ async def test_only_the_version_that_adds_the_clause_copies(client):
     assert await client.can(EVE)
 
 
+async def test_a_clause_in_the_other_direction_keeps_the_rename_live(client):
+    await client.write_schema(LIVE)
+    flipped = LIVE.replace("banned", "blocked").replace("from blocked", "from banned")
+    await client.write_schema(flipped)
+    await client.write("doc:2#banned@user:eve")
+    assert not await client.can("doc:2#view@user:eve")
+    await client.write_schema(OLD)
+    assert await stored(client) == ["blocked@eve", "blocked@eve", "member@eve", "viewer@x#member"]
+
+
 async def test_watch_shows_both_names_and_goes_on(client, channel):
     request = feed_pb2.FeedRequest(tenant_id=TENANT, snap_token=client.old_token, relations=["blocked", "banned"])
     await client.write_schema(LIVE)
