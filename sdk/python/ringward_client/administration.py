@@ -59,7 +59,11 @@ def read_schema(scope: Scope, version: str = "") -> Steps[str]:
 
 
 def write_schema(scope: Scope, schema: str, *, reason: str = "") -> Steps[str]:
-    """Store the text of a schema as the tenant's newest; return its version."""
+    """Store the text of a schema as the tenant's newest; return its version.
+
+    A version that starts or ends a rename copies or deletes rows, which is rolled back if the client's timeout ends
+    first. Use a client with a longer timeout for a large tenant.
+    """
     call = new_call(scope, "/base.v1.Schema/Write", "base.v1.SchemaWrite", tenant_id=scope.tenant, schema=schema)
     return str((yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)).schema_version)
 

@@ -214,6 +214,16 @@ class StoredRows:
         call = self._call("/base.v1.Schema/Read", "base.v1.SchemaRead", metadata={})
         return self._run(retried(call, read_policy)).schema
 
+    def schema_text(self) -> str:
+        """Return the text of the newest schema; empty if there is none, or the node is too old to keep it."""
+        call = self._call("/ringward.v1.Backup/ListSchemas", "ringward.v1.BackupListSchemas", page_size=1)
+        try:
+            return next((str(each.schema) for each in self._run(retried(call, read_policy)).versions), "")
+        except CallFailed as error:
+            if error.code is not grpc.StatusCode.UNIMPLEMENTED:
+                raise
+            return ""
+
     def relationships(self, cursor: Cursor | None = None, /, **where: object) -> Iterator[Row]:
         """Yield the relationships that match the fields of a ``TupleFilter``, pending ones too."""
         call = self._call("/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", filter=where)

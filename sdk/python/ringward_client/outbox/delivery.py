@@ -20,6 +20,7 @@ from .journal import JournalEntry
 from .leases import leased
 from .selections import BAD_VALUE, Selection, existing, selections_of
 from .tables import Database, Mark, OutboxStatus, Transaction, batches, by_type
+from .twins import without_twins
 
 log = logging.getLogger("ringward_client")
 
@@ -62,6 +63,10 @@ class Delivery:
         """Return the status of the outbox, without calling a node."""
         with self.database.transaction(is_snapshot=True) as transaction:
             return tables.status_of(transaction)
+
+    def without_twins(self, rows: Iterable[Row]) -> Iterator[Row]:
+        """Yield the stored rows, except for the twins that a rename keeps of declared ones."""
+        return without_twins(rows, self.database.declarations, self.stored)
 
     def deliver_waiting(
         self, entities: Iterable[str], *, wait_s: float, compares_all: bool = False, is_dry: bool = False
@@ -106,7 +111,8 @@ class Delivery:
             gone = {mark.entity for mark in deletions}
             stored = [row for each in selections for row in each.without(gone).stored(self.stored)]
             removed, dependents = self._rows_of_deleted(deletions)
-            result = result._replace(marked=marked, differences=differences(wanted, [*stored, *removed]))
+            found = differences(wanted, self.without_twins([*stored, *removed]))
+            result = result._replace(marked=marked, differences=found)
             if is_dry:
                 return result
             reason = "reconciliation" if compares_all else "outbox"

@@ -106,7 +106,7 @@ def reconcile(
         _stored_in_shard(delivery, each, report) if shard else Selection(each).stored(delivery.stored)
         for each in declarations
     )
-    with comparison(wanted(), chain.from_iterable(stored)) as candidates:
+    with comparison(wanted(), delivery.without_twins(chain.from_iterable(stored))) as candidates:
         excess = partial(
             _exceeded_limit, candidates, max_deletions=max_deletions, allow_mass_deletion=allow_mass_deletion
         )
