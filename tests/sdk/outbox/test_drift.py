@@ -9,9 +9,10 @@ import pytest
 import sqlalchemy as sa
 
 from ringward_client import Client
-from ringward_client.outbox import drift, tables
+from ringward_client.outbox import drift
 from ringward_client.rows import StoredRows
 from ringward_client.sqlalchemy.database import SqlalchemyTransaction
+from tests.sdk.outbox.drift_passes import LIMITS, drift_after_pass, small_pages_without_pauses, step
 from tests.sdk.outboxes import (
     ANN,
     BEN,
@@ -29,27 +30,9 @@ from tests.support.eventually import wait_until
 from tests.support.patience import NEVER_S
 from tests.support.programs import ROOT
 
-__all__ = ("engine", "restricted", "ringward_schema", "stack", "start")
+__all__ = ("engine", "restricted", "ringward_schema", "small_pages_without_pauses", "stack", "start")
 
 UNSEEN = "DELETE FROM ringward_outbox"
-LIMITS = {"_PAGE_SIZE": 2, "_PAUSE_S": 0, "_PAUSE_PER_STEP": 0, "_REST_S": 0, "_STATEMENT_TIMEOUT_S": NEVER_S}
-
-
-@pytest.fixture(autouse=True)
-def small_pages_without_pauses(monkeypatch):
-    for name, value in LIMITS.items():
-        monkeypatch.setattr(drift, name, value)
-
-
-def step(outbox, *, shard=False):
-    drift.compare_next_page(outbox._delivery, shard=shard)
-    with outbox._database.transaction() as transaction:
-        return tables.progress_of(transaction)[0]
-
-
-def drift_after_pass(outbox, **options):
-    assert any(not step(outbox, **options).scan for _ in range(100))
-    return {*outbox.status().drift}
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ from sqlalchemy.orm import DeclarativeBase, mapped_column
 from ringward.schema.compiler import compile_schema
 from ringward_client import Entity, Related, Relationship, SubjectSet
 from ringward_client.outbox.twins import twin_names
-from tests.sdk.outbox.test_drift import drift_after_pass, small_pages_without_pauses
+from tests.sdk.outbox.drift_passes import drift_after_pass, small_pages_without_pauses
 from tests.sdk.outboxes import engine, run, stack, start
 from tests.support.renamed_schemas import LIVE
 
