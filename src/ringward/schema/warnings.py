@@ -70,11 +70,11 @@ def context_warnings(schema: CompiledSchema, context: Context) -> Iterator[str]:
 
     The contract accepts and ignores such facts.
     """
-    for row in context.tuples:
+    for row in map(schema.new_names.relation_tuple, context.tuples):
         entity = schema.entities.get(row.entity_type)
         if not entity or row.relation not in entity.relations:
             yield f"a contextual tuple is ignored: the schema has no relation {row.entity_type}#{row.relation}"
-    for item in context.attributes:
+    for item in map(schema.new_names.attribute, context.attributes):
         entity = schema.entities.get(item.entity_type)
         if not entity or item.name not in entity.attributes:
             yield f"a contextual attribute is ignored: the schema has no attribute {item.entity_type}${item.name}"

@@ -94,7 +94,7 @@ def coverage_of(schema: CompiledSchema, file: ValidationFile) -> Coverage:
     """
     exercised = _Exercised(
         relationships=frozenset(_relationships(file, schema)),
-        attributes=frozenset(_attributes(file)),
+        attributes=frozenset(_attributes(file, schema)),
         assertions=[(scenario.name, frozenset(_assertions(scenario))) for scenario in file.scenarios]
         or [(NO_SCENARIO, frozenset())],
     )
@@ -132,16 +132,16 @@ def _share(names: Sequence[str], exercised: Collection[str]) -> Share:
 
 def _relationships(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
     stored = (item.key for item in chain(file.all_relationships, _written(file)) if isinstance(item, Relationship))
-    for item in chain(stored, *(case.context.tuples for case in _cases(file))):
+    for item in map(schema.new_names.relation_tuple, chain(stored, *(case.context.tuples for case in _cases(file)))):
         entity = schema.entities.get(item.entity_type)
         kind = str(item.subject) if entity and entity.is_wildcard(item.relation, item.subject) else item.subject_type
         yield _relationship(item.entity_type, item.relation, RelationTarget(kind, item.subject_relation))
 
 
-def _attributes(file: ValidationFile) -> Iterator[str]:
+def _attributes(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
     written = (item for item in _written(file) if isinstance(item, Attribute))
     for item in chain(file.attributes, written, *(case.context.attributes for case in _cases(file))):
-        yield _member(item.entity_type, item.name)
+        yield _member(item.entity_type, schema.new_names.attribute(item).name)
 
 
 def _written(file: ValidationFile) -> Iterator[DataItem]:
