@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from copy import deepcopy
 from typing import TypeVar
 
@@ -99,14 +99,23 @@ def listed_schemas(node: NodeClient) -> list[pb.SchemaList]:
 
 
 def read_items(
-    node: NodeClient, pattern: DataPattern, *, snap_token: str = "", page_size: int = PAGE_SIZE
+    node: NodeClient,
+    pattern: DataPattern,
+    *,
+    snap_token: str = "",
+    page_size: int = PAGE_SIZE,
+    entity_ids: Sequence[str] = (),
 ) -> Iterator[DataItem]:
     """Yield the items that match a pattern: relationships in effect, then pending ones, then attributes.
 
     Each group is in the order in which it was written. Without a snap token, pages may show the data of different
     moments.
+
+    Args:
+        entity_ids: Narrows a pattern without an entity id to these entities.
     """
     if tuples := pattern.tuple_filter:
+        tuples.entity.ids.extend(entity_ids)
         asked = ReadRelationshipsRequest(
             tenant_id=node.tenant, snap_token=snap_token, filter=tuples, page_size=page_size
         )
@@ -121,7 +130,9 @@ def read_items(
             if error.code is not grpc.StatusCode.UNIMPLEMENTED or not is_first_page:
                 raise
             yield from _read_tuples(node, tuples, snap_token, page_size)
-    yield from _read_attributes(node, pattern, snap_token, page_size)
+    if attributes := pattern.attribute_filter:
+        attributes.entity.ids.extend(entity_ids)
+        yield from _read_attributes(node, attributes, snap_token, page_size)
 
 
 def read_narrowed(node: NodeClient, request: ReadRelationshipsRequest) -> Iterator[Relationship]:
@@ -158,16 +169,17 @@ def _read_tuples(node: NodeClient, where: base_pb2.TupleFilter, snap_token: str,
         yield from (Relationship(tuple_from_proto(row)) for row in page.tuples)
 
 
-def _read_attributes(node: NodeClient, pattern: DataPattern, snap_token: str, page_size: int) -> Iterator[DataItem]:
-    if attributes := pattern.attribute_filter:
-        wanted = pb.AttributeReadRequest(
-            tenant_id=node.tenant,
-            metadata=pb.AttributeReadRequestMetadata(snap_token=snap_token),
-            filter=attributes,
-            page_size=page_size,
-        )
-        for found in pages(node, "/base.v1.Data/ReadAttributes", wanted, pb.AttributeReadResponse):
-            yield from map(attribute_from_proto, found.attributes)
+def _read_attributes(
+    node: NodeClient, where: base_pb2.AttributeFilter, snap_token: str, page_size: int
+) -> Iterator[DataItem]:
+    wanted = pb.AttributeReadRequest(
+        tenant_id=node.tenant,
+        metadata=pb.AttributeReadRequestMetadata(snap_token=snap_token),
+        filter=where,
+        page_size=page_size,
+    )
+    for found in pages(node, "/base.v1.Data/ReadAttributes", wanted, pb.AttributeReadResponse):
+        yield from map(attribute_from_proto, found.attributes)
 
 
 def current_snap_token(node: NodeClient) -> str:

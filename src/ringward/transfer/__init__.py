@@ -16,10 +16,10 @@ is the reason why an item cannot be stored, and a *place* is a file name or addr
     databases    permify/ imports from Permify, reconcile/ compares with an application's own tables;
                  slow_queries.py warns if they don't answer
     backup/      export files, and restoring them
+    following/   copies a node's changes and schemas to a second system
     validation   store_validation.py and validation_folder.py prepare files for ``ringward validate``
     others       comparing.py compares large sets, orphans.py finds the rows that a new schema drops,
-                 change_copier.py copies a node's changes to a second system, schema_copier.py its schemas,
-                 copy_position.py keeps the token to resume from, and refusals.py suppresses expected errors
+                 and refusals.py suppresses expected errors
 
 Start at source.py, then read importing.py.
 """

@@ -1,10 +1,13 @@
 """What ``schema diff`` and ``schema write`` say about a rename, with the clause and without it."""
 
 import json
+import math
 
+import grpc
 import pytest
 
-from ringward.cli.schema_commands.rollout.tenants import fingerprint
+from ringward.cli.schema_commands.rollout.tenants import TenantRollout, fingerprint
+from ringward.node_access.connection import CallFailed, NodeClient, connected
 from tests.support.renamed_schemas import BOTH, LIVE, NEITHER, NEW, OLD
 
 ROWS = (
@@ -129,3 +132,35 @@ def test_a_rollout_tells_the_steps_of_a_rename_apart():
     assert len({fingerprint(text) for text in (OLD, LIVE, NEW, BOTH)}) == 4
     unused = "entity doc { relation a @doc%s }"
     assert fingerprint(unused % " renamed from b") != fingerprint(unused % "; relation b @doc")
+
+
+@pytest.mark.parametrize("is_rollout", [False, True])
+def test_only_the_steps_of_a_rename_are_stored_without_the_default_timeout(cli, monkeypatch, is_rollout):
+    access = []
+    call = NodeClient.call
+
+    def record(node, method, *rest):
+        if method == "/base.v1.Schema/Write":
+            access.append(node.access)
+        return call(node, method, *rest)
+
+    monkeypatch.setattr(NodeClient, "call", record)
+    cli("schema", "write", "-", stdin=OLD)
+    for text in (LIVE, NEW, f"{NEW}entity more {{}}\n"):
+        if is_rollout:
+            with connected(access[0]) as node:
+                rollout = TenantRollout(node)
+                rollout.read()
+                rollout.write(text)
+        else:
+            cli("schema", "write", "-", stdin=text)
+    assert [each.timeout_s == math.inf for each in access] == [False, True, True, False]
+
+
+def test_a_rename_that_exceeds_a_given_timeout_says_what_to_do(cli, monkeypatch):
+    def time_out(node, _text):
+        raise CallFailed(f"no answer within {node.access.timeout_s:g} s", grpc.StatusCode.DEADLINE_EXCEEDED)
+
+    monkeypatch.setattr("ringward.cli.schema_commands.schema.write_version", time_out)
+    message = cli("schema", "write", "-", "--timeout", "45s", stdin=LIVE, code=2).stderr
+    assert ("within 45 s" in message, "again without --timeout" in message) == (True, True)

@@ -16,15 +16,16 @@ from ringward.node_access.feed import follow_to_present, in_batches
 from ringward.node_access.pages import readable_snap_token, schema_versions
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.feed_pb2 import FeedResponse
-from ringward.transfer import change_copier, schema_copier
 from ringward.transfer.backup.catalog import read_versions, restore_versions, write_version
+from ringward.transfer.following import change_copier, schema_copier
 from ringward.transfer.writing import write_items
 from tests.support.extended import if_extended
 from tests.support.filled_nodes import NEW, OLD, command, create, delete, fill, rows_of, serving, write_bundle
 from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify
-from tests.support.programs import read_until, started
+from tests.support.programs import read_until
 from tests.support.releases import program_of
+from tests.transfer.backup.copies import assert_equal, catch_up, exported, following
 
 pytestmark = pytest.mark.slow
 
@@ -38,30 +39,6 @@ def _own_signals(monkeypatch):
 
 def schema_with(name):
     return f"{NEW}\nentity {name} {{ relation reader @user }}"
-
-
-def exported(source, target, folder):
-    """Copy the tenant, and return the token to follow from."""
-    since = readable_snap_token(source)
-    command(source, "export", folder / "acme.jsonl")
-    command(target, "import", folder / "acme.jsonl")
-    return since
-
-
-def catch_up(source, target, since, *options, code=0):
-    return command(source, "data", "watch", "--to", target.address, "--since", since, "--once", *options, code=code)
-
-
-def assert_equal(source, target):
-    assert "equal" in command(target, "compare", "--source", source.address).stdout
-
-
-@contextmanager
-def following(source, target, home):
-    at = ("--address", source.address, "--tenant", source.tenant)
-    with started("data", "watch", *at, "--to", target.address, "--schemas", home=home) as process:
-        read_until(process, "copying", from_stderr=True)
-        yield process
 
 
 @pytest.mark.parametrize("case", ["to PostgreSQL", "from PostgreSQL", *if_extended("to 0.5.0", "from 0.5.0")])

@@ -20,7 +20,7 @@ from ringward.node_access.feed import follow
 from ringward.node_access.pages import current_snap_token, read_items
 from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.state import client_for
-from ringward.transfer.change_copier import ChangeCopier
+from ringward.transfer.following.change_copier import ChangeCopier
 from tests.support.filled_nodes import command, rows_of
 from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify

@@ -72,6 +72,20 @@ def test_reconcile_undoes_changes_at_the_node(
 
 
 @pytest.mark.slow
+def test_reconcile_never_takes_renamed_rows_for_surplus(
+    ringward: Run, permify: PermifyStore, permify_uri: str, tenant: str
+) -> None:
+    permify.write_schema(tenant, **DEFINITIONS | {"document": BANS % "user"})
+    permify.write(tenant, "document:1#banned@user:ann")
+    ringward("import", permify_uri)
+    renamed = ringward("schema", "read").stdout.replace("banned", "barred")
+    for text in (renamed.replace("barred @user", "barred @user renamed from banned"), renamed):
+        ringward("schema", "write", "-", stdin=text)
+        assert "rename of" in ringward("import", permify_uri, "--reconcile", "--schema", "keep", code=2).output
+        assert "document:1#barred@user:ann" in ringward("data", "read").output
+
+
+@pytest.mark.slow
 def test_pinned_versions_keep_their_ids_and_rows(
     ringward: Run, permify: PermifyStore, permify_uri: str, tenant: str
 ) -> None:

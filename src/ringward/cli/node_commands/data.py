@@ -42,8 +42,8 @@ from ringward.proto.ringward.v1.relationships_pb2 import (
     CountRelationshipsResponse,
     ReadRelationshipsRequest,
 )
-from ringward.transfer.change_copier import ChangeCopier
-from ringward.transfer.copy_position import CopyPosition
+from ringward.transfer.following.change_copier import ChangeCopier
+from ringward.transfer.following.copy_position import CopyPosition
 from ringward.transfer.ledger import epoch_of
 from ringward.transfer.writing import delete_by_pattern, write_items
 

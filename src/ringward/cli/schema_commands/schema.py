@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from itertools import chain
 from typing import Any
 
@@ -11,7 +11,7 @@ import click
 
 from ringward.api.rest.json_form import to_object
 from ringward.cli.ignored_options import warn_of_ignored
-from ringward.cli.node_commands.command import FAILED, ClientCommand
+from ringward.cli.node_commands.command import FAILED, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import stored_warnings
 from ringward.cli.schema_commands.findings import ORPHANS, changes_value, copied_value, findings_value, print_changes
@@ -43,8 +43,14 @@ from ringward.schema.rename_steps import RenameEffect
 from ringward.schema.syntax.parser import parse_schema
 from ringward.schema.syntax.printer import print_schema, shown_text
 from ringward.transfer.backup.catalog import read_latest_version, read_text, write_version
+from ringward.transfer.backup.rename_history import may_rename
 from ringward.transfer.orphans import ended_renames, find_copied, find_orphans, find_revived, orphan_lines
 from ringward.transfer.refusals import if_implemented
+
+_RENAME_CANCELLED = (
+    "the version, with the rows that its rename copies or deletes, is either complete or has not happened; see"
+    " `ringward schema list`, and run the command again without --timeout"
+)
 
 _EPILOG = """\b
 Examples:
@@ -201,7 +207,8 @@ def _store(node: NodeClient, composed: ComposedSchema, *, is_valid: bool) -> str
     """
     first = _first_schema(node)
     try:
-        version = write_version(node, composed.text).version
+        with _writer(node, composed.text) as writer:
+            version = write_version(writer, composed.text).version
     except CallFailed:
         if not is_valid:
             # Report all errors of the schema: the node names only the first.
@@ -210,6 +217,17 @@ def _store(node: NodeClient, composed: ComposedSchema, *, is_valid: bool) -> str
     if first:
         say(f"this is {first}", is_error=True)
     return version
+
+
+def _writer(node: NodeClient, text: str) -> AbstractContextManager[NodeClient]:
+    """Return a client that waits for the rows to be copied or deleted, if the schema may start or end a rename."""
+    texts = [text]
+    with suppress(CallFailed, NotPrintable):  # a key may write schemas without reading them
+        if latest := read_latest_version(node):
+            texts.append(latest.text)
+    if not any(map(may_rename, texts)):
+        return nullcontext(node)
+    return long_running(node, "storing the schema", if_cancelled=_RENAME_CANCELLED)
 
 
 def _first_schema(node: NodeClient) -> str:

@@ -34,9 +34,10 @@ from ringward.schema.compiler import compile_schema
 from ringward.schema.faults import likely_cause
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.text_file import TextFile
-from ringward.transfer.backup.catalog import read_latest_version, read_versions, write_version
+from ringward.transfer.backup.catalog import read_latest_version, read_versions, schema_writer, write_version
 from ringward.transfer.backup.export_file import ExportFile, is_export
 from ringward.transfer.backup.folder import ExportFolder, read_folder
+from ringward.transfer.backup.rename_history import may_rename
 from ringward.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.file_source import FileSource
@@ -452,14 +453,20 @@ class _ImportTarget:
         if schemas:
             latest = _compiled(schemas[-1])
             # Compare the printed forms, so that comments and layout make no difference.
-            if print_definition(schema_to_proto(latest)) != text:
+            replaced = read_latest_version(self._node)
+            before = _compiled(replaced.text) if replaced and may_rename(replaced.text) else None
+            # The printed form has both names of a rename, and no clause.
+            has_same_renames = latest.renames == (before.renames if before else ())
+            if print_definition(schema_to_proto(latest)) != text or not has_same_renames:
                 if stored.entity_definitions and choice is None:
                     give_up("the file has another schema than the tenant: choose --schema write or keep", code=FAILED)
-                if replaced := read_latest_version(self._node):
+                if replaced:
                     report_orphans(self._node, _compiled(replaced.text), latest, may_refuse=choice == "write")
                 if not is_dry_run:
-                    self.version_ids += [write_version(self._node, each).version for each in schemas]
-                self.schema = latest
+                    with schema_writer(self._node, has_steps=not has_same_renames) as writer:
+                        self.version_ids += [write_version(writer, each).version for each in schemas]
+                # Rows may have either name of a rename, as the form that the node returns does.
+                self.schema = _compiled(print_definition(schema_to_proto(latest))) if latest.renames else latest
                 say(f"schema: {'would be written' if is_dry_run else 'written'}", is_error=True)
             else:
                 say("schema: unchanged", is_error=True)

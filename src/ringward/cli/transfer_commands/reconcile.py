@@ -6,6 +6,7 @@ import sqlite3
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import click
@@ -16,7 +17,8 @@ from ringward.cli.node_commands.command import FAILED, ClientCommand, read_durat
 from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.terminal import give_up, say
 from ringward.cli.transfer_commands.memory import collect_garbage_rarely
-from ringward.model.errors import AuthzError
+from ringward.model.errors import AuthzError, FailedPrecondition
+from ringward.model.rename_log import RenameLog
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
 from ringward.node_access.pages import read_schema
@@ -25,8 +27,11 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.sdk.operations import Scope
 from ringward.sdk.rows import StoredRows
+from ringward.storage.base import SchemaRecord
 from ringward.text.documents import read_document
 from ringward.text.escapes import one_line, printable
+from ringward.transfer.backup.catalog import read_latest_version, read_versions
+from ringward.transfer.backup.rename_history import renames_in
 from ringward.transfer.ledger import WriteLedger
 from ringward.transfer.reconcile.database import ReadFailed, Shards
 from ringward.transfer.reconcile.queries import Query, read_queries
@@ -114,14 +119,18 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
     collect_garbage_rarely()
     try:
         queries = _queries(**given)
-        schema = _schema(node)
+        versions = read_versions(node)
+        renames = renames_in(versions)
+        # The form that the node returns has both names of a rename, and no clause.
+        schema = compile_schema(versions[-1].text) if renames.live else _schema(node)
         with closing(Shards([*places, *given["with_shard"]])) as database:
             reconciler = Reconciler(
-                ApplicationSide(database, queries, schema),
+                ApplicationSide(database, queries, schema, renames),
                 stored,
                 options,
                 on_difference=lambda each: None if repair else _print(str(each)),
                 on_problem=lambda message: _print(message, is_error=True),
+                after_read=partial(_require_same_renames, node, versions, renames),
             )
             report = reconciler.report
             reconciler.run()
@@ -158,6 +167,15 @@ def _schema(node: NodeClient) -> CompiledSchema:
     if not stored.entity_definitions:
         give_up(f"tenant {node.tenant!r} has no schema; `ringward schema write` gives it one", code=FAILED)
     return compile_schema(print_definition(stored))
+
+
+def _require_same_renames(node: NodeClient, versions: Sequence[SchemaRecord], renames: RenameLog) -> None:
+    """Raise FailedPrecondition after a step of a rename, whose copies would look like strays."""
+    latest = read_latest_version(node)
+    if latest and latest.version != versions[-1].version and renames_in(read_versions(node)) != renames:
+        raise FailedPrecondition(
+            f"a rename has started or ended in tenant {node.tenant!r} during the run; run it again"
+        )
 
 
 def _print(text: str, *, is_error: bool = False) -> None:

@@ -8,6 +8,7 @@ has the Backup service. A file's checksum is verified before any of its rows is 
     folder.py            the files of one ``export --all-tenants``
     restoring.py         restores all but the rows, which ``../importing.py`` writes
     catalog.py           the calls that read and restore tenants and schema versions
+    rename_history.py    derives renames from the versions, and refuses a restore that they would break
     schema_versions.py   finds a schema version under which a row can be written
 
 Start at state.py, then read export_file.py.

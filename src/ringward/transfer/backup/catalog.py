@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, closing, nullcontext
 from datetime import UTC, datetime
 
 from ringward.convert import time_from_proto, time_to_proto
+from ringward.model.errors import InvalidRequest
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.pages import pages, read_schema, read_version, stored_tenant_ids
 from ringward.node_access.retries import RetryingCaller
@@ -79,6 +81,18 @@ def read_versions(node: NodeClient) -> list[SchemaRecord]:
     ][::-1]
 
 
+def versions_up_to(latest: str, versions: Sequence[SchemaRecord]) -> Sequence[SchemaRecord]:
+    """Return the versions up to ``latest``, without those written after the head was read.
+
+    Raises InvalidRequest if ``latest`` is not among them.
+    """
+    # ``latest`` is empty if the tenant had no schema, which selects no version.
+    ids = ["", *(record.version for record in versions)]
+    if latest not in ids:
+        raise InvalidRequest("the tenant was deleted while it was read")
+    return versions[: ids.index(latest)]
+
+
 def read_latest_version(node: NodeClient) -> SchemaRecord | None:
     """Return the tenant's latest schema version, or None if it has no schema."""
     with if_implemented():
@@ -132,6 +146,14 @@ def write_version(node: NodeClient, text: str) -> SchemaRecord:
     request = pb.SchemaWriteRequest(tenant_id=node.tenant, schema=text)
     version = node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse).schema_version
     return SchemaRecord(version, text, datetime.now(UTC))
+
+
+def schema_writer(node: NodeClient, *, has_steps: bool) -> AbstractContextManager[NodeClient]:
+    """Return a client for writing schema versions, without a timeout if they start or end a rename.
+
+    Such a version copies or deletes rows, and a timeout would roll that back on every attempt.
+    """
+    return closing(node.without_timeout()) if has_steps else nullcontext(node)
 
 
 def parse_time(text: str) -> datetime:

@@ -16,9 +16,10 @@ from ringward.schema.grants import is_grant
 from ringward.storage.base import SchemaRecord
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile
-from ringward.transfer.backup.catalog import restore_tenant, restore_versions, write_version
+from ringward.transfer.backup.catalog import restore_tenant, restore_versions, schema_writer, write_version
 from ringward.transfer.backup.export_file import ExportFile
 from ringward.transfer.backup.folder import ExportFolder
+from ringward.transfer.backup.rename_history import ensure_takes_names, planned_steps, with_clauses_of
 from ringward.transfer.backup.schema_versions import VersionRules, is_same_schema, require_rule_support
 from ringward.transfer.backup.state import Omission, TenantState, client_for, read_state
 from ringward.transfer.ledger import WrittenDefinitions
@@ -41,31 +42,35 @@ def restore_definitions(
 
     Raises:
         UnusableFile: Nothing has been written, for one of these reasons: the schemas differ and ``choice`` is None; a
-            version id of the file has another schema in the tenant; or ``write`` would orphan stored rows, and the
-            tenant's latest version is not in the file.
+            version id of the file has another schema in the tenant; ``write`` would orphan stored rows, and the
+            tenant's latest version is not in the file; or the renames of the file and of the tenant don't fit.
         CallFailed: A call to the node failed.
     """
     target = _read_target(node)
     if choice == "keep" or not state.versions:
         if state.versions and not target.versions:
             raise UnusableFile(f"tenant {node.tenant!r} has no schema; `ringward schema write` gives it one")
+        if state.versions:
+            ensure_takes_names(target.versions, state.versions)
         versions = target.versions[-1:]
     else:
         require_rule_support([*state.versions, *target.versions])
         missing = _missing_versions(state, target, may_replace=choice is not None)
         latest = state.versions[-1].text
+        steps = planned_steps(node, target.versions, [*missing, state.versions[-1]])
         if target.versions and not is_same_schema(target.versions[-1].text, latest):
             # If the tenant's latest version is in the file, the exported tenant has been through this very schema
             # change. Orphans are then reported, and don't stop the import.
             is_continued = any(record.version == target.versions[-1].version for record in state.versions)
             stored = compile_schema(target.versions[-1].text)
-            schema = compile_schema(latest)
+            schema = with_clauses_of(steps, stored=stored, latest=compile_schema(latest))
             report_orphans(node, stored, schema, may_refuse=choice == "write" and not is_continued)
-        versions = [*target.versions, *(missing if is_dry_run else restore_versions(node, missing))]
-        # The tenant may have the id of the file's latest version as an older version. Only a new id makes that
-        # schema the latest again.
-        if not (is_dry_run or is_same_schema(versions[-1].text, latest)):
-            versions.append(write_version(node, latest))
+        with schema_writer(node, has_steps=bool(steps)) as writer:
+            versions = [*target.versions, *(missing if is_dry_run else restore_versions(writer, missing))]
+            # The tenant may have the id of the file's latest version as an older version. Only a new id makes that
+            # schema the latest again.
+            if not (is_dry_run or is_same_schema(versions[-1].text, latest)):
+                versions.append(write_version(writer, latest))
     rules = VersionRules(versions)
     if target.versions:
         _log.info(f"tenant {node.tenant!r} is not empty; `ringward compare` lists what else it holds")

@@ -16,6 +16,7 @@ from functools import lru_cache
 from ringward.api.convert_schema import schema_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.errors import AuthzError, InvalidSchema, LimitExceeded
+from ringward.model.renames import Rename
 from ringward.model.tuples import RelationTuple
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.change_request import PatternChange
@@ -26,6 +27,7 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.rules.cel_library import HAS_CEL
 from ringward.storage.base import SchemaRecord
+from ringward.transfer.backup.rename_history import renames_in
 from ringward.transfer.source import Conditional, Rejected, RowRules, with_placeholder_ids
 
 _MAX_SHAPES = 10_000
@@ -36,17 +38,21 @@ _compile = lru_cache(32)(compile_schema)
 class VersionRules(RowRules):
     """Accepts the rows that any of a tenant's schema versions admits; a fault is in terms of the latest.
 
-    It is thread-safe.
+    A version that a rename has retired admits nothing, since no write can pin it. The class is thread-safe.
 
     Args:
         versions: The versions, oldest first, with the ids that they have at the target. Older ones are compiled only if
             a row needs them.
+
+    Attributes:
+        renames: The log of those versions.
     """
 
     def __init__(self, versions: Sequence[SchemaRecord]) -> None:
         super().__init__(None)
         require_rule_support(versions)
         self._versions = versions
+        self.renames = renames_in(versions)
         self._admissions: dict[tuple[object, ...], tuple[str, str]] = {}
 
     @property
@@ -83,7 +89,11 @@ class VersionRules(RowRules):
 
     def _search(self, item: Stored) -> tuple[str, str]:
         fault = ""
+        era = len(self.renames.steps)
         for record in reversed(self._versions):
+            own_era = era
+            if era and self.renames.steps[era - 1].version == record.version:
+                era -= 1
             try:
                 if isinstance(item, RelationTuple):
                     admit_tuple(_compile(record.text), with_placeholder_ids(item))
@@ -92,6 +102,8 @@ class VersionRules(RowRules):
             except AuthzError as error:
                 fault = fault or str(error)
             else:
+                if self.renames.retirement(_compile(record.text), own_era):
+                    return "", f"{fault}; only versions that a rename has retired admit it, such as {record.version}"
                 return record.version, ""
         return "", fault or "the tenant has no schema"
 
@@ -112,5 +124,6 @@ def is_same_schema(first: str, second: str) -> bool:
         return False
 
 
-def _normalized(text: str) -> str:
-    return print_definition(schema_to_proto(_compile(text)))
+def _normalized(text: str) -> tuple[str, Sequence[Rename]]:
+    schema = _compile(text)
+    return print_definition(schema_to_proto(schema, old_names=False)), schema.renames

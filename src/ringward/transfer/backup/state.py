@@ -11,7 +11,6 @@ from enum import StrEnum
 from functools import partial
 
 from ringward.convert import time_from_proto
-from ringward.model.errors import InvalidRequest
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern
 from ringward.node_access.pace import JobPace
@@ -21,7 +20,7 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.storage.base import SchemaRecord, Tenant
-from ringward.transfer.backup.catalog import read_versions, registered_tenants
+from ringward.transfer.backup.catalog import read_versions, registered_tenants, versions_up_to
 from ringward.transfer.refusals import if_implemented, if_schema_exists
 from ringward.transfer.writing import DELETION_BUNDLE
 
@@ -85,7 +84,7 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = (), *, pace: JobP
     if head := _read_head(node):
         tenant = head.tenant if head.HasField("tenant") else None
         snap_token = head.snap_token
-        versions = _up_to(head.schema_version, read_versions(node))
+        versions = versions_up_to(head.schema_version, read_versions(node))
     else:
         # Permify and older releases lack the Backup service.
         tenant = next((each for each in registered_tenants(node) if each.id == node.tenant), None)
@@ -131,15 +130,6 @@ def _read_by_base_api(node: NodeClient) -> tuple[str, Sequence[SchemaRecord]]:
     with if_schema_exists():
         return current_snap_token(node), read_versions(node)
     return "", ()
-
-
-def _up_to(latest: str, versions: Sequence[SchemaRecord]) -> Sequence[SchemaRecord]:
-    """Return the versions up to ``latest``, without those written after the head was read."""
-    # ``latest`` is empty if the tenant had no schema, which selects no version.
-    ids = ["", *(record.version for record in versions)]
-    if latest not in ids:
-        raise InvalidRequest("the tenant was deleted while it was read")
-    return versions[: ids.index(latest)]
 
 
 def _read_bundle(node: NodeClient, name: str) -> base_pb2.DataBundle:

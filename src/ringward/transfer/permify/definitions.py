@@ -13,7 +13,7 @@ from google.protobuf import json_format
 from ringward.api.bundle_changes import check_bundle
 from ringward.api.validation import check_fields
 from ringward.convert import bundle_from_proto
-from ringward.model.errors import AuthzError
+from ringward.model.errors import AuthzError, NotFound
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -23,6 +23,7 @@ from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
 from ringward.text.documents import UnusableFile
 from ringward.transfer.backup.catalog import read_versions, restore_versions, write_version
+from ringward.transfer.backup.rename_history import renames_in
 from ringward.transfer.backup.schema_versions import is_same_schema
 from ringward.transfer.orphans import report_orphans
 from ringward.transfer.permify.database import PermifySnapshot
@@ -86,7 +87,8 @@ def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None
         choice: What to do if the tenant has a schema of its own here: ``write``, ``force`` or ``keep``.
 
     Raises:
-        UnusableFile: A choice is needed, ``write`` would orphan rows, or the latest version does not compile.
+        UnusableFile: A choice is needed, ``write`` would orphan rows, the latest version does not compile, or the
+            tenant has other names here because of a rename.
     """
     tenant = node.tenant
     stored = read_versions(node)
@@ -94,6 +96,7 @@ def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None
         SchemaRecord(version, snapshot.schema_text(tenant, version), _time_of(version))
         for version in snapshot.schema_versions(tenant)
     ]
+    _ensure_same_names(stored, theirs[-1:])
     if not theirs or (stored and choice == "keep"):
         return SchemaUpdate(stored, compile_schema(stored[-1].text)) if stored else None
     latest = _compiled(theirs[-1])
@@ -195,3 +198,20 @@ def _compiled(record: SchemaRecord) -> CompiledSchema:
         return compile_schema(record.text)
     except AuthzError as error:
         raise UnusableFile(f"version {record.version} of Permify's schema does not compile: {error}") from error
+
+
+def _ensure_same_names(stored: Sequence[SchemaRecord], theirs: Sequence[SchemaRecord]) -> None:
+    """Raise UnusableFile if a rename here is live, or has dropped a name of Permify's versions.
+
+    Permify has no renames, so the renamed rows would count as surplus, and a repair would delete them.
+    """
+    log = renames_in(stored)
+    if log.live:
+        raise UnusableFile(f"the rename of {log.live[0]} is live here; undo it until the move from Permify is over")
+    for record in theirs if log else ():
+        try:
+            log.ensure_not_dropped(
+                name for step in log.steps for name, _ in step.dropped if _compiled(record).has_name(name)
+            )
+        except NotFound as error:
+            raise UnusableFile(f"Permify has a name that is gone here: {error}") from error

@@ -17,6 +17,8 @@ from ringward.node_access.pages import current_snap_token, read_items
 from ringward.proto.base.v1.base_pb2 import DataBundle
 from ringward.schema.compiled import CompiledSchema
 from ringward.text.documents import UnusableFile
+from ringward.transfer.backup.catalog import read_versions
+from ringward.transfer.backup.rename_history import renames_in
 from ringward.transfer.backup.schema_versions import VersionRules
 from ringward.transfer.backup.state import list_bundles
 from ringward.transfer.comparing import SetComparison, compare
@@ -219,7 +221,11 @@ class TenantMirror:
         problems += self._verify_bundles(snapshot)
         if self._rules is None or (self._filled_from is snapshot and not compares_all):
             return TenantReport(self.tenant, problems=problems)
-        return TenantReport(self.tenant, problems=problems, rows=self._verify_rows(snapshot, self._rules, pace=pace))
+        try:
+            rows = self._verify_rows(snapshot, self._rules, pace=pace)
+        except UnusableFile as error:
+            return TenantReport(self.tenant, str(error))
+        return TenantReport(self.tenant, problems=problems, rows=rows)
 
     def _update_schemas(self, snapshot: PermifySnapshot) -> None:
         found = find_schemas(self._node, snapshot, self._options.schema)
@@ -278,6 +284,9 @@ class TenantMirror:
         writer = BatchWriter(self._node, rules.version_for)
         found = self._compare(snapshot, rules, reader=self._node)
         while not found.is_equal:
+            # A rename may have begun since the schemas were read.
+            if renames_in(read_versions(self._node)) != rules.renames:
+                raise UnusableFile("a rename has started or ended here during the run; run the command again")
             # An attribute with another value is both missing and surplus. Writing it is enough, and leaves no gap.
             replaced = {item.key for item in found.missing if isinstance(item, Attribute)}
             surplus = [

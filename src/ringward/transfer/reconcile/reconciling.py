@@ -102,9 +102,10 @@ class Reconciler:
     Args:
         on_difference: Called for each difference that is counted.
         on_problem: Called with a message for each row that is refused or unsettled.
+        after_read: Called after each read of the tenant; see ``TenantSide``.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the last three are optional
         self,
         application: ApplicationSide,
         stored: StoredRows,
@@ -112,13 +113,14 @@ class Reconciler:
         *,
         on_difference: Callable[[Difference], object],
         on_problem: Callable[[str], object],
+        after_read: Callable[[], object] = lambda: None,
         clock: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
         self.report = ReconcileReport()
         self._application = application
         self._stored = stored
-        self._tenant = TenantSide(stored, application.declared)
+        self._tenant = TenantSide(stored, application.declared, new_names=application.new_names, after_read=after_read)
         self._options = options
         self._on_difference = on_difference
         self._on_problem = on_problem

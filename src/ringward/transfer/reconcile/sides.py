@@ -1,4 +1,8 @@
-"""Reads the declared relations and attributes from the application and from the tenant: all, or those of some keys."""
+"""Reads the declared relations and attributes from the application and from the tenant: all, or those of some keys.
+
+During a rename both sides yield only the new names. The tenant has each row under the old name too, and deleting that
+twin as a stray would delete both.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +15,13 @@ from typing import NamedTuple
 
 from ringward.model.attributes import Attribute, AttributeKind, list_warning
 from ringward.model.errors import AuthzError, InvalidRequest
+from ringward.model.rename_log import NO_RENAMES, RenameLog
+from ringward.model.renames import NO_TRANSLATION, Translation
 from ringward.model.tuples import WILDCARD
 from ringward.node_access.data_text import DataItem
 from ringward.schema.compiled import CompiledSchema
 from ringward.sdk.rows import Row, StoredRows
+from ringward.storage.twins import names_in
 from ringward.transfer.files.columns import Cells, RowTemplate, template_of
 from ringward.transfer.reconcile.database import ReadFailed, SqlDatabase
 from ringward.transfer.reconcile.queries import Query
@@ -55,11 +62,19 @@ class ApplicationSide:
 
     The constructor and the methods raise InvalidRequest and ReadFailed, naming the query.
 
+    Args:
+        renames: The tenant's, so that a name that was dropped is refused as such.
+
     Attributes:
         declared: What each template declares.
+        new_names: Translates the old names of the live renames.
     """
 
-    def __init__(self, database: SqlDatabase, queries: Sequence[Query], schema: CompiledSchema) -> None:
+    def __init__(
+        self, database: SqlDatabase, queries: Sequence[Query], schema: CompiledSchema, renames: RenameLog = NO_RENAMES
+    ) -> None:
+        self.new_names = schema.new_names
+        self._renames = renames
         self._database = database
         self._schema = schema
         self._rules = RowRules(schema)
@@ -106,7 +121,7 @@ class ApplicationSide:
 
     def _source(self, query: Query) -> _QuerySource:
         with _naming(query):
-            declared = [declared_by(text, self._schema) for text in query.templates]
+            declared = [declared_by(text, self._schema, self._renames) for text in query.templates]
             columns = self._database.columns(query.sql)
             templates = [template_of(text, columns, self._kind_of) for text in query.templates]
             used = {place for template in templates for place in template.used}
@@ -118,7 +133,7 @@ class ApplicationSide:
         return _QuerySource(query, columns, [*zip(declared, templates, strict=True)])
 
     def _kind_of(self, entity_type: str, attribute: str) -> AttributeKind | None:
-        return self._schema.entities[entity_type].attributes.get(attribute)
+        return self._schema.entities[entity_type].attributes.get(self.new_names.name(entity_type, attribute))
 
     def _read_source(self, source: _QuerySource, refuse: Callable[[str], object]) -> Iterator[Row]:
         for cells in self._database.rows(source.query.sql, {}):
@@ -151,23 +166,34 @@ class ApplicationSide:
             for cells in self._database.rows(source.query.sql, where):
                 # No checks here: the keys either passed them in ``read_all``, or are stored.
                 try:
-                    if item := template.item_of(cells):
+                    if item := self._item_of(template, cells):
                         row = _row_of(item)
                         if row[6] not in _EMPTY_VALUES:
                             yield row
                 except InvalidRequest:
                     yield from _placeholder(source, declared, cells)
 
+    def _item_of(self, template: RowTemplate, cells: Cells) -> DataItem | None:
+        item = template.item_of(cells)
+        if item is None or not self.new_names:
+            return item
+        if isinstance(item, Attribute):
+            return self.new_names.attribute(item)
+        return item._replace(key=self.new_names.relation_tuple(item.key))
+
     def _checked_row(self, template: RowTemplate, cells: Cells) -> Row | None:
         """Return the row that a template makes of the cells, or None if it does not match.
 
         Raises:
             InvalidRequest: The row cannot be stored.
+            NotFound: It has a name that a rename has dropped.
         """
-        item = template.item_of(cells)
+        item = self._item_of(template, cells)
         if item is None:
             return None
         if fault := self._rules.fault_of(item):
+            # Refusing only this row would let a repair delete it under its new name.
+            self._renames.ensure_not_dropped(names_in(item.key))
             raise InvalidRequest(fault)
         if isinstance(item, Attribute):
             name = (item.entity_type, item.name)
@@ -187,9 +213,22 @@ class TenantSide:
     """Reads the stored rows of the declared relations and attributes.
 
     The methods raise CallFailed.
+
+    Args:
+        new_names: Translates the old names of the live renames, whose rows are left out.
+        after_read: Called after each read, to raise if the renames have changed.
     """
 
-    def __init__(self, stored: StoredRows, declared: Sequence[Declared]) -> None:
+    def __init__(
+        self,
+        stored: StoredRows,
+        declared: Sequence[Declared],
+        *,
+        new_names: Translation = NO_TRANSLATION,
+        after_read: Callable[[], object] = lambda: None,
+    ) -> None:
+        self._old_names = new_names.names.keys()
+        self._after_read = after_read
         self._stored = stored
         self._declared: dict[tuple[str, str], list[Declared]] = {}
         for each in declared:
@@ -203,16 +242,19 @@ class TenantSide:
             is_constant = len(patterns) <= _IDS_PER_CALL and not any(each.column for each in patterns)
             rows = self._rows(entity_type, name, ids=[each.prefix for each in patterns] if is_constant else ())
             yield from (row for row in rows if any(each.covers(row) for each in templates))
+        self._after_read()
 
     def read(self, keys: Collection[Key]) -> dict[Key, str]:
         """Return the values of the keys that exist."""
-        return {
+        found: dict[Key, str] = {
             key: row[6]
             for (entity_type, name), group in _by_name(keys).items()
             for ids, subject in _selections(group)
             for row in self._rows(entity_type, name, ids=ids, subject=subject)
             if (key := row[:6]) in keys
         }
+        self._after_read()
+        return found
 
     def _rows(self, entity_type: str, name: str, *, ids: Sequence[str] = (), subject: object = None) -> Iterator[Row]:
         entity = {"type": entity_type, "ids": ids}
@@ -220,7 +262,8 @@ class TenantSide:
             return (
                 row for row in self._stored.attributes(entity=entity, attributes=[name]) if row[6] not in _EMPTY_VALUES
             )
-        return self._stored.relationships(entity=entity, relation=name, subject=subject)
+        rows = self._stored.relationships(entity=entity, relation=name, subject=subject)
+        return (row for row in rows if (row[3], row[5]) not in self._old_names) if self._old_names else rows
 
 
 @contextmanager

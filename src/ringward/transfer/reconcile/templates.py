@@ -8,10 +8,13 @@ from typing import NamedTuple
 
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
+from ringward.model.rename_log import NO_RENAMES, RenameLog
+from ringward.model.renames import DataName, NameUse
 from ringward.model.tuples import ELLIPSIS_RELATION, RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema, RelationTarget
 from ringward.schema.grants import is_grant
+from ringward.storage.twins import names_in
 from ringward.transfer.files.columns import SHAPE, Cells, place_of, references_in
 
 _TEMPLATE = re.compile(r"([^:#$]+):([^#$]+)(?:#([^@]+)@(.+)|\$([^|]+)\|(?:([^:]+):)?.+)").fullmatch
@@ -85,12 +88,12 @@ class Declared(NamedTuple):
         return key[0] == self.entity_type and key[2] == self.name and self.entity_id.matches(key[1])
 
 
-def declared_by(template: str, schema: CompiledSchema) -> Declared:
-    """Return what a template declares.
+def declared_by(template: str, schema: CompiledSchema, renames: RenameLog = NO_RENAMES) -> Declared:
+    """Return what a template declares, under the new names of live renames.
 
     Raises:
         InvalidRequest: The template does not declare exactly one relation or attribute.
-        NotFound: The schema lacks a name in it.
+        NotFound: The schema lacks a name in it, or a rename has dropped one.
     """
     found = _TEMPLATE(template)
     if found is None:
@@ -104,12 +107,18 @@ def declared_by(template: str, schema: CompiledSchema) -> Declared:
     pattern = _id_pattern(entity_id)
     if pattern is None:
         raise InvalidRequest(f"the entity id of {template!r} must have at most one column; join them in the query")
+    new_name = schema.new_names.name
     if attribute:
+        renames.ensure_not_dropped([DataName(NameUse.ATTRIBUTE, entity_type, attribute)])
+        attribute = new_name(entity_type, attribute)
         _admit_attribute(schema, entity_type=entity_type, name=attribute, kind=kind)
         return Declared(template, entity_type, attribute, True, pattern, None)
     parts = _SUBJECT(subject)
     subject_type, subject_id, userset = parts.groups("") if parts else ("", "", "")
     userset = "" if userset == ELLIPSIS_RELATION else userset
+    renames.ensure_not_dropped(names_in(RelationTuple(entity_type, "", relation, subject_type, "", userset)))
+    relation = new_name(entity_type, relation)
+    userset = new_name(subject_type, userset)
     try:
         admit_tuple(schema, RelationTuple(entity_type, "", relation, subject_type, subject_id, userset))
     except NotFound as error:

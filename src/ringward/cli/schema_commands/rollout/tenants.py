@@ -28,7 +28,8 @@ from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
 from ringward.schema.compiled import CompiledSchema, Rewrite, RewriteOperator, RuleCall, SetOperation
 from ringward.schema.compiler import compile_schema
 from ringward.schema.rename_steps import RenameEffect, rename_steps
-from ringward.transfer.backup.catalog import read_latest_version, read_versions, write_version
+from ringward.transfer.backup.catalog import read_latest_version, read_versions, schema_writer, write_version
+from ringward.transfer.backup.rename_history import may_rename
 from ringward.transfer.orphans import CopiedRows, Orphans, find_copied, find_orphans, find_revived
 
 # The errors of a stored schema that cannot be compiled or printed here.
@@ -150,7 +151,8 @@ class TenantRollout:
             return
         if self.version != planned:
             raise CallFailed("its schema was changed meanwhile, and is not overwritten", grpc.StatusCode.ABORTED)
-        self.version = write_version(self.node, text).version
+        with schema_writer(self.node, has_steps=may_rename(text) or may_rename(self.text)) as writer:
+            self.version = write_version(writer, text).version
         self.is_written = True
         # Versions are listed newest first, so the planned one must directly follow ours. "" stands for no schema.
         newest_two = [*schema_versions(self.node), ""][:2]

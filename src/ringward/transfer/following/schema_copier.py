@@ -21,7 +21,8 @@ from ringward.proto.ringward.v1 import backup_pb2 as backup
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.sdk.steps import Call
 from ringward.storage.base import SchemaRecord
-from ringward.transfer.backup.catalog import restore_versions
+from ringward.transfer.backup.catalog import restore_versions, schema_writer
+from ringward.transfer.backup.rename_history import may_rename
 from ringward.transfer.backup.schema_versions import is_same_schema
 from ringward.transfer.refusals import if_schema_exists
 from ringward.transfer.writing import DELETION_BUNDLE, write_items
@@ -50,6 +51,7 @@ class SchemaCopier:
         self.former_bundles: dict[str, DataBundle | None] = {}
         self._source = source
         self._target = target
+        self._may_rename = False
         with _failing_as(f"cannot copy schemas to {target.address}"):
             self._test_roles()
 
@@ -67,7 +69,10 @@ class SchemaCopier:
             wanted = self._new_versions(self._source)
             self._require_same_beginning(stored, wanted)
             missing = wanted[len(stored) :]
-            restore_versions(self._target, missing)
+            # A rename ends with a version that has no clause, so earlier versions count too.
+            self._may_rename |= any(may_rename(record.text) for record in wanted)
+            with schema_writer(self._target, has_steps=self._may_rename and bool(missing)) as writer:
+                restore_versions(writer, missing)
             self.versions += [record.version for record in wanted]
             self._store_bundles(bundles)
         return [record.version for record in missing]

@@ -7,6 +7,7 @@ import re
 import time
 from collections import defaultdict
 from collections.abc import Sequence
+from contextlib import suppress
 
 import grpc
 
@@ -19,8 +20,9 @@ from ringward.node_access.feed import item_of, stores_times
 from ringward.node_access.pages import read_items, schema_versions
 from ringward.node_access.retries import RetryingCaller
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit
+from ringward.transfer.following.renamed_rows import ItemChange, RenamedRows
+from ringward.transfer.following.schema_copier import SchemaCopier
 from ringward.transfer.ledger import WriteLedger, WritesLost, WrittenDefinitions
-from ringward.transfer.schema_copier import SchemaCopier
 from ringward.transfer.writing import BatchWriter, delete_by_pattern, write_items
 
 _log = logging.getLogger(__name__)
@@ -30,11 +32,15 @@ _REFUSALS = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND, grpc.S
 _DELETIONS_AT_ONCE = 1000
 
 
+class _NamesChanged(Exception):
+    """One side has a new schema version, and a rename decides what the changes mean."""
+
+
 class ChangeCopier:
     """Copies transactions in order.
 
     On a target that does not support times, a relationship is written when it starts and deleted when it ends, but only
-    while the copy runs.
+    while the copy runs. Around a rename, ``RenamedRows`` replaces the changes that cannot be replayed.
 
     Args:
         with_schemas: Whether ``copy_schemas`` copies schema versions and bundles.
@@ -66,6 +72,8 @@ class ChangeCopier:
         if not (self._versions or with_schemas):
             message = f"cannot copy to {target.address}: tenant {target.tenant!r} has no schema there"
             raise CallFailed(message, grpc.StatusCode.NOT_FOUND)
+        self._renamed = RenamedRows(source, target, is_target_ringward=self._is_ringward)
+        self._renamed.refresh()
         self.ledger = WriteLedger(target)
         self.ledger.track(target)
         self.ledger.expect(target.tenant, WrittenDefinitions(self._versions))
@@ -78,6 +86,11 @@ class ChangeCopier:
         if not self._schemas:
             return []
         copied = self._schemas.copy()
+        self._renamed.refresh()
+        # Renamed rows are read at the source's newest state, which may need a version that was written meanwhile.
+        while self._renamed.is_target_behind:
+            copied += self._schemas.copy()
+            self._renamed.refresh()
         self._versions = self._schemas.versions[::-1]
         self.ledger.expect(self._target.tenant, WrittenDefinitions(self._versions, self._schemas.former_bundles))
         return copied
@@ -91,7 +104,35 @@ class ChangeCopier:
             CallFailed: The target kept failing for about a minute.
             WritesLost: It has lost earlier writes.
         """
-        changes = ((item_of(change), change.operation) for each in transactions for change in each.data_changes)
+        changes = [(item_of(change), change.operation) for each in transactions for change in each.data_changes]
+        snap_token = transactions[-1].snap_token
+        if changes:
+            # Without schemas, the feed does not report the version that drops a name, but only its deletions.
+            deletes = FeedChange.OPERATION_DELETE in {item.key: operation for item, operation in changes}.values()
+            self._renamed.prepare(snap_token, may_be_drop=deletes and not self._schemas)
+            try:
+                self._copy_changes(changes, snap_token)
+            except WritesLost:
+                raise
+            except CallFailed as error:
+                raise CallFailed(f"cannot copy to {self._target.address}: {error}", error.code) from error
+        self._renamed.advance(snap_token)
+
+    def _copy_changes(self, changes: Sequence[ItemChange], snap_token: str) -> None:
+        """Apply the changes, and start over if a refusal is due to a rename that had not been noticed."""
+        while True:
+            if self._schemas and self._renamed.is_target_behind:
+                _log.info(f"copied the schema versions {', '.join(self.copy_schemas())}")
+            with suppress(_NamesChanged):
+                self._apply(self._renamed.corrected(changes), snap_token)
+                return
+
+    def _look_for_rename(self) -> None:
+        if self._renamed.refresh():
+            self._pinned.clear()
+            raise _NamesChanged
+
+    def _apply(self, changes: Sequence[ItemChange], snap_token: str) -> None:
         # Keep only the last change of each item: a new value arrives as a deletion followed by a write.
         last = {item.key: (item, operation) for item, operation in changes}
         deleted: list[Stored] = []
@@ -110,12 +151,12 @@ class ChangeCopier:
             else:
                 written.append(self._without_times(item))
         try:
-            self._delete(deleted, transactions[-1].snap_token)
-            self._write(written)
-        except WritesLost:
-            raise
+            self._delete(deleted, snap_token)
         except CallFailed as error:
-            raise CallFailed(f"cannot copy to {self._target.address}: {error}", error.code) from error
+            if error.code is grpc.StatusCode.NOT_FOUND:
+                self._look_for_rename()
+            raise
+        self._write(written)
 
     def _delete(self, items: Sequence[Stored], snap_token: str) -> None:
         bundled = []
@@ -156,6 +197,7 @@ class ChangeCopier:
             by_version[self._pinned.get(shape_of(without_times(item)), "")].append(item)
         for version, group in by_version.items():
             if refusal := self._try_write(group, version):
+                self._look_for_rename()
                 self._write_refused(group, refusal)
 
     def _write_refused(self, items: Sequence[DataItem], refusal: str) -> None:
