@@ -56,7 +56,7 @@ class Plan:
     """One schema version, with the parts that requests have derived from it.
 
     Attributes:
-        era: The number of the tenant's steps of renames up to this version (``model/rename_log.py``).
+        era: The number of the tenant's steps of renames up to this version (``model/renames/log.py``).
         size_bytes: An estimate of the memory that the plan takes.
         on_growth: Called with the size of each new part.
     """

@@ -15,7 +15,7 @@ relationship are its optional start and end, and it is *pending* until its start
 The other modules are what both stores share:
 
     writing         write_queue.py and write_set.py (group commit), stripes.py, atomic.py, changes.py, schedule.py
-    renames         twins.py (writes of both names), rename_rows.py (the rows of a step)
+    renames         renames/, with the writes of both names
     reading         lists.py, paging.py, key_scans.py, timed_scan.py, commit_changes.py (the change feed)
     the history     history/, with retention, erasure and undo
     formats         tables.py, encoding.py, bundles.py, tokens.py (continuation tokens), xid.py (schema versions)

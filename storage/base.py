@@ -28,8 +28,8 @@ from ringward.model.erasure import Erasure, PastErasure
 from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired, TokenFault
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.periods import Period, Relationship, text_of_time
-from ringward.model.rename_log import NO_RENAMES, RenameLog
-from ringward.model.renames import NO_NAMES, SchemaNames
+from ringward.model.renames.log import NO_RENAMES, RenameLog
+from ringward.model.renames.names import NO_NAMES, SchemaNames
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.undo import RowUndo, Undo
@@ -335,7 +335,7 @@ class SchemaRecord:
     """A stored schema version: its text, and an id that sorts by time.
 
     Attributes:
-        era: See ``model/rename_log.py``. Only ``SchemaStore.read`` sets it.
+        era: See ``model/renames/log.py``. Only ``SchemaStore.read`` sets it.
     """
 
     version: str

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, Protocol
 
 from ringward.model.attributes import AttributeValue
 from ringward.model.periods import Period
-from ringward.model.rename_log import NO_RENAMES, RenameLog
+from ringward.model.renames.log import NO_RENAMES, RenameLog
 from ringward.model.snapshot import Epochs, Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.storage.encoding import decode_value, encode_value

@@ -48,7 +48,7 @@ from ringward.model.errors import (
     Unavailable,
 )
 from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.model.rename_log import NO_RENAMES, RenameLog
+from ringward.model.renames.log import NO_RENAMES, RenameLog
 from ringward.storage.atomic import is_broad, size_of
 from ringward.storage.base import AppliedChange, AtomicChange, RequiredSchema
 from ringward.storage.changes import ensure_no_nul
@@ -87,7 +87,7 @@ class Regroup(Exception):
 
 
 class RenamesChanged(Conflict):
-    """Refuses a write that was expanded by another log of renames than the tenant has (``twins.py``).
+    """Refuses a write that was expanded by another log of renames than the tenant has (``renames/twins.py``).
 
     It never leaves a store.
     """

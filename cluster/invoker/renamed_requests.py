@@ -16,9 +16,9 @@ from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
-from ringward.model.renames import DataName, NameUse, Translation
+from ringward.model.renames.names import DataName, NameTranslation, NameUse
 from ringward.schema.compiled import CompiledSchema
-from ringward.storage.twins import names_in
+from ringward.storage.renames.twins import names_in
 
 Request = CheckRequest | EntitiesRequest | SubjectsRequest | ExpandRequest
 R = TypeVar("R", bound=Request)
@@ -41,7 +41,7 @@ def in_own_names(request: R, at: ResolvedRequest) -> R:
     return replace(request, **changes)  # type: ignore[arg-type]  # the fields depend on the type
 
 
-def _translated_fields(request: Request, names: Translation) -> dict[str, object]:
+def _translated_fields(request: Request, names: NameTranslation) -> dict[str, object]:
     if isinstance(request, CheckRequest):
         return {"questions": tuple(_translated_question(question, names) for question in request.questions)}
     if isinstance(request, EntitiesRequest):
@@ -54,13 +54,13 @@ def _translated_fields(request: Request, names: Translation) -> dict[str, object
     return {"permission": permission}
 
 
-def _translated_question(question: Question, names: Translation) -> Question:
+def _translated_question(question: Question, names: NameTranslation) -> Question:
     entity = question.entity
     arguments = tuple(names.name(entity.type, argument) for argument in question.arguments)
     return Question(entity, names.name(entity.type, question.permission), names.subject(question.subject), arguments)
 
 
-def _translated_context(context: Context, names: Translation) -> Context:
+def _translated_context(context: Context, names: NameTranslation) -> Context:
     tuples = tuple(map(names.relation_tuple, context.tuples))
     return Context(tuples, tuple(map(names.attribute, context.attributes)), context.data)
 

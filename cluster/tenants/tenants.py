@@ -26,7 +26,7 @@ from ringward.cluster.tenants.preload import Preloader
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.errors import REQUEST_ERRORS
 from ringward.model.pacer import Pacer
-from ringward.model.rename_log import RenameLog
+from ringward.model.renames.log import RenameLog
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.base import ScheduleStore
 from ringward.storage.versions import IndexedStore

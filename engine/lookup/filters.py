@@ -41,7 +41,7 @@ from ringward.model.check import Verdict
 from ringward.model.conditions import FALSE, ID, TRUE, Condition, all_of, any_of, is_true, negated, one_of
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, NotFound
 from ringward.model.lookup import FilterRequest
-from ringward.model.renames import NO_TRANSLATION, Translation
+from ringward.model.renames.names import NO_TRANSLATION, NameTranslation
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
@@ -92,7 +92,7 @@ async def filter_of(
     *,
     candidates: ColumnCandidates,
     memory: CheckMemory | None = None,
-    names: Translation = NO_TRANSLATION,
+    names: NameTranslation = NO_TRANSLATION,
 ) -> Condition:
     """Return a condition that holds for a row exactly if a check of it allows.
 
@@ -388,7 +388,7 @@ def _ensure_within_limit(entities: int) -> None:
         raise LimitExceeded(f"the filter would have to name more than {MAX_VALUES} entities; {ADVICE}")
 
 
-def _columns_of(schema: CompiledSchema, request: FilterRequest, names: Translation) -> _Columns:
+def _columns_of(schema: CompiledSchema, request: FilterRequest, names: NameTranslation) -> _Columns:
     entity = schema.definition(request.entity_type)
     relations = {}
     attributes = {}
@@ -419,7 +419,7 @@ def _columns_of(schema: CompiledSchema, request: FilterRequest, names: Translati
     return _Columns(relations, attributes)
 
 
-def _own_spelling(column: str, entity_type: str, names: Translation) -> str:
+def _own_spelling(column: str, entity_type: str, names: NameTranslation) -> str:
     """Return a column, such as ``viewer@team#member``, with the names that the schema declares."""
     name, at_sign, target = column.partition("@")
     kind, hash_sign, relation = target.partition("#")

@@ -17,7 +17,7 @@ from typing import Protocol
 
 from ringward.model.history import ItemKind
 from ringward.model.pacer import paced_step
-from ringward.model.rename_log import RenameLog
+from ringward.model.renames.log import RenameLog
 from ringward.storage.base import RetentionReport
 from ringward.storage.history.entries import IS_HIDDEN, time_in, time_of
 from ringward.storage.history.scans import Sql, SqlRunner, windows

@@ -1,6 +1,6 @@
 """Provides SQL for the stored steps of renames, and for the fence that keeps earlier releases' writes from them.
 
-A schema version that is a step has it in the column ``rename_step`` (``model/rename_log.py``). While a tenant's last
+A schema version that is a step has it in the column ``rename_step`` (``model/renames/log.py``). While a tenant's last
 step has a live rename, a trigger refuses each transaction and schema version of that tenant that lacks ``RENAME_MARK``.
 An earlier release would change only one of the two names. It inserts those rows once it holds the locks that a step
 takes too, so the trigger sees every step before it.

@@ -14,7 +14,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.erasure import Erasure
 from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.model.rename_log import NO_RENAMES, RenameLog, rename_log_of
+from ringward.model.renames.log import NO_RENAMES, RenameLog, rename_log_of
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.undo import Undo
@@ -73,8 +73,8 @@ from ringward.storage.reads import (
     PageRequest,
     TupleFilter,
 )
+from ringward.storage.renames.twins import TwinWriter
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
-from ringward.storage.twins import TwinWriter
 
 _MARK = f"SELECT mark, id_offset FROM {HORIZON}"  # noqa: S608 - a constant
 _RENAMES = f"SELECT {RENAME_LOG.format('$2')} AS steps WHERE {{at}} IS NOT NULL"

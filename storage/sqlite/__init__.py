@@ -9,8 +9,8 @@ Garbage collection publishes a higher horizon before it removes rows, and a read
 after it runs, so it misses nothing. With a file, reads and writes have a connection each and do not block each other.
 In memory they share one, and a read may wait for the write in progress, about 10 µs per tuple written.
 
-    the file      connection.py, layout.py (tables and triggers), free_space.py, settings.py
-    writes        commits.py → writer.py (the thread and the transaction) → changes.py (the statements)
+    the file      connection.py, layout.py (tables and triggers), free_space.py
+    writes        commits.py → writer.py (the thread and the transaction) → changes.py (the statements), renames.py
     reads         versions.py, entities.py, lists.py, pages.py, key_scans.py, timed_scan.py, times.py and feed.py,
                   all through reader.py
     other tables  catalog.py (schemas, tenants, bundles), schedule.py, history.py, scans.py, undo.py
@@ -18,7 +18,7 @@ In memory they share one, and a read may wait for the write in progress, about 1
 Start at store.py, which connects the parts.
 """
 
-from ringward.storage.sqlite.settings import SqliteSettings
+from ringward.storage.sqlite.connection import SqliteSettings
 from ringward.storage.sqlite.store import SqliteStorage
 
 __all__ = ["SqliteSettings", "SqliteStorage"]

@@ -14,8 +14,8 @@ from sqlite3 import Connection
 
 from ringward.model.errors import Conflict, ErrorCode, NotFound
 from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.model.rename_log import RenameLog, RenameStep
-from ringward.model.renames import NO_NAMES, SchemaNames
+from ringward.model.renames.log import RenameLog, RenameStep
+from ringward.model.renames.names import NO_NAMES, SchemaNames
 from ringward.storage.base import (
     NO_COMPILED_TEXTS,
     Bundle,

@@ -10,14 +10,15 @@ from typing import TypeVar
 
 from ringward.model.errors import AuthzError
 from ringward.model.history import SCHEDULE_AUTHOR, Author
-from ringward.model.rename_log import RenameStep
+from ringward.model.renames.log import RenameStep
 from ringward.model.snapshot import Snapshot
 from ringward.model.undo import RowUndo, Undo, plan_lost
 from ringward.storage.atomic import deletions_of
 from ringward.storage.base import AppliedChange, AppliedUndo, RequiredSchema
 from ringward.storage.history.entries import stored_author
 from ringward.storage.history.undo import changeset_of, parts_of
-from ringward.storage.rename_rows import author_of_rows
+from ringward.storage.renames.rows import author_of_rows
+from ringward.storage.renames.twins import with_twins
 from ringward.storage.schedule import NothingDue, TransitionsDue
 from ringward.storage.sqlite import changes
 from ringward.storage.sqlite.feed import SqliteCommitNotifier
@@ -26,7 +27,6 @@ from ringward.storage.sqlite.reader import CommitRange
 from ringward.storage.sqlite.renames import apply_step, current_log, mark_live_renames
 from ringward.storage.sqlite.undo import decide_undo
 from ringward.storage.sqlite.writer import SqliteWriter
-from ringward.storage.twins import with_twins
 from ringward.storage.write_queue import QueuedWrite, RenamesChanged, WriteGroup
 
 T = TypeVar("T")

@@ -236,7 +236,7 @@ def ensure_layout(connection: sqlite3.Connection, *, place: str, now_us: int) ->
             _create(connection, now_us)
         _verify(connection, place)
         if not connection.execute(_HAS_RENAME_STEP).fetchall():
-            connection.execute("ALTER TABLE schemas ADD rename_step TEXT")  # see ``model/rename_log.py``
+            connection.execute("ALTER TABLE schemas ADD rename_step TEXT")  # see ``model/renames/log.py``
         for statement in (*_LATER_ADDITIONS, *_HISTORY):
             connection.execute(statement)
         for name, event, statements in _history_triggers():

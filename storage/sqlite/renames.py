@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from sqlite3 import Connection
 
 from ringward.model.errors import ErrorCode, LimitExceeded
-from ringward.model.rename_log import RenameLog, RenameStep, name_in_use, rename_log_of
-from ringward.storage.rename_rows import NamePlace, places_of
+from ringward.model.renames.log import RenameLog, RenameStep, name_in_use, rename_log_of
+from ringward.storage.renames.rows import NamePlace, places_of
 from ringward.storage.sqlite import schedule
 from ringward.storage.sqlite.layout import LIVE, ROWS_PER_COMMIT, LayoutFeature, mark_layout
 from ringward.storage.sqlite.reader import Reader, Row

@@ -14,7 +14,7 @@ from ringward.model.erasure import Erasure
 from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.pacer import paced_step
-from ringward.model.rename_log import RenameLog
+from ringward.model.renames.log import RenameLog
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import (
@@ -34,10 +34,11 @@ from ringward.storage.history.erasure import SubjectEraser
 from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
 from ringward.storage.lease import LeaseStore
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, IdRange, Listing, Page, PageRequest, TupleFilter
+from ringward.storage.renames.twins import TwinWriter
 from ringward.storage.sqlite import changes, pages
 from ringward.storage.sqlite.catalog import SqliteBundles, SqliteSchemas, SqliteTenants
 from ringward.storage.sqlite.commits import SqliteCommitter
-from ringward.storage.sqlite.connection import FileOwnership, SqliteConnections, open_file, open_memory
+from ringward.storage.sqlite.connection import FileOwnership, SqliteConnections, SqliteSettings, open_file, open_memory
 from ringward.storage.sqlite.entities import SqliteEntityReader
 from ringward.storage.sqlite.feed import SqliteChangeReader, SqliteCommitNotifier
 from ringward.storage.sqlite.free_space import release_space
@@ -48,13 +49,11 @@ from ringward.storage.sqlite.lists import SqliteListReader
 from ringward.storage.sqlite.reader import Reader
 from ringward.storage.sqlite.scans import SqliteRunner
 from ringward.storage.sqlite.schedule import SqliteSchedule
-from ringward.storage.sqlite.settings import SqliteSettings
 from ringward.storage.sqlite.timed_scan import SqliteTimedScanner
 from ringward.storage.sqlite.times import SqliteTimeReader
 from ringward.storage.sqlite.versions import SqliteVersionReader
 from ringward.storage.sqlite.writer import SqliteWriter
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
-from ringward.storage.twins import TwinWriter
 from ringward.storage.write_queue import QueueLimits, WriteQueue
 
 

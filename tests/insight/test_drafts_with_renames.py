@@ -14,7 +14,7 @@ from ringward.insight.replay.draft_rows import CopiedRowsReader, DraftRenames
 from ringward.insight.replay.replayer import RecordedCheck, Replayer
 from ringward.model.check import NO_CONTEXT, Context, Verdict
 from ringward.model.errors import FailedPrecondition, NotFound
-from ringward.model.rename_log import NO_RENAMES
+from ringward.model.renames.log import NO_RENAMES
 from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.schema.compiler import compile_schema

@@ -1,11 +1,14 @@
 """While a rename is live, earlier releases cannot write to its tenant; afterwards they run on the same data."""
 
+import sqlite3
+from contextlib import closing
 from functools import partial
 
 import grpc
 import pytest
 
 from ringward.model.errors import FailedPrecondition, StorageFailed
+from ringward.node_access.connection import NodeAccess, connected
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import Changeset
@@ -15,12 +18,15 @@ from ringward.storage.postgres.admin.repair import Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.sqlite import SqliteStorage
+from ringward.transfer.backup.catalog import write_version
 from tests.support.client import TENANT
 from tests.support.extended import if_extended, if_slow
+from tests.support.filled_nodes import command, rows_of
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import started
 from tests.support.releases import node_running, program_of
 from tests.support.renamed_schemas import LIVE, NEW, OLD
+from tests.support.running_node import running_node
 from tests.support.store_examples import tuples
 from tests.support.writes import write_to
 
@@ -109,3 +115,28 @@ async def test_no_rename_begins_without_the_fence_until_a_repair_adds_it(store, 
         await write_schema(store, LIVE)
     assert not await Repair(PostgresSettings(database)).add_triggers()
     assert (await write_schema(store, LIVE)) == (await store.head(TENANT)).schema_version
+
+
+@pytest.mark.slow
+def test_a_repair_of_0_8_deletes_strays_and_no_twin(tmp_path):
+    with closing(sqlite3.connect(tmp_path / "app.db")) as application:
+        application.execute("CREATE TABLE unused (id)")
+    with running_node(home=tmp_path) as addresses, connected(NodeAccess(addresses.grpc)) as node:
+        write_version(node, LIVE)
+        command(node, "data", "write", "doc:1#blocked@team:x#member")
+        wanted = rows_of(node)
+        command(node, "data", "write", "doc:1#blocked@team:y#member")
+        query = (
+            "--query",
+            "SELECT 1 AS id, 'x' AS team",
+            "--row",
+            "doc:{id}#blocked@team:{team}#member",
+            "--settle",
+            "0",
+        )
+        repair = ("reconcile", str(tmp_path / "app.db"), *query, "--repair", "--allow-mass-deletion")
+        with started(*repair, f"--address={addresses.grpc}", home=tmp_path, code=program_of("0.8.0")) as old:
+            output = " ".join(part or "" for part in old.communicate(timeout=PATIENCE_S))
+        assert rows_of(node) == wanted, output
+        assert old.returncode == 1
+        assert "this client does not know renames" in " ".join(output.split())

@@ -4,7 +4,7 @@ import pytest
 
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidSchema, NotFound
-from ringward.model.renames import Rename
+from ringward.model.renames.names import Rename
 from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiler import compile_schema

@@ -15,7 +15,7 @@ from types import SimpleNamespace
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import SnapshotExpired, Unavailable
-from ringward.model.rename_log import NO_RENAMES
+from ringward.model.renames.log import NO_RENAMES
 from ringward.model.snapshot import Epochs, Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import SchemaRecord, version_digest

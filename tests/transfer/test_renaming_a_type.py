@@ -10,7 +10,7 @@ import pytest
 from tests.support.commands import run
 from tests.support.needs import require_program
 from tests.support.patience import PATIENCE_S
-from tests.support.programs import node
+from tests.support.programs import ROOT, node
 
 __all__ = ("run",)
 
@@ -146,3 +146,8 @@ def test_a_ban_that_the_new_schema_does_not_admit_stops_the_copy(shell, tmp_path
     done = shell(COPY)
     assert done.returncode == 1
     assert "2 rejected" in done.stdout + done.stderr
+
+
+def test_the_guide_has_this_script():
+    guide = (ROOT / "docs/guides/renaming.md").read_text(encoding="utf-8")
+    assert " ".join((HEAD + COPY + VERIFY).split()) in " ".join(guide.split())

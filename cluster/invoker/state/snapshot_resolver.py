@@ -32,8 +32,8 @@ from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost, set_writer_lost
 from ringward.model.errors import AuthzError, SnapshotExpired, Unavailable
-from ringward.model.rename_log import NO_RENAMES, RenameLog
-from ringward.model.renames import Translation
+from ringward.model.renames.log import NO_RENAMES, RenameLog
+from ringward.model.renames.names import NameTranslation
 from ringward.model.snapshot import decode_snap_token
 from ringward.storage.base import Head
 
@@ -58,7 +58,7 @@ class ResolvedRequest(TenantView):
         self.plan = plan
         self.renames = renames
 
-    def translation(self) -> Translation:
+    def translation(self) -> NameTranslation:
         """Return the translation of both names of each live rename to the one that the plan declares."""
         return self.renames.translation_for(self.plan.schema)
 

@@ -17,7 +17,7 @@ from ringward.cluster.tenants.heads.invalidation_log import InvalidationLog
 from ringward.cluster.tenants.heads.schedule_window import ScheduleWindow
 from ringward.engine.lookup.columns import ColumnTracker
 from ringward.model.errors import SnapshotExpired, TokenFault
-from ringward.model.rename_log import NO_RENAMES, RenameLog
+from ringward.model.renames.log import NO_RENAMES, RenameLog
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.lease import CLOCK_MARGIN
 from ringward.storage.versions import StoreHead, TenantUpdate

@@ -278,6 +278,8 @@ class _ConnectionBase:
             metadata = self._metadata_with(token or self.access.token, call.reason or self.access.reason)
         if call.is_background:
             metadata = (*metadata, ("ringward-background", "true"))
+        if call.knows_renames:
+            metadata = (*metadata, ("ringward-knows-renames", "true"))
         return (*metadata, ("ringward-max-staleness", call.max_staleness)) if call.max_staleness else metadata
 
     def _timeout_of(self, call: Call) -> float:

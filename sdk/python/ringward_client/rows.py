@@ -283,7 +283,7 @@ class StoredRows:
             deletes=deletes,
             relationships=relationships,
             attributes=attributes,
-        )._replace(reason=reason)
+        )._replace(reason=reason, knows_renames=bool(deletes))
         call.request.not_after.seconds, call.request.not_after.nanos = divmod(int(not_after() * 1e9), 10**9)
         try:
             response = self._run(retried(call, write_policy))

@@ -35,6 +35,7 @@ class Call(NamedTuple):
         reason: Overrides the connection's reason for changes.
         max_staleness: The value of the staleness header, if any.
         is_background: Whether the node may delay the call in favour of checks.
+        knows_renames: Whether its deletions come from a comparison that has left out the twins of a rename.
     """
 
     method: str
@@ -44,6 +45,7 @@ class Call(NamedTuple):
     reason: str = ""
     max_staleness: str = ""
     is_background: bool = False
+    knows_renames: bool = False
 
 
 class Pause(NamedTuple):

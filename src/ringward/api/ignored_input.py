@@ -20,7 +20,13 @@ MAX_WARNINGS = 100
 
 _PERIOD_S = 3600.0
 _MAX_CHARACTERS = 100
-_OWN_HEADERS = (CHANGE_REASON, "ringward-background", "ringward-max-staleness", "ringward-reason")
+_OWN_HEADERS = (
+    CHANGE_REASON,
+    "ringward-background",
+    "ringward-knows-renames",
+    "ringward-max-staleness",
+    "ringward-reason",
+)
 _OWN_PREFIXES = ("ringward", "x-ringward", "grpc-metadata-ringward")
 _MAX_HARMLESS_HEADERS = 1_000
 

@@ -21,7 +21,7 @@ from ringward.model.tuples import WILDCARD, EntityRef
 from ringward.proto.ringward.v1 import erasure_pb2 as pb
 from ringward.storage.base import AppliedChange, AtomicChange, Changeset, Storage
 from ringward.storage.reads import PageRequest
-from ringward.storage.twins import forms_of
+from ringward.storage.renames.twins import forms_of
 
 SETTLE_S = 2.0  # the minimum pause between the deletion and the removal of its rows
 _ROWS_PER_SETTLING = 20_000  # so many deleted rows add another ``SETTLE_S``, since watchers need longer for them

@@ -21,7 +21,7 @@ from ringward.cluster.invoker.state.state import State, StateRequest, TokenUse
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, SnapshotExpired, TokenFault
 from ringward.model.history import HistoryFilter
 from ringward.model.periods import text_of_time
-from ringward.model.rename_log import RenameLog
+from ringward.model.renames.log import RenameLog
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.storage.base import Storage, StoredVersion, newest_entry
 

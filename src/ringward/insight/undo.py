@@ -36,7 +36,7 @@ from ringward.model.erasure import REDACTED
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
 from ringward.model.history import HistoryFilter
 from ringward.model.periods import ALWAYS, Relationship
-from ringward.model.renames import Translation
+from ringward.model.renames.names import NameTranslation
 from ringward.model.snapshot import decode_snap_token, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
@@ -236,7 +236,7 @@ def _admits(schema: CompiledSchema, row: StoredRow) -> bool:
     return True
 
 
-def _fact_of(row: StoredRow, names: Translation) -> RelationTuple | Attribute:
+def _fact_of(row: StoredRow, names: NameTranslation) -> RelationTuple | Attribute:
     return names.relation_tuple(row.key) if isinstance(row, Relationship) else names.attribute(row)
 
 

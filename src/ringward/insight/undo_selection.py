@@ -14,14 +14,14 @@ from ringward.insight.moments import version_at
 from ringward.model.errors import FailedPrecondition, LimitExceeded, SnapshotExpired
 from ringward.model.history import RENAME_CALLER, SCHEDULE_AUTHOR, Author, HistoryEntry, HistoryFilter, ItemKind
 from ringward.model.periods import ALWAYS, Period, Relationship, text_of_time
-from ringward.model.rename_log import RenameLog
+from ringward.model.renames.log import RenameLog
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way, in_slices
 from ringward.model.undo import HistoryGaps, RowKey, key_of_entry, needs_earlier_state
 from ringward.storage.base import HistoryStore, Storage, newest_entry
 from ringward.storage.reads import PageRequest, TupleFilter
-from ringward.storage.twins import names_in
+from ringward.storage.renames.twins import names_in
 
 MAX_CHANGES = 250_000
 """The most changes of one undo. The node needs 1 to 2 kB of memory for each."""

@@ -10,7 +10,7 @@ This package imports no other layer.
     caller.py, current_call.py                             the caller and the state of the current call
     history.py, decision_log.py                            entries and queries of the two audit trails
     erasure.py, undo.py                                    erasing a subject, and what an undo does with a row
-    renames.py, rename_log.py                              renamed relations and attributes
+    renames/                                               renamed relations and attributes
     turns.py                                               sharing the event loop among tenants
     pacer.py                                               pacing background work by how long checks wait
     client_tls.py                                          the TLS context of outgoing connections

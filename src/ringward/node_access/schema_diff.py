@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.model.renames import Rename
+from ringward.model.renames.names import Rename
 from ringward.node_access.schema_text import SchemaPart, parts_of
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.schema.compiled import CompiledSchema

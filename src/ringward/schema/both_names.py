@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import TypeVar
 
-from ringward.model.renames import Rename
+from ringward.model.renames.names import Rename
 from ringward.schema.compiled import (
     Arrow,
     CompiledSchema,
@@ -46,11 +46,11 @@ def with_both_names(schema: CompiledSchema, renames: Iterable[Rename]) -> Mappin
                 (attributes if rename.is_attribute else relations)[rename.entity_type, name] = rename.other(name)
     if not relations and not attributes:
         return schema.entities
-    expansion = _Expansion(schema, relations, attributes)
+    expansion = _NameDoubler(schema, relations, attributes)
     return {name: expansion.entity(entity) for name, entity in schema.entities.items()}
 
 
-class _Expansion:
+class _NameDoubler:
     def __init__(self, schema: CompiledSchema, relations: _OtherNames, attributes: _OtherNames) -> None:
         self._entities = schema.entities
         self._relations = relations

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, OutsideSchema
-from ringward.model.renames import DataName, NameUse, Rename, Translation
+from ringward.model.renames.names import DataName, NameTranslation, NameUse, Rename
 from ringward.model.tuples import WILDCARD, SubjectRef
 from ringward.schema.rules.rules import Rule
 
@@ -213,10 +213,10 @@ class CompiledSchema:
     wildcard_types: frozenset[str] = frozenset()
     subject_arrow_types: frozenset[str] = frozenset()
     renames: tuple[Rename, ...] = ()
-    new_names: Translation = field(init=False, compare=False)
+    new_names: NameTranslation = field(init=False, compare=False)
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "new_names", Translation.to_new_names(self.renames))
+        object.__setattr__(self, "new_names", NameTranslation.to_new_names(self.renames))
 
     def declares(self, entity_type: str, name: str, *, is_attribute: bool) -> bool:
         """Return whether an entity type has a relation, or an attribute, of a name."""

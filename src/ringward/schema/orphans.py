@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from ringward.model.attributes import Attribute
-from ringward.model.renames import Translation
+from ringward.model.renames.names import NameTranslation
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.both_names import with_both_names
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
@@ -107,11 +107,16 @@ def copied_kinds(before: CompiledSchema, after: CompiledSchema) -> Iterator[Data
 
     No row is of two kinds.
     """
-    stored = _to_stored_names(before, after)
-    originals = {(each.entity_type, stored.name(each.entity_type, each.new)) for each in started_renames(before, after)}
-    if not originals:
-        return
-    for name, entity in sorted(_with_stored_names(before, after).items()):
+    started = started_renames(before, after)
+    # If the clause of a finished rename is back, the new name has the rows, and the old one gets the copies.
+    returned = {(each.entity_type, each.new) for each in started if before.has_name(each.uses(each.new)[0])}
+    yield from _kinds_with(_with_stored_names(before, after), {(each.entity_type, each.old) for each in started})
+    yield from _kinds_with(after.entities, returned)
+
+
+def _kinds_with(entities: _Entities, originals: set[tuple[str, str]]) -> Iterator[DataKind]:
+    """Yield the kinds of rows that have one of some members, as their own or in their userset."""
+    for name, entity in sorted(entities.items()) if originals else ():
         for relation, targets in sorted(entity.relations.items()):
             if (name, relation) in originals:
                 yield DataKind(entity, entity, relation=relation)
@@ -162,15 +167,9 @@ def _only_in(entities: _Entities, others: _Entities) -> Iterator[DataKind]:
                 yield DataKind(old, new, attribute=attribute)
 
 
-def _to_stored_names(before: CompiledSchema, after: CompiledSchema) -> Translation:
+def _to_stored_names(before: CompiledSchema, after: CompiledSchema) -> NameTranslation:
     """Return the translation of the names whose rows the second version has yet to copy."""
-    names = {}
-    for each in started_renames(before, after):
-        has_old, has_new = (before.has_name(each.uses(name)[0]) for name in (each.old, each.new))
-        # If the clause of a finished rename is back, the new name has the rows.
-        if has_old or not has_new:
-            names[each.entity_type, each.new] = each.old
-    return Translation(names)
+    return NameTranslation({(each.entity_type, each.new): each.old for each in started_renames(before, after)})
 
 
 def _with_stored_names(before: CompiledSchema, after: CompiledSchema) -> _Entities:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import NamedTuple
 
-from ringward.model.renames import Rename
+from ringward.model.renames.names import Rename
 from ringward.schema.compiled import CompiledSchema
 
 

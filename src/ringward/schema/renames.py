@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringward.model.errors import ErrorCode, InvalidSchema
-from ringward.model.renames import Rename
+from ringward.model.renames.names import Rename
 from ringward.schema.faults import Faults
 from ringward.schema.source import SchemaText
 from ringward.schema.syntax.ast import AttributeNode, EntityNode, Name, PermissionNode, SchemaNode

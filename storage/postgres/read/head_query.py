@@ -26,7 +26,7 @@ from typing import Any
 import asyncpg
 
 from ringward.model.errors import ErrorCode, StorageFailed
-from ringward.model.rename_log import rename_log_of
+from ringward.model.renames.log import rename_log_of
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.admin.readiness import ensure_counter
 from ringward.storage.postgres.epochs import ORIGIN, with_origin

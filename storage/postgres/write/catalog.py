@@ -15,7 +15,7 @@ import asyncpg
 from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import Conflict, ErrorCode, NotFound, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
-from ringward.model.renames import NO_NAMES, SchemaNames
+from ringward.model.renames.names import NO_NAMES, SchemaNames
 from ringward.storage.base import NO_COMPILED_TEXTS, Bundle, NewVersion, SchemaRecord, StoredVersion, Tenant
 from ringward.storage.bundles import decode_bundle, encode_bundle
 from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions

@@ -24,7 +24,7 @@ import asyncpg
 from ringward.model.attributes import EntityAttribute
 from ringward.model.errors import Conflict, FailedPrecondition, LimitExceeded, NotFound, OutcomeUnknown, Unavailable
 from ringward.model.history import SCHEDULE_AUTHOR, Author
-from ringward.model.rename_log import RenameLog
+from ringward.model.renames.log import RenameLog
 from ringward.model.tuples import RelationTuple
 from ringward.model.undo import RowUndo, Undo
 from ringward.storage.atomic import Deletion, deletions_of
@@ -54,6 +54,7 @@ from ringward.storage.postgres.write.schedule import (
 )
 from ringward.storage.postgres.write.transaction_record import TransactionRecord, finish_long, record_transaction
 from ringward.storage.postgres.write.writer import PostgresWriter
+from ringward.storage.renames.twins import with_twins
 from ringward.storage.schedule import (
     TRANSITIONS_PER_COMMIT,
     NothingDue,
@@ -63,7 +64,6 @@ from ringward.storage.schedule import (
     transitions_of,
     with_additions,
 )
-from ringward.storage.twins import with_twins
 from ringward.storage.write_queue import (
     MAX_GROUP_ROWS,
     QueuedWrite,

@@ -12,7 +12,7 @@ from functools import partial
 import asyncpg
 
 from ringward.model.history import Author
-from ringward.model.rename_log import RenameStep
+from ringward.model.renames.log import RenameStep
 from ringward.storage.base import NewVersion
 from ringward.storage.postgres.sequences import sequence_behind
 from ringward.storage.postgres.write.history import author_statement, authors_setting
@@ -21,7 +21,7 @@ from ringward.storage.postgres.write.permits import TransactionKind
 from ringward.storage.postgres.write.renames import apply_step, read_rename_log
 from ringward.storage.postgres.write.transaction_record import TransactionRecord, finish_long, record_transaction
 from ringward.storage.postgres.write.writer import PostgresWriter
-from ringward.storage.rename_rows import author_of_rows
+from ringward.storage.renames.rows import author_of_rows
 
 _LATEST = "SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1"
 _TEXT = "SELECT text FROM ringward.schemas WHERE tenant = $1 AND version = $2"

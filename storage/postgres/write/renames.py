@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncpg
 
 from ringward.model.errors import FailedPrecondition
-from ringward.model.rename_log import RenameLog, RenameStep, name_in_use, rename_log_of
+from ringward.model.renames.log import RenameLog, RenameStep, name_in_use, rename_log_of
 from ringward.storage.postgres.rename_fence import LACKING_RENAME_FENCE, RENAME_LOG
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
 from ringward.storage.postgres.write.schedule import MAINTAINS_TIMES
 from ringward.storage.postgres.write.transaction_record import TransactionRecord
-from ringward.storage.rename_rows import NamePlace, places_of
+from ringward.storage.renames.rows import NamePlace, places_of
 
 _LOG = f"SELECT {RENAME_LOG.format('$1')}"
 

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import asyncpg
 
-from ringward.model.rename_log import RenameLog
+from ringward.model.renames.log import RenameLog
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import RequiredSchema
 from ringward.storage.postgres.admin.readiness import ensure_counter

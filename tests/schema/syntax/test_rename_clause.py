@@ -3,7 +3,7 @@
 import pytest
 
 from ringward.model.errors import InvalidSchema, NotFound
-from ringward.model.renames import Rename
+from ringward.model.renames.names import Rename
 from ringward.schema.compiler import compile_schema
 from ringward.schema.composition import ComposedSchema, SchemaFile
 from ringward.schema.syntax.formatter import format_schema

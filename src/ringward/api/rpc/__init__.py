@@ -7,6 +7,7 @@ size.
     permission.py, reads.py                        checks, lookups and expansions; reads at one state
     peer_calls.py                                  the calls that other nodes forward
     data.py, relationships.py, bundle.py           writes, reads and deletes of data; bundles
+    earlier_repairs.py                             refuses the repairs of earlier releases that would delete a twin
     schema.py, tenancy.py, backup.py               schema versions, tenants, and their export and restore
     watch.py, commit_messages.py, feed_options.py  the streams of changes
     inspect.py, stored_orphans.py, playground.py   the cluster's state, drafts of schemas, validation files

@@ -25,6 +25,7 @@ from ringward.api.bundle_changes import changes_of, count_changes, mistyped_resu
 from ringward.api.headers import WRITE_LOCKS
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.bundle import find_bundle, warn_of_lists
+from ringward.api.rpc.earlier_repairs import ensure_no_twin_deleted
 from ringward.api.rpc.pages import copying, fill_page, page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
@@ -72,7 +73,7 @@ from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
 from ringward.storage.atomic import size_of
 from ringward.storage.base import AtomicChange, Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
-from ringward.storage.twins import names_in, names_in_change
+from ringward.storage.renames.twins import names_in, names_in_change
 
 log = structlog.get_logger(__name__)
 
@@ -195,6 +196,7 @@ class DataService:
             with self._naming_renames(tenant, change):
                 for where in filters:
                     admit_filter(schema, where)
+            ensure_no_twin_deleted(schema, change.deletes)
             await ensure_can_match(self._storage.schemas, tenant, schema, change.deletes)
             await self._admit(tenant, schema, change)
             # From here on the store enforces not_after, since only it knows whether the commit has begun.

@@ -8,8 +8,8 @@ from typing import Any
 
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.convert import ensure_names
-from ringward.model.rename_log import RenameLog
-from ringward.model.renames import DataName, NameUse
+from ringward.model.renames.log import RenameLog
+from ringward.model.renames.names import DataName, NameUse
 from ringward.model.snapshot import Snapshot
 from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
 from ringward.schema.compiled import CompiledSchema

@@ -10,7 +10,7 @@ from functools import partial
 from ringward.api.errors import shorten
 from ringward.api.rpc.pages import page_request
 from ringward.api.rpc.reads import read_rows
-from ringward.api.rpc.stored_orphans import Exclusions, OrphanSearch
+from ringward.api.rpc.stored_orphans import BanTest, OrphanSearch
 from ringward.api.settings import DecisionSink
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.peers.admin import ClusterAdmin
@@ -48,7 +48,7 @@ class InspectService:
         *,
         describe: Callable[[Sequence[str], str], Awaitable[pb.DescribeClusterResponse]],
         cluster: ClusterAdmin | None,
-        exclusions_of: Callable[[Plan], Exclusions],
+        exclusions_of: Callable[[Plan], BanTest],
         decision_sink: DecisionSink | None = None,
     ) -> None:
         self._storage = storage

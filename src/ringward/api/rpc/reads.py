@@ -23,7 +23,7 @@ from ringward.cluster.tenants import TenantHead
 from ringward.model.current_call import StalenessBound, current_call
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
-from ringward.model.renames import DataName
+from ringward.model.renames.names import DataName
 from ringward.model.snapshot import Snapshot
 from ringward.model.turns import give_way
 from ringward.proto.base.v1 import service_pb2 as public

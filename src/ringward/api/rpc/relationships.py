@@ -14,17 +14,17 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.convert import ensure_names, fill_period, fill_tuple, period_from_proto, tuple_filter_from_proto
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.periods import Period, Relationship
-from ringward.model.renames import DataName
+from ringward.model.renames.names import DataName
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1 import relationships_pb2 as pb
 from ringward.storage.base import Storage
 from ringward.storage.key_scans import KeyFilter, count_rows, read_rows_by_key
 from ringward.storage.reads import Page, PageRequest, TupleFilter
+from ringward.storage.renames.twins import names_in
 from ringward.storage.schedule import ACTIVE, PENDING, SCHEDULE, ScheduleRow, relationship_of
 from ringward.storage.tables import TUPLES, Table
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
-from ringward.storage.twins import names_in
 
 _SCHEDULE_ROWS_PER_READ = 500
 

@@ -39,7 +39,7 @@ _Row = RelationTuple | Relationship | Attribute
 _Read = Callable[[PageRequest], Awaitable[Page[RelationTuple] | Page[Relationship] | Page[Attribute]]]
 
 
-class Exclusions(Protocol):
+class BanTest(Protocol):
     """Finds out from a schema whether a relation or attribute, given as entity type and name, leads to an exclusion."""
 
     def may_deny(self, kind: tuple[str, str]) -> bool:
@@ -58,7 +58,7 @@ class OrphanSearch:
         exclusions: Those of the stored version.
     """
 
-    def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot, *, exclusions: Exclusions) -> None:
+    def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot, *, exclusions: BanTest) -> None:
         self._storage = storage
         self._tenant = tenant
         self._snapshot = snapshot

@@ -18,7 +18,7 @@ from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.terminal import give_up, say
 from ringward.cli.transfer_commands.memory import collect_garbage_rarely
 from ringward.model.errors import AuthzError, FailedPrecondition
-from ringward.model.rename_log import RenameLog
+from ringward.model.renames.log import RenameLog
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
 from ringward.node_access.pages import read_schema

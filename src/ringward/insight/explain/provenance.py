@@ -23,8 +23,8 @@ from ringward.insight.explain.explanation import (
 from ringward.model.errors import InvalidRequest, LimitExceeded, NotFound
 from ringward.model.history import RENAME_CALLER, SCHEDULE_AUTHOR, HistoryEntry, HistoryFilter, ItemKind
 from ringward.model.periods import Period, time_at
-from ringward.model.rename_log import RenameLog
-from ringward.model.renames import Translation
+from ringward.model.renames.log import RenameLog
+from ringward.model.renames.names import NameTranslation
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.admission import admit_tuple
 from ringward.storage.base import HistoryStore, StoredSince
@@ -169,7 +169,7 @@ async def revocations_of(
     schema = evaluation.plan.schema
     # A row may have been revoked under a name that it no longer has.
     former = {key: name for key, name in history.renames.successors().names.items() if key not in schema.reach}
-    names = Translation({**former, **history.renames.translation_for(schema).names})
+    names = NameTranslation({**former, **history.renames.translation_for(schema).names})
     deleted = await _recent_deletions(history, denial, until, names)
     rows = [row for row in deleted if row not in request.without and _is_admitted(evaluation, row)]
     subject = request.question.subject
@@ -193,7 +193,7 @@ async def revocations_of(
 
 
 async def _recent_deletions(
-    history: TenantHistory, denial: Explanation, until: datetime | None, names: Translation
+    history: TenantHistory, denial: Explanation, until: datetime | None, names: NameTranslation
 ) -> dict[RelationTuple, HistoryEntry]:
     """Return the last deletion of relationships of the subject and of the entities that were examined, newest first."""
     deletions = HistoryFilter(kinds=frozenset({ItemKind.RELATIONSHIP}), is_deletion=True, until=until)

@@ -13,8 +13,8 @@ from typing import Any, NamedTuple, TypeVar
 from ringward.engine.plan import Plan
 from ringward.insight.explain.dependents import MemberKind
 from ringward.model.attributes import PlainValue
-from ringward.model.rename_log import RenameStep
-from ringward.model.renames import NO_TRANSLATION, Rename, Translation
+from ringward.model.renames.log import RenameStep
+from ringward.model.renames.names import NO_TRANSLATION, NameTranslation, Rename
 from ringward.schema.both_names import with_both_names
 from ringward.schema.compiled import (
     Arrow,
@@ -44,7 +44,7 @@ class AlignedSchemas(NamedTuple):
 
     before: Plan
     after: Plan
-    draft_names: Translation = NO_TRANSLATION
+    draft_names: NameTranslation = NO_TRANSLATION
     helpers: Set[MemberKind] = frozenset()
 
 
@@ -72,10 +72,10 @@ def align_schemas(stored: Plan, draft: Plan, *, live: Sequence[Rename], step: Re
     # The stored version may have the new name too, as in ``permission banned = blocked``. Each name is then compared,
     # and shown, by itself.
     shared = {member for member in names if member in stored.schema.reach}
-    rewriter = _DraftRewriter(draft.schema, Translation(names), aliases=shared)
+    rewriter = _DraftRewriter(draft.schema, NameTranslation(names), aliases=shared)
     after = Plan(rewriter.schema())
     shown = {(kind, other): name for (kind, name), other in names.items() if (kind, name) not in shared}
-    return AlignedSchemas(stored, after, Translation(shown), rewriter.aliases - shared)
+    return AlignedSchemas(stored, after, NameTranslation(shown), rewriter.aliases - shared)
 
 
 class _DraftRewriter:
@@ -85,7 +85,7 @@ class _DraftRewriter:
         aliases: The replaced names that stay, as permissions that equal the member.
     """
 
-    def __init__(self, schema: CompiledSchema, names: Translation, *, aliases: Set[MemberKind]) -> None:
+    def __init__(self, schema: CompiledSchema, names: NameTranslation, *, aliases: Set[MemberKind]) -> None:
         self.aliases = set(aliases)
         self._schema = schema
         self._names = names

@@ -15,8 +15,8 @@ from ringward.insight.impact.comparison import SchemaComparison
 from ringward.insight.impact.data import TenantSnapshot
 from ringward.model.check import CheckRequest
 from ringward.model.errors import FailedPrecondition, InvalidRequest
-from ringward.model.rename_log import RenameLog, RenameStep, name_in_use
-from ringward.model.renames import DataName, NameUse
+from ringward.model.renames.log import RenameLog, RenameStep, name_in_use
+from ringward.model.renames.names import DataName, NameUse
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import insight_pb2 as pb

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
-from ringward.model.rename_log import RenameLog
-from ringward.model.renames import DataName, NameUse, Translation
+from ringward.model.renames.log import RenameLog
+from ringward.model.renames.names import DataName, NameTranslation, NameUse
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
 from ringward.schema.compiled import CompiledSchema
@@ -61,7 +61,7 @@ class CopiedRowsReader:
     def __init__(self, reader: GraphReader, originals: Mapping[DataName, DataName]) -> None:
         self._reader = reader
         self._relations, self._usersets, self._attributes = (
-            Translation({copy[1:]: original.name for copy, original in originals.items() if copy.use is use})
+            NameTranslation({copy[1:]: original.name for copy, original in originals.items() if copy.use is use})
             for use in (NameUse.RELATION, NameUse.USERSET, NameUse.ATTRIBUTE)
         )
         self._userset_copies = {(kind, original): copy for (kind, copy), original in self._usersets.names.items()}
@@ -132,10 +132,12 @@ class CopiedRowsReader:
         return replace(listing, relation=relation, subject_relation=userset)
 
 
-def _translated(originals: Translation, entity_type: str, names: Sequence[str]) -> tuple[str, ...]:
+def _translated(originals: NameTranslation, entity_type: str, names: Sequence[str]) -> tuple[str, ...]:
     return tuple(sorted({originals.name(entity_type, name) for name in names}))
 
 
-def _selected(originals: Translation, entity_type: str, names: Sequence[str], found: Mapping[str, _T]) -> dict[str, _T]:
+def _selected(
+    originals: NameTranslation, entity_type: str, names: Sequence[str], found: Mapping[str, _T]
+) -> dict[str, _T]:
     """Return what was found under the original of each name."""
     return {name: found[original] for name in names if (original := originals.name(entity_type, name)) in found}

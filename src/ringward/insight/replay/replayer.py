@@ -21,7 +21,7 @@ from ringward.insight.replay.draft_rows import CopiedRowsReader, DraftRenames
 from ringward.insight.replay.masked_rules import masked_plan
 from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, RuleFailed, SnapshotExpired
-from ringward.model.renames import SchemaNames
+from ringward.model.renames.names import SchemaNames
 from ringward.model.snapshot import is_of_store
 from ringward.storage.base import version_digest
 from ringward.storage.reads import GraphReader

@@ -13,7 +13,7 @@ from itertools import chain
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidRequest
-from ringward.model.renames import NO_TRANSLATION, Translation
+from ringward.model.renames.names import NO_TRANSLATION, NameTranslation
 from ringward.schema.both_names import with_both_names
 from ringward.schema.codegen import NOTICE, new_names_in
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
@@ -185,7 +185,7 @@ def _columns(schema: CompiledSchema, entity: EntityDefinition) -> Iterator[str]:
     A field with an old name sets the same column as the one with the new name.
     """
     current = dict(_column_fields(entity, NO_TRANSLATION))
-    to_old_names = Translation({(each.entity_type, each.new): each.old for each in schema.renames})
+    to_old_names = NameTranslation({(each.entity_type, each.new): each.old for each in schema.renames})
     old = {field: column for field, column in _column_fields(entity, to_old_names) if field not in current}
     fields = {column: field for field, column in current.items()}
     names = current | old
@@ -205,7 +205,7 @@ def _columns(schema: CompiledSchema, entity: EntityDefinition) -> Iterator[str]:
     yield f"func (c {own}) lookup(permission string) ringward.Lookup {_block(statements)}"
 
 
-def _column_fields(entity: EntityDefinition, spelling: Translation) -> Iterator[tuple[str, str]]:
+def _column_fields(entity: EntityDefinition, spelling: NameTranslation) -> Iterator[tuple[str, str]]:
     """Yield the field for each column, made from the translated names, and the name of the column."""
     for relation, targets in entity.relations.items():
         for target in targets:

@@ -13,8 +13,8 @@ from dataclasses import replace
 from itertools import dropwhile
 
 from ringward.model.errors import FailedPrecondition, InvalidSchema, LimitExceeded, NotFound
-from ringward.model.rename_log import NO_RENAMES, RenameLog, RenameStep, name_in_use
-from ringward.model.renames import DataName, NameUse, Rename
+from ringward.model.renames.log import NO_RENAMES, RenameLog, RenameStep, name_in_use
+from ringward.model.renames.names import DataName, NameUse, Rename
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataPattern
 from ringward.node_access.pages import read_items

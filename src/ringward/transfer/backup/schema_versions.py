@@ -16,7 +16,7 @@ from functools import lru_cache
 from ringward.api.convert_schema import schema_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.errors import AuthzError, InvalidSchema, LimitExceeded
-from ringward.model.renames import Rename
+from ringward.model.renames.names import Rename
 from ringward.model.tuples import RelationTuple
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.change_request import PatternChange

@@ -21,7 +21,7 @@ from itertools import product
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
-from ringward.model.renames import Rename
+from ringward.model.renames.names import Rename
 from ringward.model.snapshot import decode_snap_token
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern

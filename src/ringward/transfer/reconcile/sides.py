@@ -15,13 +15,13 @@ from typing import NamedTuple
 
 from ringward.model.attributes import Attribute, AttributeKind, list_warning
 from ringward.model.errors import AuthzError, InvalidRequest
-from ringward.model.rename_log import NO_RENAMES, RenameLog
-from ringward.model.renames import NO_TRANSLATION, Translation
+from ringward.model.renames.log import NO_RENAMES, RenameLog
+from ringward.model.renames.names import NO_TRANSLATION, NameTranslation
 from ringward.model.tuples import WILDCARD
 from ringward.node_access.data_text import DataItem
 from ringward.schema.compiled import CompiledSchema
 from ringward.sdk.rows import Row, StoredRows
-from ringward.storage.twins import names_in
+from ringward.storage.renames.twins import names_in
 from ringward.transfer.files.columns import Cells, RowTemplate, template_of
 from ringward.transfer.reconcile.database import ReadFailed, SqlDatabase
 from ringward.transfer.reconcile.queries import Query
@@ -224,7 +224,7 @@ class TenantSide:
         stored: StoredRows,
         declared: Sequence[Declared],
         *,
-        new_names: Translation = NO_TRANSLATION,
+        new_names: NameTranslation = NO_TRANSLATION,
         after_read: Callable[[], object] = lambda: None,
     ) -> None:
         self._old_names = new_names.names.keys()

@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
-from ringward.model.rename_log import NO_RENAMES, RenameLog
-from ringward.model.renames import DataName, NameUse
+from ringward.model.renames.log import NO_RENAMES, RenameLog
+from ringward.model.renames.names import DataName, NameUse
 from ringward.model.tuples import ELLIPSIS_RELATION, RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema, RelationTarget
 from ringward.schema.grants import is_grant
-from ringward.storage.twins import names_in
+from ringward.storage.renames.twins import names_in
 from ringward.transfer.files.columns import SHAPE, Cells, place_of, references_in
 
 _TEMPLATE = re.compile(r"([^:#$]+):([^#$]+)(?:#([^@]+)@(.+)|\$([^|]+)\|(?:([^:]+):)?.+)").fullmatch

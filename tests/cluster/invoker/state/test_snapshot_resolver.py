@@ -20,7 +20,7 @@ from ringward.cluster.tenants.heads.head_tracker import HeadTracker
 from ringward.cluster.tenants.heads.outage import PATIENCE_S
 from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost
 from ringward.model.errors import Unavailable
-from ringward.model.rename_log import NO_RENAMES
+from ringward.model.renames.log import NO_RENAMES
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, Versions
 from tests.support.leaping_loop import leaping

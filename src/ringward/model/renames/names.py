@@ -90,7 +90,7 @@ NO_NAMES: SchemaNames = _NoNames()
 
 
 @dataclass(frozen=True, slots=True)
-class Translation:
+class NameTranslation:
     """Replaces some names of members, and leaves all others as they are.
 
     Attributes:
@@ -100,7 +100,7 @@ class Translation:
     names: Mapping[tuple[str, str], str]
 
     @classmethod
-    def to_new_names(cls, renames: Iterable[Rename]) -> Translation:
+    def to_new_names(cls, renames: Iterable[Rename]) -> NameTranslation:
         """Return the translation of each old name to its new one."""
         return cls({(rename.entity_type, rename.old): rename.new for rename in renames})
 
@@ -128,4 +128,4 @@ class Translation:
         return attribute._replace(name=self.name(attribute.entity_type, attribute.name))
 
 
-NO_TRANSLATION = Translation({})
+NO_TRANSLATION = NameTranslation({})

@@ -24,7 +24,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from ringward.model.errors import AuthzError, ErrorCode, FailedPrecondition, NotFound, SnapshotExpired, TokenFault
-from ringward.model.renames import DataName, NameUse, Rename, SchemaNames, Translation
+from ringward.model.renames.names import DataName, NameTranslation, NameUse, Rename, SchemaNames
 from ringward.model.snapshot import Snapshot
 
 
@@ -198,33 +198,33 @@ class RenameLog:
                 if change.name in names or change.name._replace(entity_type="") in names:
                     raise _too_old(f"the rename of {change.rename}")
 
-    def translation_for(self, schema: SchemaNames) -> Translation:
+    def translation_for(self, schema: SchemaNames) -> NameTranslation:
         """Return the translation of both names of each live rename to the one that a version declares."""
         names = {}
         for rename in (*self.live, *schema.renames):
             declared = _declared_names(schema, rename)
             if len(declared) == 1:
                 names[rename.entity_type, rename.other(declared[0])] = declared[0]
-        return Translation(names)
+        return NameTranslation(names)
 
     def dropped_since(self, time: datetime) -> Mapping[DataName, DroppedName]:
         """Return the names that were dropped from a time on, even if they are in use again."""
         steps = (step for step in self.steps if datetime.fromtimestamp(step.time, UTC) >= time)
         return {change.name: DroppedName(change, step.version) for step in steps for change in step.dropped}
 
-    def successors(self) -> Translation:
+    def successors(self) -> NameTranslation:
         """Return the translation of each name that was ever dropped to the name that has its rows now."""
         names: dict[tuple[str, str], str] = {}
         for change in (change for step in self.steps for change in step.dropped):
             entity_type, dropped = change.name[1:]
             earlier = [key for key, name in names.items() if (key[0], name) == (entity_type, dropped)]
             names |= dict.fromkeys([*earlier, (entity_type, dropped)], change.twin.name)
-        return Translation(names)
+        return NameTranslation(names)
 
-    def to_originals(self, version: str) -> Translation:
+    def to_originals(self, version: str) -> NameTranslation:
         """Return the translation of the copies that a version has made to their originals."""
         filled = (change for step in self.steps if step.version == version for change in step.filled)
-        return Translation({change.name[1:]: change.twin.name for change in filled})
+        return NameTranslation({change.name[1:]: change.twin.name for change in filled})
 
     # --- new versions ---
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from ringward.model.history import RENAME_CALLER, Author
-from ringward.model.renames import DataName, NameUse
+from ringward.model.renames.names import DataName, NameUse
 from ringward.storage.schedule import SCHEDULE
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 

@@ -1,4 +1,4 @@
-"""Makes each write change both names of a live rename (``model/rename_log.py``).
+"""Makes each write change both names of a live rename (``model/renames/log.py``).
 
 A node does not read a tenant's renames before it writes. It expands the change by the log that it last saw, and the
 transaction verifies that log. If the log is another one, nothing is written, and the change is expanded again.
@@ -17,8 +17,8 @@ from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.periods import ALWAYS, Relationship
-from ringward.model.rename_log import NO_RENAMES, RenameLog
-from ringward.model.renames import DataName, NameUse
+from ringward.model.renames.log import NO_RENAMES, RenameLog
+from ringward.model.renames.names import DataName, NameUse
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import AppliedChange, AtomicChange, Changeset, Head, RequiredSchema
 from ringward.storage.changes import last_values

@@ -1,0 +1,7 @@
+"""Defines the renames of relations and attributes, which ``renamed from`` declares.
+
+    names.py   one rename, the places where rows have its names, and the translation between them
+    log.py     the steps that a tenant has taken, and which versions and names they still allow
+
+Start at log.py.
+"""
