@@ -93,6 +93,7 @@ class Lookups:
             tenant=request.tenant,
             snapshot=at.snapshot,
             can_scan=not at.state.is_writer_lost,
+            renames=at.renames,
         )
         condition = await filter_of(
             memory.reader, at.plan, at.snapshot, request, candidates=candidates, memory=memory, names=at.translation()

@@ -19,6 +19,7 @@ from contextvars import Context
 from dataclasses import dataclass, field
 
 from ringward.model.errors import AuthzError, FailedPrecondition, SnapshotExpired
+from ringward.model.renames.log import NO_RENAMES, RenameLog
 from ringward.model.snapshot import Snapshot
 from ringward.model.turns import give_way
 from ringward.storage.reads import TimedPair, TypedRelation, WithSeveral
@@ -149,11 +150,20 @@ class ColumnCandidates:
 
     Args:
         can_scan: False in an outage. ``several`` and ``timed`` then return None instead of reading the store.
+        renames: The tenant's. A rename copies no relationship that has ended, so its record has an earlier name.
     """
 
     def __init__(
-        self, tracker: ColumnTracker, *, store: IndexedStore, tenant: str, snapshot: Snapshot, can_scan: bool = True
+        self,
+        tracker: ColumnTracker,
+        *,
+        store: IndexedStore,
+        tenant: str,
+        snapshot: Snapshot,
+        can_scan: bool = True,
+        renames: RenameLog = NO_RENAMES,
     ) -> None:
+        self._renames = renames
         self._can_scan = can_scan
         self._tracker = tracker
         self._store = store
@@ -210,6 +220,20 @@ class ColumnCandidates:
 
     async def timed(self, relation: TypedRelation) -> Collection[TimedPair] | None:
         """Return a superset of ``scan_timed``, which may grow at any await; None for more than ``MAX_TIMED``."""
+        found: list[set[TimedPair]] = []
+        for form in self._forms(relation):
+            if (pairs := await self._timed_as(form)) is None:
+                return None
+            found.append(pairs)
+        return found[0] if len(found) == 1 else set[TimedPair]().union(*found)
+
+    def _forms(self, relation: TypedRelation) -> Sequence[TypedRelation]:
+        """Return a relation under all names that it and its subjects' relation have had."""
+        names = self._renames.all_names_of(relation.entity_type, relation.name)
+        usersets = self._renames.all_names_of(relation.subject_type, relation.subject_relation)
+        return [relation._replace(name=name, subject_relation=userset) for name in names for userset in usersets]
+
+    async def _timed_as(self, relation: TypedRelation) -> set[TimedPair] | None:
         tracker = self._tracker
         if relation not in tracker.timed:
             # ``timed_at`` knows nothing of times from before the horizon, so the first scan is skipped only if the
@@ -232,9 +256,12 @@ class ColumnCandidates:
         """
         return await self._scan_several(relation, self._snapshot)
 
-    def scan_timed(self, relation: TypedRelation) -> AsyncGenerator[Sequence[TimedPair]]:
-        """See ``IndexedStore.scan_timed``."""
-        return self._store.scan_timed(self._tenant, self._snapshot, relation)
+    async def scan_timed(self, relation: TypedRelation) -> AsyncGenerator[Sequence[TimedPair]]:
+        """Do as ``IndexedStore.scan_timed`` does, for all names that the relation has had."""
+        for form in self._forms(relation):
+            async with aclosing(self._store.scan_timed(self._tenant, self._snapshot, form)) as pages:
+                async for page in pages:
+                    yield page
 
     def _is_complete(self, timed: _TimedRelationships) -> bool:
         newest = timed.newest

@@ -66,8 +66,6 @@ of removed, since only it says when a restore has stored the version. The mark o
 since it is older than the deletions that it protects from an undo.
 """
 
-_STEPS = "SELECT rename_step FROM ringward.schemas WHERE tenant = $1 AND rename_step IS NOT NULL ORDER BY sequence"
-
 OLD_SCHEMA_ENTRIES = f"""tenant = $1 AND entity_type = '' AND entity_id = '' AND changed_at < $2
     AND kind = {ItemKind.SCHEMA:d} AND NOT {IS_HIDDEN}"""
 """SQL for the entries that the retention hides, given a tenant and a time."""
@@ -87,6 +85,9 @@ class OldEntries(Protocol):
 
     def tenants_with_entries(self, start_us: int, end_us: int) -> AsyncIterator[str]:
         """Yield the tenants that have entries between two times, in byte order; the end is exclusive."""
+
+    async def read_renames(self, tenant: str) -> RenameLog:
+        """Return a tenant's log of renames."""
 
     async def hide_schema_entries(self, tenant: str, end_us: int) -> int:
         """Hide the ``OLD_SCHEMA_ENTRIES``; return how many there were."""
@@ -157,8 +158,7 @@ class Retention:
         entries = self._entries
         report.entries_removed += await entries.hide_schema_entries(current.tenant, current.end_us)
         start, end = ((entries.stored_time(each), 0) for each in (current.start_us, current.end_us))  # ids begin at 1
-        steps = await self._runner.fetch(Sql(_STEPS, (current.tenant,)))
-        is_removable = _removable_after(RenameLog([step for (step,) in steps]))
+        is_removable = _removable_after(await entries.read_renames(current.tenant))
         async for window, last in windows(
             self._runner, "history", current.tenant, after=current.after or start, until=end
         ):

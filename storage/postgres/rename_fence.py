@@ -15,14 +15,16 @@ RENAME_MARK = "SET LOCAL ringward.knows_renames = 'on'"
 """SQL: lets the transaction pass the fence."""
 
 _STEPS = "FROM ringward.schemas AS step WHERE step.tenant = {0} AND rename_step IS NOT NULL"
+# Before migration 14 the name refers to this null, so that a running node survives the restore of an earlier dump.
+_OR_NONE = "FROM (SELECT NULL::text AS rename_step) AS absent"
 
-RENAME_LOG = f"array_to_string(ARRAY(SELECT rename_step {_STEPS} ORDER BY step.sequence), chr(10))"
+RENAME_LOG = f"(SELECT array_to_string(ARRAY(SELECT rename_step {_STEPS} ORDER BY step.sequence), chr(10)) {_OR_NONE})"
 """SQL, to be formatted with a tenant: the argument of ``rename_log_of``."""
 
-LAST_STEP = f"coalesce((SELECT rename_step {_STEPS} ORDER BY step.sequence DESC LIMIT 1), '')"
+LAST_STEP = f"(SELECT coalesce((SELECT rename_step {_STEPS} ORDER BY step.sequence DESC LIMIT 1), '') {_OR_NONE})"
 """SQL, to be formatted with a tenant: ``RenameLog.last_text``."""
 
-ERA = f"(SELECT count(*) {_STEPS} AND step.sequence <= {{1}})"
+ERA = f"(SELECT (SELECT count(*) {_STEPS} AND step.sequence <= {{1}}) {_OR_NONE})"
 """SQL, to be formatted with a tenant and the sequence number of a version: its era."""
 
 HAS_LIVE_RENAME = f"coalesce(jsonb_array_length(nullif({LAST_STEP}, '')::jsonb -> 'live') > 0, false)"

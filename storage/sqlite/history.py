@@ -8,6 +8,7 @@ from typing import Any
 
 from ringward.model.erasure import PastErasure
 from ringward.model.history import HistoryEntry, HistoryFilter
+from ringward.model.renames.log import RenameLog
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo
@@ -25,6 +26,7 @@ from ringward.storage.history.scans import Sql, SqlRunner
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.layout import microseconds
 from ringward.storage.sqlite.reader import Reader
+from ringward.storage.sqlite.renames import read_log
 from ringward.storage.sqlite.undo import plan_undo
 
 _NEXT_TENANT = "SELECT tenant, changed_at FROM history WHERE tenant > ? ORDER BY tenant, changed_at LIMIT 1"
@@ -79,6 +81,10 @@ class SqliteHistory:
             if oldest_us < end_us and self._reader.rows(_HAS_ENTRY, (tenant, start_us, end_us)):
                 yield tenant
             await give_way()
+
+    async def read_renames(self, tenant: str) -> RenameLog:
+        """See OldEntries."""
+        return read_log(self._reader, tenant)
 
     async def hide_schema_entries(self, tenant: str, end_us: int) -> int:
         """See OldEntries."""

@@ -97,6 +97,13 @@ async def test_a_refused_rename_changes_nothing(store):
     assert (await store.head(TENANT)).schema_version == version
 
 
+async def test_a_dropped_name_is_not_renamed_again(store):
+    await write_schema(store, LIVE)
+    await write_schema(store, NEW)
+    with pytest.raises(FailedPrecondition, match="no rows to rename; rename doc#banned instead"):
+        await write_schema(store, LIVE.replace("banned", "barred"))
+
+
 async def test_the_entry_of_an_original_is_kept_for_as_long_as_its_copy(store):
     await write_schema(store, OLD)
     await store.apply(TENANT, AtomicChange(writes=[Changeset([OLD_BAN])]), author=Author("granter"))

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from ringward.model.errors import ErrorCode, InvalidSchema
+from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidSchema
 from ringward.model.renames.names import Rename
+from ringward.schema.compiled import CompiledSchema
 from ringward.schema.faults import Faults
-from ringward.schema.source import SchemaText
+from ringward.schema.source import SchemaText, did_you_mean
 from ringward.schema.syntax.ast import AttributeNode, EntityNode, Name, PermissionNode, SchemaNode
 
 
@@ -13,6 +14,26 @@ def renames_of(schema: SchemaNode, faults: Faults) -> tuple[Rename, ...]:
     """Return the renames of a schema, sorted."""
     renames = [rename for entity in schema.entities for rename in _in_entity(entity, schema.source, faults)]
     return tuple(sorted(renames))
+
+
+def ensure_old_names_exist(latest: CompiledSchema, new: CompiledSchema) -> None:
+    """Raise FailedPrecondition for a clause that would copy nothing, as after a typo in the old name.
+
+    The rows of the name that was meant would stop counting. The clause is harmless in a new entity type, and if the
+    latest version has the new name already.
+    """
+    for rename in new.renames:
+        entity = latest.entities.get(rename.entity_type)
+        if entity is None or rename.is_among(latest.renames):
+            continue
+        kind, members = ("attribute", entity.attributes) if rename.is_attribute else ("relation", entity.relations)
+        # The old name of a live rename counts, so that a chain gets its own error from the store.
+        if not {latest.new_names.name(entity.name, rename.old), rename.new} & members.keys():
+            hint = did_you_mean(rename.old, members) or "remove the clause if there is nothing to rename"
+            raise FailedPrecondition(
+                f"{rename.new!r} is renamed from {rename.old!r}, but the latest version has no {kind}"
+                f" {rename.pattern(rename.old)}; {hint}"
+            )
 
 
 def _in_entity(entity: EntityNode, source: SchemaText, faults: Faults) -> list[Rename]:

@@ -12,6 +12,7 @@ import asyncpg
 from ringward.model.erasure import PastErasure
 from ringward.model.errors import Conflict
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
+from ringward.model.renames.log import RenameLog, rename_log_of
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo, plan_lost
@@ -34,6 +35,7 @@ from ringward.storage.postgres.epochs import EpochReader
 from ringward.storage.postgres.horizon import TIMELINE
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.head_query import CLOCK
+from ringward.storage.postgres.rename_fence import RENAME_LOG
 from ringward.storage.postgres.write.changes import FIND_BY_KEY
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tables import TUPLES
@@ -186,6 +188,11 @@ class PostgresHistory:
         """See OldEntries."""
         for (tenant,) in await self._pool.fetch(_TENANTS_WITH_OLD_ROWS, time_of(start_us), time_of(end_us)):
             yield tenant
+
+    async def read_renames(self, tenant: str) -> RenameLog:
+        """See OldEntries."""
+        ((steps,),) = await self._pool.fetch(f"SELECT {RENAME_LOG.format('$1')}", tenant)
+        return rename_log_of(steps)
 
     async def hide_schema_entries(self, tenant: str, end_us: int) -> int:
         """See OldEntries."""

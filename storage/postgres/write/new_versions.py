@@ -30,7 +30,9 @@ SELECT (SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version = $2
     SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version <> $2 ORDER BY sequence DESC LIMIT 1
 )
 """
-_INSERT = "INSERT INTO ringward.schemas (tenant, version, text, created_at, rename_step) VALUES ($1, $2, $3, {}, $5)"
+_INSERT = "INSERT INTO ringward.schemas (tenant, version, text, created_at) VALUES ($1, $2, $3, {})"
+# A statement of its own, so that other versions can be written to tables from before migration 14.
+_RECORD_STEP = "UPDATE ringward.schemas SET rename_step = $3 WHERE tenant = $1 AND version = $2"
 _INSERT_RESTORED = _INSERT.format("$4")
 # $4 is the whole second in the version's id. The fraction is added from the server's clock, which dates transactions.
 _INSERT_NEW = _INSERT.format("least(greatest(clock_timestamp(), $4), $4 + interval '0.999999 s')")
@@ -100,8 +102,9 @@ class _Appender:
     async def _insert(self, connection: asyncpg.Connection, new: NewVersion, step: RenameStep | None) -> None:
         record = new.record
         statement = _INSERT_RESTORED if self._is_restored else _INSERT_NEW
-        step_text = step.encode() if step else None
-        await connection.execute(statement, self._tenant, record.version, record.text, record.created_at, step_text)
+        await connection.execute(statement, self._tenant, record.version, record.text, record.created_at)
+        if step is not None:
+            await connection.execute(_RECORD_STEP, self._tenant, record.version, step.encode())
         # It is not the latest if its sequence is behind the rows, which a node may meet after a switch of servers.
         if not await connection.fetchval(_IS_LATEST, self._tenant, record.version):
             raise sequence_behind("schemas")

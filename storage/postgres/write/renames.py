@@ -31,7 +31,7 @@ async def apply_step(connection: asyncpg.Connection, record: TransactionRecord, 
     if step.filled and await connection.fetch(LACKING_RENAME_FENCE):
         raise FailedPrecondition(
             "a rename needs the triggers that refuse the writes of earlier releases, which are missing or were"
-            " disabled; run `ringward repair datastore` as the owner of the tables"
+            " disabled; run `ringward migrate up` and `ringward repair datastore` as the owner of the tables"
         )
     await connection.execute(PLAN_FOR_FILTERS + (MAINTAINS_TIMES if has_times else ""))
     for change in step.filled:

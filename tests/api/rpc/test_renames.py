@@ -132,20 +132,52 @@ async def test_the_old_release_asks_and_changes_under_its_own_names(client):
     assert await client.can("doc:2#view@user:ann", context=context(attributes=["doc:2$public|boolean:true"]))
 
 
-async def test_a_list_filter_keeps_the_names_of_the_callers_columns(client):
-    await client.write_schema(LIVE)
+async def conditions_of(client, columns):
+    """Return all parts of Eve's list filter."""
     request = lookup_pb2.FilterRequest(
         tenant_id=TENANT,
         metadata={"depth": 20},
         entity_type="doc",
         permission="view",
         subject={"type": "user", "id": "eve"},
-        columns=["public", "blocked@user", "viewer@team#member"],
+        columns=columns,
     )
     conditions = [(await client.call("Lookup.Filter", request)).condition]
     for condition in conditions:
         conditions += condition.operands
-    assert {each.column for each in conditions} - {""} == set(request.columns)
+    return conditions
+
+
+async def test_a_list_filter_keeps_the_names_of_the_callers_columns(client):
+    await client.write_schema(LIVE)
+    columns = ["public", "blocked@user", "viewer@team#member"]
+    assert {each.column for each in await conditions_of(client, columns)} - {""} == set(columns)
+
+
+async def test_a_list_filter_still_excludes_what_ended_under_an_earlier_name(client):
+    row = tuple_message("doc:7#viewer@team:x#member")
+    await apply(client, relationships=[{"tuple": row, "ends_at": {"seconds": 2**32}}])
+    await apply(client, relationships=[{"tuple": row, "ends_at": {"seconds": 1}}])
+    reader = NEW.replace("viewer", "reader")
+    second = reader.replace("reader @user @team#people", "reader @user @team#people renamed from viewer")
+    for text, column in (
+        (LIVE, "viewer@team#member"),
+        (NEW, "viewer@team#people"),
+        (second, "reader@team#people"),
+        (reader, "reader@team#people"),
+    ):
+        await client.write_schema(text)
+        assert any("7" in each.values for each in await conditions_of(client, [column, "open"])), text
+
+
+async def test_a_clause_whose_old_name_is_unknown_is_refused_before_it_lifts_a_ban(client):
+    for text in (
+        LIVE.replace("from blocked", "from blokced"),
+        LIVE.replace("from blocked", "from public").replace("open boolean renamed from public", "open boolean"),
+    ):
+        async with refused(Status.FAILED_PRECONDITION, "the latest version has no relation"):
+            await client.write_schema(text)
+    assert not await client.can(EVE)
 
 
 async def test_both_names_with_different_values_or_times_are_refused(client):
@@ -211,7 +243,7 @@ async def test_rows_are_not_read_under_the_new_name_at_a_token_from_before_the_c
         ([LIVE, NEITHER], "declares neither name"),
         ([LIVE, LIVE.replace("banned", "barred").replace("from blocked", "from banned")], "is not finished"),
         ([LIVE, NEW, OLD], "would ignore the rows of doc#banned"),
-        ([LIVE, NEW, LIVE.replace("banned", "barred")], "has no rows to rename"),
+        ([LIVE, NEW, LIVE.replace("banned", "barred")], "has no relation doc#blocked"),
         ([LIVE, BOTH, LIVE], "doc#banned has rows of its own"),
     ],
     ids=["neither", "chain", "old schema", "dropped source", "own rows"],

@@ -38,6 +38,7 @@ STEPS = (
     "0011_schema_writes.py",
     "0012_read_lease.py",
     "0013_changed_types.py",
+    "0014_renames.py",
 )
 FIRST, LAST = STEPS[0], STEPS[-1]
 
@@ -86,7 +87,7 @@ def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
 
     down = run("migrate", "down", at)
     assert (down.exit_code, down.stdout) == (0, said("taken back", LAST))
-    assert "No data is lost" in down.stderr
+    assert "forget finished renames" in down.stderr
     assert run("migrate", "up", at, "--target", str(len(STEPS))).stdout == said("applied", LAST)
     reset = run("migrate", "reset", at, "--yes")
     assert (reset.exit_code, reset.stdout) == (0, said("taken back", *reversed(STEPS)))
@@ -97,6 +98,7 @@ def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
 def test_down_warns_only_of_what_its_steps_lose(uri: str) -> None:
     at = f"--database-uri={uri}"
     assert run("migrate", "up", at).exit_code == 0
+    assert "forget finished renames" in run("migrate", "down", at).stderr
     assert "No data is lost." in run("migrate", "down", at, "--target=7").stderr
     assert "snap tokens" in run("migrate", "down", at, "--target=4").stderr
     assert run("migrate", "down", at, "--target=2").stderr.endswith(
@@ -248,7 +250,7 @@ def test_repair_adds_the_trigger_that_a_table_lacks_if_its_owner_runs_it(server:
         result = run("repair", "datastore", f"--database-uri={uri.replace('postgres@', f'{user}@')}", *options)
         return " ".join(result.output.split())
 
-    lacking = "TRUNCATE: 2 tables without the trigger for the read lease: 1"
+    lacking = "TRUNCATE: 2 tables without the trigger for the read lease: 1 tables without the trigger for renames: 1"
     assert repair("--dry-run").endswith(f"{lacking} dry run: nothing was changed")
     assert "to ringward.tuples, ringward.schemas, run the repair as their owner" in repair(user=f"reader_{name}")
     assert f"{lacking} added the trigger" in repair()

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import grpc
 import pytest
 
-from ringward.insight.explain.provenance import evidence_of
+from ringward.insight.explain.provenance import TenantHistory, evidence_of
 from ringward.model.history import CHANGE_REASON, Author
 from ringward.model.periods import ALWAYS
 from ringward.model.tuples import RelationTuple
@@ -89,9 +89,8 @@ async def test_earlier_grant_is_not_named_after_its_deletion_left_the_history(st
 
     row, head = RelationTuple.parse(ANN), await store.head("t1")
     (since,) = await store.times.stored_since("t1", head.snapshot, [row])
-    evidence = await evidence_of(
-        SimpleNamespace(read=without_deletions), "t1", row, since=since, period=ALWAYS, until=None
-    )
+    history = TenantHistory(SimpleNamespace(read=without_deletions), "t1", head.renames)
+    evidence = await evidence_of(history, row, since=since, period=ALWAYS, until=None)
     assert (evidence.author, evidence.rescheduled) == (Author("second"), None)
 
 

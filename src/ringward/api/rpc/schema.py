@@ -12,6 +12,8 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import latest_version
 from ringward.model.errors import Conflict
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.renames import ensure_old_names_exist
 from ringward.schema.syntax.partial import Partial, apply_partials
 from ringward.storage.base import Storage
 
@@ -30,9 +32,10 @@ class SchemaService:
     async def write(self, request: pb.SchemaWriteRequest) -> pb.SchemaWriteResponse:
         """Store a schema, with its comments and layout, as the new latest version.
 
-        Raises InvalidSchema, and as ``SchemaStore.write``.
+        Raises InvalidSchema, and as ``ensure_old_names_exist`` and ``SchemaStore.write``.
         """
         schema = await self._invoker.tenants.catalog.compile_new(request.schema)
+        await self._ensure_can_rename(request.tenant_id, schema)
         async with self._invoker.writes.writing(request.tenant_id):
             version = await self._storage.schemas.write(
                 request.tenant_id, schema.text, names=schema, author=current_author()
@@ -56,6 +59,7 @@ class SchemaService:
             plan = await self._invoker.resolver.plan_for_write(tenant, base or latest)
             merged = await asyncio.to_thread(apply_partials, plan.schema.text, partials)
             schema = await self._invoker.tenants.catalog.compile_new(merged)
+            await self._ensure_can_rename(tenant, schema)
             try:
                 async with self._invoker.writes.writing(tenant):
                     version = await self._storage.schemas.write(
@@ -84,6 +88,10 @@ class SchemaService:
             ],
             continuous_token=listed.next_token,
         )
+
+    async def _ensure_can_rename(self, tenant: str, schema: CompiledSchema) -> None:
+        if schema.renames and (latest := (await self._storage.head(tenant)).schema_version):
+            ensure_old_names_exist((await self._invoker.resolver.plan(tenant, latest)).schema, schema)
 
     async def _latest(self, tenant: str) -> str:
         return latest_version(tenant, await self._storage.head(tenant))

@@ -104,6 +104,7 @@ _LOSSES = {
     3: "The decision log's table is deleted.",
     4: "The history of all tenants is deleted.",
     7: "After another upgrade, earlier snap tokens can count as lost.",
+    14: "Nodes forget finished renames, and accept the schema versions and snap tokens that those have retired.",
     **dict.fromkeys((5, 6, 8, 9, 10, 11, 12, 13), ""),
 }
 

@@ -18,7 +18,7 @@ Version 2 on data from before its copy would find no bans, and so would version 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -221,6 +221,14 @@ class RenameLog:
             names |= dict.fromkeys([*earlier, (entity_type, dropped)], change.twin.name)
         return NameTranslation(names)
 
+    def all_names_of(self, entity_type: str, name: str) -> Set[str]:
+        """Return a member's name, and all that any renames link it to."""
+        pairs = [{each.old, each.new} for step in self.steps for each in step.live if each.entity_type == entity_type]
+        names = {name}
+        while linked := [pair for pair in pairs if pair & names and not pair <= names]:
+            names = names.union(*linked)
+        return names
+
     def to_originals(self, version: str) -> NameTranslation:
         """Return the translation of the copies that a version has made to their originals."""
         filled = (change for step in self.steps if step.version == version for change in step.filled)
@@ -298,7 +306,8 @@ def name_in_use(change: NameChange) -> FailedPrecondition:
     """Return the error for a name that is to be filled with copies, and has rows of its own."""
     rows = "is named by stored usersets" if change.name.use is NameUse.USERSET else "has rows of its own"
     return _refused(
-        f"the rename of {change.rename} cannot begin, since {change.name} {rows}; delete those, or choose another name"
+        f"the rename of {change.rename} cannot begin, since {change.name} {rows}; move those to"
+        f" {change.twin.name!r} first, or choose another name"
     )
 
 
