@@ -45,7 +45,7 @@ def write_schema(store, text):
     return store.schemas.write(TENANT, text, names=compile_schema(text))
 
 
-@pytest.mark.parametrize("release", [*if_slow("0.8.0"), *if_extended("0.1.0-2", "0.3.0", "0.6.0", "0.7.0")])
+@pytest.mark.parametrize("release", [*if_slow("0.8.0"), *if_extended("0.1.0-3", "0.3.0", "0.6.0", "0.7.0")])
 async def test_an_old_node_writes_again_once_the_rename_has_ended(store, database, tmp_path, release):
     first = await write_schema(store, OLD)
     await write_to(store, TENANT, [Changeset(ROWS)])
