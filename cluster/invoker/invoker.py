@@ -144,7 +144,7 @@ class Invoker:
 
     def _answer(self, request: CheckRequest, at: ResolvedRequest, max_steps: int | None = None) -> Checked:
         """Answer on this node: take what the cache has, evaluate the rest, and cache that."""
-        if at.renames.steps:
+        if at.renames.steps:  # tested here too, to save each check a call
             request = in_own_names(request, at)
         cache = self._cache
         scope = scope_of(request.tenant, at, "" if request.context is NO_CONTEXT else at.plan.context_digest(request))

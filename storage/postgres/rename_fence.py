@@ -21,6 +21,8 @@ _OR_NONE = "FROM (SELECT NULL::text AS rename_step) AS absent"
 RENAME_LOG = f"(SELECT array_to_string(ARRAY(SELECT rename_step {_STEPS} ORDER BY step.sequence), chr(10)) {_OR_NONE})"
 """SQL, to be formatted with a tenant: the argument of ``rename_log_of``."""
 
+READ_RENAME_LOG = f"SELECT {RENAME_LOG.format('$1')}"
+
 LAST_STEP = f"(SELECT coalesce((SELECT rename_step {_STEPS} ORDER BY step.sequence DESC LIMIT 1), '') {_OR_NONE})"
 """SQL, to be formatted with a tenant: ``RenameLog.last_text``."""
 

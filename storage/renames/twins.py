@@ -184,7 +184,6 @@ def _spread(given: Mapping[Key, V], log: RenameLog, what: str) -> Mapping[Key, V
     for key, value in given.items():
         for form in forms_of(key, log):
             if spread.setdefault(form, value) != value:
-                text = f"{key.entity_type}:{key.entity_id}${key.name}" if isinstance(key, EntityAttribute) else key
-                message = f"{text} is given under both names of a rename, with different {what}"
+                message = f"{key} is given under both names of a rename, with different {what}"
                 raise InvalidRequest(message, ErrorCode.VALIDATION)
     return spread

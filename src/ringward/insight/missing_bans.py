@@ -72,9 +72,8 @@ def risk_of(plan: Plan, rows: Sequence[RowUndo], missing: Iterable[MissingRows])
             member = [member_of(key)]
             granted = _affected(plan, added=member if adds else (), removed=() if adds else member, grants=True)
             if permissions := granted & denied:
-                text = f"{key.entity_type}:{key.entity_id}${key.name}" if isinstance(key, EntityAttribute) else key
                 verb = "restoring" if adds else "taking back"
-                return f"{verb} {text} may grant {'.'.join(min(permissions))} where a ban denied it, but {each.cause}"
+                return f"{verb} {key} may grant {'.'.join(min(permissions))} where a ban denied it, but {each.cause}"
     return ""
 
 

@@ -31,7 +31,7 @@ from ringward.insight.undo_selection import (
     select,
     stored_before,
 )
-from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.attributes import Attribute
 from ringward.model.erasure import REDACTED
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
 from ringward.model.history import HistoryFilter
@@ -244,7 +244,7 @@ async def _messages_of(rows: Sequence[RowUndo], bans: Mapping[RowKey, str]) -> A
     message = pb.UndoResponse()
     size_bytes = 0
     for row in rows:
-        key = _text_of_key(row.key)
+        key = str(row.key)
         added = message.rows.add()
         added.action = _ACTIONS[row.action]
         added.key = key
@@ -266,10 +266,6 @@ async def _messages_of(rows: Sequence[RowUndo], bans: Mapping[RowKey, str]) -> A
             size_bytes = 0
     if message.rows:
         yield message
-
-
-def _text_of_key(key: RowKey) -> str:
-    return f"{key.entity_type}:{key.entity_id}${key.name}" if isinstance(key, EntityAttribute) else str(key)
 
 
 def _text_of_row(row: StoredRow, text_of_key: str) -> str:

@@ -130,6 +130,10 @@ class EntityAttribute(NamedTuple):
     entity_id: str
     name: str
 
+    def __str__(self) -> str:
+        """Return the text form ``type:id$name``."""
+        return f"{self.entity_type}:{self.entity_id}${self.name}"
+
 
 class Attribute(NamedTuple):
     """A value given to an attribute of an entity."""

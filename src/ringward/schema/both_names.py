@@ -41,13 +41,12 @@ def with_both_names(schema: CompiledSchema, renames: Iterable[Rename]) -> Mappin
     relations: dict[tuple[str, str], str] = {}
     attributes: dict[tuple[str, str], str] = {}
     for rename in renames:
-        for name in (rename.old, rename.new):
-            if schema.declares(rename.entity_type, name, is_attribute=rename.is_attribute):
-                (attributes if rename.is_attribute else relations)[rename.entity_type, name] = rename.other(name)
+        for name in rename.declared_in(schema):
+            (attributes if rename.is_attribute else relations)[rename.entity_type, name] = rename.other(name)
     if not relations and not attributes:
         return schema.entities
-    expansion = _NameDoubler(schema, relations, attributes)
-    return {name: expansion.entity(entity) for name, entity in schema.entities.items()}
+    doubler = _NameDoubler(schema, relations, attributes)
+    return {name: doubler.entity(entity) for name, entity in schema.entities.items()}
 
 
 class _NameDoubler:

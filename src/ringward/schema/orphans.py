@@ -109,7 +109,7 @@ def copied_kinds(before: CompiledSchema, after: CompiledSchema) -> Iterator[Data
     """
     started = started_renames(before, after)
     # If the clause of a finished rename is back, the new name has the rows, and the old one gets the copies.
-    returned = {(each.entity_type, each.new) for each in started if before.has_name(each.uses(each.new)[0])}
+    returned = {(each.entity_type, each.new) for each in started if each.new in each.declared_in(before)}
     yield from _kinds_with(_with_stored_names(before, after), {(each.entity_type, each.old) for each in started})
     yield from _kinds_with(after.entities, returned)
 

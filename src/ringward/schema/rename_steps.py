@@ -56,7 +56,8 @@ def started_renames(before: CompiledSchema, after: CompiledSchema) -> list[Renam
 
 
 def _ending(rename: Rename, after: CompiledSchema) -> RenameEffect:
-    has_old = after.declares(rename.entity_type, rename.old, is_attribute=rename.is_attribute)
-    if after.declares(rename.entity_type, rename.new, is_attribute=rename.is_attribute):
+    declared = rename.declared_in(after)
+    has_old = rename.old in declared
+    if rename.new in declared:
         return RenameEffect.SPLITS if has_old else RenameEffect.FINISHES
     return RenameEffect.ROLLS_BACK if has_old else RenameEffect.IS_REFUSED

@@ -35,7 +35,7 @@ from ringward.storage.postgres.epochs import EpochReader
 from ringward.storage.postgres.horizon import TIMELINE
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.head_query import CLOCK
-from ringward.storage.postgres.rename_fence import RENAME_LOG
+from ringward.storage.postgres.rename_fence import READ_RENAME_LOG
 from ringward.storage.postgres.write.changes import FIND_BY_KEY
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tables import TUPLES
@@ -191,7 +191,7 @@ class PostgresHistory:
 
     async def read_renames(self, tenant: str) -> RenameLog:
         """See OldEntries."""
-        ((steps,),) = await self._pool.fetch(f"SELECT {RENAME_LOG.format('$1')}", tenant)
+        ((steps,),) = await self._pool.fetch(READ_RENAME_LOG, tenant)
         return rename_log_of(steps)
 
     async def hide_schema_entries(self, tenant: str, end_us: int) -> int:

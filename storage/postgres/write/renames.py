@@ -6,19 +6,17 @@ import asyncpg
 
 from ringward.model.errors import FailedPrecondition
 from ringward.model.renames.log import RenameLog, RenameStep, name_in_use, rename_log_of
-from ringward.storage.postgres.rename_fence import LACKING_RENAME_FENCE, RENAME_LOG
+from ringward.storage.postgres.rename_fence import LACKING_RENAME_FENCE, READ_RENAME_LOG
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
 from ringward.storage.postgres.write.schedule import MAINTAINS_TIMES
 from ringward.storage.postgres.write.transaction_record import TransactionRecord
 from ringward.storage.renames.rows import NamePlace, places_of
 
-_LOG = f"SELECT {RENAME_LOG.format('$1')}"
-
 
 async def read_rename_log(connection: asyncpg.Connection, tenant: str) -> RenameLog:
     """Return a tenant's log, which stays the same while the transaction holds a lock of that tenant."""
-    return rename_log_of(await connection.fetchval(_LOG, tenant))
+    return rename_log_of(await connection.fetchval(READ_RENAME_LOG, tenant))
 
 
 async def apply_step(connection: asyncpg.Connection, record: TransactionRecord, step: RenameStep) -> None:

@@ -37,14 +37,12 @@ def ensure_no_twin_deleted(schema: CompiledSchema, deletes: Sequence[DataFilter]
     deleted = set(_keys_of(deletes))
     for key in sorted(deleted, key=str):
         if isinstance(key, RelationTuple):
-            text = str(key)
             is_gone = old_names.relation_tuple(key) in deleted
         else:
-            text = f"{key.entity_type}:{key.entity_id}${key.name}"
             is_gone = key._replace(name=old_names.name(key.entity_type, key.name)) in deleted
         if not is_gone:
             raise InvalidRequest(
-                f"{text} has the new name of a rename, and deleting it would delete the old name's row too; this client"
+                f"{key} has the new name of a rename, and deleting it would delete the old name's row too; this client"
                 " does not know renames, so upgrade it",
                 ErrorCode.VALIDATION,
             )

@@ -61,9 +61,9 @@ def align_schemas(stored: Plan, draft: Plan, *, live: Sequence[Rename], step: Re
     names = {change.name[1:]: change.twin.name for change in unfilled}
     split = [rename for rename in live if _has_both_names(draft.schema, rename)]
     for rename in set(live).difference(split):
-        for name, other in ((rename.old, rename.new), (rename.new, rename.old)):
-            if _declares(draft.schema, rename, name) and _declares(stored.schema, rename, other):
-                names[rename.entity_type, name] = other
+        for name in rename.declared_in(draft.schema):
+            if rename.other(name) in rename.declared_in(stored.schema):
+                names[rename.entity_type, name] = rename.other(name)
     if split:
         # The stored version answers for both names, so neither is new in the draft.
         stored = Plan(_with_entities(stored.schema, with_both_names(stored.schema, split)))
@@ -182,10 +182,6 @@ class _RenamedRule(Rule):
         values = {name: kind.zero for name, kind in self.original.parameters.items()}
         values |= {own_names.get(name, name): value for name, value in arguments.items()}
         return self.original.evaluate(values, data)
-
-
-def _declares(schema: CompiledSchema, rename: Rename, name: str) -> bool:
-    return schema.declares(rename.entity_type, name, is_attribute=rename.is_attribute)
 
 
 def _has_both_names(schema: CompiledSchema, rename: Rename) -> bool:

@@ -145,7 +145,7 @@ class RenameLog:
     def at(self, snapshot: Snapshot) -> RenameLog:
         """Return the log as it was at a snapshot."""
         era = self.era_of(snapshot)
-        return self if era == len(self.steps) else RenameLog([step.encode() for step in self.steps[:era]])
+        return self if era == len(self.steps) else NO_RENAMES.followed_by(*self.steps[:era])
 
     def misfit(self, schema: SchemaNames, era: int, snapshot: Snapshot) -> AuthzError | None:
         """Return why a version of an era must not be used at a snapshot; None if it fits.
@@ -202,7 +202,7 @@ class RenameLog:
         """Return the translation of both names of each live rename to the one that a version declares."""
         names = {}
         for rename in (*self.live, *schema.renames):
-            declared = _declared_names(schema, rename)
+            declared = rename.declared_in(schema)
             if len(declared) == 1:
                 names[rename.entity_type, rename.other(declared[0])] = declared[0]
         return NameTranslation(names)
@@ -236,9 +236,9 @@ class RenameLog:
 
     # --- new versions ---
 
-    def followed_by(self, step: RenameStep) -> RenameLog:
-        """Return the log as it would be after a step that is not stored."""
-        return RenameLog([each.encode() for each in (*self.steps, step)])
+    def followed_by(self, *steps: RenameStep) -> RenameLog:
+        """Return the log as it would be after further steps."""
+        return RenameLog([each.encode() for each in (*self.steps, *steps)])
 
     def step_to(self, version: str, schema: SchemaNames) -> RenameStep | None:
         """Return what a new version has to do; None if it is no step.
@@ -311,13 +311,9 @@ def name_in_use(change: NameChange) -> FailedPrecondition:
     )
 
 
-def _declared_names(schema: SchemaNames, rename: Rename) -> Sequence[str]:
-    return [name for name in (rename.old, rename.new) if schema.has_name(rename.uses(name)[0])]
-
-
 def _dropped_by(schema: SchemaNames, rename: Rename) -> Iterator[NameChange]:
     """Yield the names that a version without the clause drops; none if it declares both."""
-    if not _declared_names(schema, rename):
+    if not rename.declared_in(schema):
         raise _refused(
             f"the rename of {rename} is not finished, and this version declares neither name; first write a version"
             " that has one of them without the clause"

@@ -63,6 +63,10 @@ class Rename(NamedTuple):
         uses = (NameUse.ATTRIBUTE,) if self.is_attribute else (NameUse.RELATION, NameUse.USERSET)
         return tuple(DataName(use, self.entity_type, name) for use in uses)
 
+    def declared_in(self, schema: SchemaNames) -> Sequence[str]:
+        """Return those of the two names that a schema declares, the old one first."""
+        return [name for name in (self.old, self.new) if schema.has_name(self.uses(name)[0])]
+
     def __str__(self) -> str:
         """Return the rename for a message, as ``document#blocked to banned``."""
         return f"{self.pattern(self.old)} to {self.new}"

@@ -45,7 +45,7 @@ def renames_in(versions: Sequence[SchemaRecord], *, after: RenameLog = NO_RENAME
     for record in dropwhile(lambda each: not (after or may_rename(each.text)), versions):
         with suppress(InvalidSchema, LimitExceeded):  # a version of Permify, or of an earlier release
             if step := log.step_to(record.version, compile_schema(record.text)):
-                log = RenameLog([each.encode() for each in (*log.steps, step)])
+                log = log.followed_by(step)
     return log
 
 
@@ -82,16 +82,17 @@ def with_clauses_of(steps: Sequence[RenameStep], *, stored: CompiledSchema, late
 
     Those rows are no orphans, although a schema after the rename no longer says so.
     """
-    moved = RenameLog([step.encode() for step in steps]).successors().names
-    finished = {
+    moved = NO_RENAMES.followed_by(*steps).successors().names
+    candidates = (
         Rename(entity_type, old, new, is_attribute)
         for (entity_type, old), new in moved.items()
         for is_attribute in (False, True)
-        if stored.declares(entity_type, old, is_attribute=is_attribute)
-        and not stored.declares(entity_type, new, is_attribute=is_attribute)
-        and latest.declares(entity_type, new, is_attribute=is_attribute)
-        and not latest.declares(entity_type, old, is_attribute=is_attribute)
-        and not any((each.entity_type, each.new) == (entity_type, old) for each in stored.renames)
+    )
+    finished = {
+        rename
+        for rename in candidates
+        if (rename.declared_in(stored), rename.declared_in(latest)) == ([rename.old], [rename.new])
+        and not any((each.entity_type, each.new) == (rename.entity_type, rename.old) for each in stored.renames)
     }
     return replace(latest, renames=tuple(sorted({*latest.renames, *finished})))
 
