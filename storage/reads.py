@@ -225,8 +225,9 @@ class GraphReader(Protocol):
     """Reads what the engine needs, as of a snapshot.
 
     Every method raises SnapshotExpired if the snapshot is behind the horizon. Every method that needs data also raises
-    it if the tenant was deleted after the snapshot. If the snapshot has a time, a relationship with a start or an end
-    exists exactly if it holds at that time; this takes no lock, and the cost does not grow with what else is due.
+    it if the tenant was deleted after the snapshot, or a subject was erased, unless ``Snapshot.erasures`` names exactly
+    those horizons. If the snapshot has a time, a relationship with a start or an end exists exactly if it holds at
+    that time; this takes no lock, and the cost does not grow with what else is due.
     """
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:

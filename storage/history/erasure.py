@@ -3,6 +3,8 @@
 Older snapshots still read the subject's deleted rows, so they must be refused once those are removed. The commit that
 removes the rows therefore adds a row to ``deletions_of_tenants``, which every read checks. That row acts as a horizon
 for this tenant alone: snapshots that see the subject's deletion stay valid. An erasure that removes no rows adds none.
+The erasure's entry names the horizon and the shapes of the removed rows, so that a question about the past can cross
+the horizon where those rows don't matter (``insight/lost_past.py``).
 
 Until then the history still has the subject's entries, and an interrupted erasure may never get there. So an erasure
 begins by adding a *mark*, which keeps an undo from restoring them. The mark is a hidden entry whose entity is the
@@ -20,7 +22,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 
-from ringward.model.erasure import Erasure, ErasureTrace, PastErasure, is_distinctive
+from ringward.model.erasure import Erasure, ErasureTrace, PastErasure, RowShape, is_distinctive
 from ringward.model.history import Author, ItemKind
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
@@ -84,12 +86,14 @@ class SubjectEraser:
 
     Args:
         deletion: The stored number of the commit that deleted the subject's data.
+        id_offset: What snapshots add to stored numbers.
     """
 
-    def __init__(self, runner: SqlRunner, erasure: Erasure, deletion: int) -> None:
+    def __init__(self, runner: SqlRunner, erasure: Erasure, deletion: int, *, id_offset: int = 0) -> None:
         self._runner = runner
         self._erasure = erasure
         self._deletion = deletion
+        self._horizon = deletion + id_offset
         self._tenant = erasure.tenant
         self._mentions = erasure.mentions
         self._report = erasure.report
@@ -122,6 +126,10 @@ class SubjectEraser:
             set_number: SQL that assigns the deletion, as ``$2``, to a row of ``deletions_of_tenants``.
         """
         await self._redact_history()
+        # A write with a lower number than the deletion may still be running. Wait for it, or the rows that it deletes
+        # would be removed without having been recorded.
+        if not self._erasure.is_dry_run:
+            await self._runner.execute(locking=self._tenant)
         statements = [*await self._removals_of_values(), *await self._removals_of_rows()]
         if self._report.has_changes and not self._erasure.is_dry_run:
             await self._runner.commit(self._tenant, [*statements, *self._horizon_and_entry(set_number)], author)
@@ -151,7 +159,7 @@ class SubjectEraser:
             Sql(  # see ``entries.KIND``
                 f"""UPDATE ringward.history SET tenant = $1, relation = $2, is_deletion = false, value = $3
                 {_OF_PLACEHOLDER}""",
-                (self._tenant, self._mentions.subject.type, self._trace.to_json()),
+                (self._tenant, self._mentions.subject.type, self._trace.to_json(self._horizon, self._erasure.rows)),
             ),
         )
 
@@ -205,6 +213,7 @@ class SubjectEraser:
                     live.add(f"{type_}${name}")
                 else:
                     ids.append(id_)
+                    self._report.removed_shapes.add(RowShape(type_, name))
             if ids:
                 self._report.rows += len(ids)
                 removals.append(
@@ -222,14 +231,18 @@ class SubjectEraser:
             key = ", ".join(TUPLES.columns) if sides == _BOTH else "entity_type, entity_id, name"
             async for _, rows in self._candidates(table, f"expired, {key}", [f"{side}_id" for side in sides]):
                 for expired, *row in rows:
-                    # Skip the rows of other subjects, and the live rows that the erasure was asked to keep.
-                    if not self._is_own(row) or (expired > self._deletion and tuple(row) in self._erasure.kept):
+                    if not self._is_own(row):
                         continue
-                    # A dry run has deleted nothing, so live rows count too. Otherwise a live row is a later write.
-                    if expired <= self._deletion or self._erasure.is_dry_run:
+                    shape = RowShape.of(row, self._mentions.subject)
+                    is_kept = tuple(row) in self._erasure.kept
+                    # A dry run has deleted nothing, so live rows count too. Otherwise a live row is a later write,
+                    # unless the erasure was asked to keep it.
+                    if expired <= self._deletion or (self._erasure.is_dry_run and not is_kept):
                         self._report.rows += 1
+                        self._report.removed_shapes.add(shape)
                     else:
-                        is_written_again = True
+                        self._report.left_shapes.add(shape)
+                        is_written_again |= not is_kept
             delete = f"DELETE FROM ringward.{table} WHERE expired <= {{0}} AND"
             removals += [self._rows_of(side).after(delete, self._deletion) for side in sides]
         if is_written_again:

@@ -31,6 +31,9 @@ ORDER BY number LIMIT ?
 _DELETION = """
 SELECT max(number) FROM deletions_of_tenants INDEXED BY deletions_by_tenant WHERE tenant = ? AND number > ?
 """
+_DELETIONS = """
+SELECT number FROM deletions_of_tenants INDEXED BY deletions_by_tenant WHERE tenant = ? AND number > ? ORDER BY number
+"""
 _ROWS_PER_STATEMENT = 250
 _IDS_PER_STATEMENT = 2_000
 
@@ -120,11 +123,18 @@ class SqliteChangeReader:
     async def ensure_kept(self, tenant: str, snapshot: Snapshot) -> None:
         """Raise SnapshotExpired if the tenant was deleted after a snapshot, so that rows read at it are missing.
 
+        An erasure counts as a deletion, unless the snapshot names it.
+
         The head has passed the deletion by then, so a caller that reads again at the head finds the present data.
         """
         number = snapshot.xmax - 1
         # The usual case needs no statement: no tenant at all was deleted after the snapshot.
         if number >= self._commit_range.deletion:
+            return
+        if snapshot.erasures and snapshot.erasures == tuple(
+            each for (each,) in self._reader.rows(_DELETIONS, (tenant, number))
+        ):
+            self._commit_range.ensure_readable(number)
             return
         # The deletion is in the file, but the writer thread may not have published it yet. It does right after COMMIT.
         while self._commit_range.head < self.deletion_after(tenant, number):  # noqa: ASYNC110 - waits for a thread

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from ringward.model.attributes import Attribute
+from ringward.model.erasure import TenantHorizon
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
@@ -22,6 +23,10 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _NEXT_COMMIT = "SELECT number, created_at_us FROM commits WHERE number >= ? ORDER BY number LIMIT 1"
 _NEXT_HOUR = "SELECT number, created_at_us FROM hours_of_commits WHERE number >= ? ORDER BY number LIMIT 1"
 _LAST_DELETION = "SELECT max(number) FROM deletions_of_tenants WHERE tenant = ?"
+_HORIZONS = """
+SELECT number, created_at_us FROM deletions_of_tenants AS deletions JOIN commits USING (number)
+WHERE deletions.tenant = ? ORDER BY number
+"""
 
 # Parameters: tenant, commit, time. Live rows are found by ``due_at``, which the others have lost.
 _IS_DUE = f"""
@@ -79,6 +84,10 @@ class SqliteTimeReader:
         """See TimeReader."""
         ((deletion,),) = self._reader.rows(_LAST_DELETION, (tenant,))
         return self._time_of_number(max(self._commit_range.horizon, deletion or 0))
+
+    async def horizons(self, tenant: str) -> list[TenantHorizon]:
+        """See TimeReader."""
+        return [TenantHorizon(number, _time_of(time_us)) for number, time_us in self._reader.rows(_HORIZONS, (tenant,))]
 
     async def is_due(self, tenant: str, snapshot: Snapshot, time: int) -> bool:
         """See TimeReader; raises as ``CommitRange.number_of``."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ringward.model.erasure import Erasure, SubjectMentions
+from ringward.model.erasure import ErasedRows, Erasure, RowShape, SubjectMentions
 from ringward.model.errors import SnapshotExpired
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.model.periods import Period
@@ -71,6 +71,26 @@ async def test_only_snapshots_that_see_the_deletion_can_be_read(store):
     update = (await store.read_head(None, {"t": deletion})).tenants["t"]
     assert (before.sees(update.deleted_by), deletion.sees(update.deleted_by)) == (False, True)
     assert len(update.changes.tuples) == 1
+
+
+async def test_an_earlier_snapshot_is_read_if_it_names_exactly_the_erasures_after_it(store):
+    others = tuples("doc:1#viewer@user:ann")
+    before = await write_to(store, "t", [Changeset([*others, *tuples("doc:1#blocked@user:zoe")])])
+    await erase(store)
+    (horizon,) = await store.times.horizons("t")
+    assert (await store.times.snapshot_at(horizon.time)).sees(horizon.xid)
+    assert await store.times.horizons("u") == []
+    (entry,) = await store.history.erasures("t")
+    blocked = RowShape("doc", "blocked", "user", is_subject_erased=True)
+    assert entry.rows_by_horizon() == {horizon.xid: ErasedRows("user", frozenset({blocked}))}
+    across = before._replace(erasures=(horizon.xid,))
+    assert [*(await store.read_tuples("t", across, TupleFilter(), PAGE)).items] == [*others]
+    with pytest.raises(SnapshotExpired):
+        await store.feed.commits_since("t", across, 10)
+    await write_to(store, "t", [Changeset(tuples("doc:2#blocked@user:zoe"))])
+    await erase(store)
+    with pytest.raises(SnapshotExpired):
+        await store.read_tuples("t", across, TupleFilter(), PAGE)
 
 
 async def test_the_id_is_redacted_in_entries_about_others(store, monkeypatch):

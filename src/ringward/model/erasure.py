@@ -1,11 +1,11 @@
-"""Finds the id of an erased subject in values and decision records, and counts what an erasure removed."""
+"""Finds the id of an erased subject in values and decision records, and records what an erasure removed."""
 
 from __future__ import annotations
 
 import json
 import re
 from collections import Counter
-from collections.abc import Set
+from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 from datetime import datetime
 from hashlib import blake2b
@@ -40,6 +40,50 @@ _MAX_TRACED_CALLS = 100  # for each relation or attribute; the newest are kept
 _Member = tuple[str, str]  # an entity type, and one of its relations or attributes
 
 
+class RowShape(NamedTuple):
+    """A relationship or attribute without its ids, value and times.
+
+    Attributes:
+        subject_type: Empty for an attribute.
+        is_entity_erased: Whether its entity is the erased one.
+        is_subject_erased: Whether its subject is the erased entity, or a userset of that.
+    """
+
+    entity_type: str
+    name: str
+    subject_type: str = ""
+    subject_relation: str = ""
+    is_entity_erased: bool = False
+    is_subject_erased: bool = False
+
+    @classmethod
+    def of(cls, key: Sequence[str], erased: EntityRef) -> RowShape:
+        """Return the shape for the key of a relationship or an attribute."""
+        entity_type, entity_id, name, *subject = key
+        subject_type, subject_id, subject_relation = subject or ("", "", "")
+        sides = ((entity_type, entity_id) == erased, (subject_type, subject_id) == erased)
+        return cls(entity_type, name, subject_type, subject_relation, *sides)
+
+    def __str__(self) -> str:
+        """Return the shape as ``document#viewer@group#member`` or ``document$public``."""
+        if not self.subject_type:
+            return f"{self.entity_type}${self.name}"
+        return f"{self.entity_type}#{self.name}@{self.subject_type}#{self.subject_relation}".removesuffix("#")
+
+
+class ErasedRows(NamedTuple):
+    """The shapes of the row versions that an erasure has found, which decide what can still be asked about the past.
+
+    Attributes:
+        removed: The subject's rows, and the old values of other entities that mentioned it.
+        left: The subject's rows that stay stored: kept bans, and rows that were written during the erasure.
+    """
+
+    subject_type: str
+    removed: frozenset[RowShape] = frozenset()
+    left: frozenset[RowShape] = frozenset()
+
+
 @dataclass(slots=True)
 class ErasureReport:
     """What an erasure did, or in a dry run would do.
@@ -51,6 +95,8 @@ class ErasureReport:
         redacted: The entries and records about others that named the subject.
         remaining: Where the id is or may still be stored, and what to do about it.
         similar: How many items in each place only resemble the id.
+        removed_shapes: See ``ErasedRows.removed``.
+        left_shapes: See ``ErasedRows.left``.
     """
 
     rows: int = 0
@@ -59,6 +105,8 @@ class ErasureReport:
     redacted: int = 0
     remaining: list[str] = field(default_factory=list)
     similar: Counter[str] = field(default_factory=Counter)
+    removed_shapes: set[RowShape] = field(default_factory=set)
+    left_shapes: set[RowShape] = field(default_factory=set)
 
     @property
     def has_changes(self) -> bool:
@@ -79,6 +127,12 @@ class Erasure:
     is_dry_run: bool = False
     kept: Set[RelationTuple | EntityAttribute] = frozenset()
     report: ErasureReport = field(default_factory=ErasureReport)
+
+    @property
+    def rows(self) -> ErasedRows:
+        """The shapes of the rows that the store has found so far."""
+        report = self.report
+        return ErasedRows(self.mentions.subject.type, frozenset(report.removed_shapes), frozenset(report.left_shapes))
 
 
 @dataclass(slots=True)
@@ -113,17 +167,34 @@ class ErasureTrace:
             each for each, time in self.last_changes.items() if time >= since or digest in self.calls[each]
         )
 
-    def to_json(self) -> str:
-        """Return the text that ``PastErasure.trace`` reads."""
+    def to_json(self, horizon: int, rows: ErasedRows) -> str:
+        """Return the value of the erasure's entry, which ``PastErasure`` reads.
+
+        Args:
+            horizon: The transaction that deleted the subject's data, as snapshots count it.
+        """
         changed = [(*member, time.isoformat(), self.calls[member]) for member, time in self.last_changes.items()]
-        return json.dumps({"kept": sorted(self.kept), "changed": changed})
+        shapes = {"horizon": horizon, "removed": sorted(rows.removed), "left": sorted(rows.left)}
+        return json.dumps({"kept": sorted(self.kept), "changed": changed} | ({"rows": shapes} if rows.removed else {}))
+
+
+class TenantHorizon(NamedTuple):
+    """A transaction that deleted a tenant or an erased subject, whose rows are gone from all earlier snapshots.
+
+    Attributes:
+        xid: Its id, as snapshots count it.
+    """
+
+    xid: int
+    time: datetime
 
 
 class PastErasure(NamedTuple):
     """The entry of a finished erasure.
 
     Attributes:
-        value: None up to release 0.5.0, which kept bans without any entry; ``traces`` up to 0.7.0; then the trace.
+        value: None up to release 0.5.0, which kept bans without any entry; ``traces`` up to 0.7.0; then the trace,
+            and after 0.8.0 also the shapes of the removed rows.
     """
 
     time: datetime
@@ -132,14 +203,23 @@ class PastErasure(NamedTuple):
 
     def trace(self) -> ErasureTrace | None:
         """Return the trace; None if an earlier release made the erasure."""
-        if self.value is None or self.value == "traces":
+        if not (stored := self._stored()):
             return None
-        stored = json.loads(self.value)
         trace = ErasureTrace(frozenset(map(tuple, stored["kept"])))
         for entity_type, name, time, calls in stored["changed"]:
             trace.last_changes[entity_type, name] = datetime.fromisoformat(time)
             trace.calls[entity_type, name] = calls
         return trace
+
+    def rows_by_horizon(self) -> dict[int, ErasedRows]:
+        """Return the erasure's horizon with its rows; empty if it removed none, or an earlier release made it."""
+        if not (stored := self._stored().get("rows")):
+            return {}
+        removed, left = (frozenset(map(RowShape._make, stored[key])) for key in ("removed", "left"))
+        return {stored["horizon"]: ErasedRows(self.subject_type, removed, left)}
+
+    def _stored(self) -> dict[str, Any]:
+        return {} if self.value is None or self.value == "traces" else json.loads(self.value)
 
 
 def is_distinctive(id_: str) -> bool:

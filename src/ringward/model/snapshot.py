@@ -22,6 +22,8 @@ class Snapshot(NamedTuple):
         epoch: The epoch of the newest transaction, ``xmax - 1``; 0 if it is unknown.
         late: The visible transactions that ran concurrently with the newest. A backup that has the newest and the late
             ones has all.
+        erasures: The ids of all of one tenant's horizons after the snapshot, in order (``TimeReader.horizons``). With
+            them, a store reads what the erasures have left instead of refusing. No token carries them.
     """
 
     xmin: int
@@ -30,6 +32,7 @@ class Snapshot(NamedTuple):
     time: int = 0
     epoch: int = 0
     late: tuple[int, ...] = ()
+    erasures: tuple[int, ...] = ()
 
     @classmethod
     def at_commit(cls, number: int, epoch: int = 0) -> Snapshot:

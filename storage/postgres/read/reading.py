@@ -66,7 +66,8 @@ class SnapshotReads:
         database, and as ``Pool.fetch``.
         """
         query = SnapshotQuery(snapshot, statement, arguments, _TIMELINE)
-        if self.replica is not None:
+        # A replica may show the snapshot, and yet lack the erasures after it.
+        if self.replica is not None and not snapshot.erasures:
             rows = await self.replica.rows(query)
             if rows is not None:
                 return rows

@@ -48,6 +48,11 @@ _OF_TENANT = "tenant = $2"
 _HORIZON_OF_TENANT = f"""CASE WHEN EXISTS (
     SELECT FROM ringward.deletions_of_tenants WHERE {_OF_TENANT} AND NOT pg_visible_in_snapshot(id, {{at}})
 ) THEN pg_current_snapshot() ELSE snapshot END"""
+# The same for a snapshot that names the erasures after it. The read fails if there are any others.
+_HORIZON_ACROSS_ERASURES = f"""CASE WHEN {{erasures}}::bigint[] <> ARRAY(
+    SELECT id::text::bigint FROM ringward.deletions_of_tenants
+    WHERE {_OF_TENANT} AND NOT pg_visible_in_snapshot(id, {{at}}) ORDER BY 1
+) THEN pg_current_snapshot() ELSE snapshot END"""  # noqa: S608 - a constant
 
 NO_ROWS = "SELECT 1 AS nothing WHERE {at} IS NULL"
 """A statement that is run for its proof alone."""
@@ -96,7 +101,10 @@ async def ask(pool: Pool, query: SnapshotQuery, id_offset: int) -> SnapshotResul
     """
     arguments = query.arguments
     stored = raised(query.snapshot, -id_offset)
-    text = _proven(query.statement, 2 + len(arguments), query.more)
+    crosses_erasures = bool(query.snapshot.erasures) and _OF_TENANT in query.statement
+    if crosses_erasures:
+        arguments = (*arguments, [xid - id_offset for xid in query.snapshot.erasures])
+    text = _proven(query.statement, 2 + len(arguments), query.more, crosses_erasures)
     proof, *rows = await pool.fetch(text, wire_of(stored), *arguments, newest_seen(stored))
     view = snapshot_of(proof["view_"])
     # A standby does not know which transactions are in progress, so only ids below its xmin count as seen.
@@ -114,9 +122,11 @@ async def ask(pool: Pool, query: SnapshotQuery, id_offset: int) -> SnapshotResul
 
 
 @lru_cache(maxsize=1024)
-def _proven(statement: str, newest: int, more: str) -> str:
+def _proven(statement: str, newest: int, more: str, crosses_erasures: bool) -> str:
     whole = _PROVEN.replace("{newest}", f"${newest}").replace("{more}", more)
     whole = whole.replace("{horizon_table}", HORIZON)
+    if crosses_erasures:
+        whole = whole.replace("{horizon}", _HORIZON_ACROSS_ERASURES.replace("{erasures}", f"${newest - 1}"))
     whole = whole.replace("{horizon}", _HORIZON_OF_TENANT if _OF_TENANT in statement else "snapshot")
     return whole.replace("{statement}", statement).replace("{at}", "$1::pg_snapshot")
 

@@ -12,6 +12,7 @@ from datetime import datetime
 from typing import cast
 
 from ringward.model.attributes import Attribute
+from ringward.model.erasure import TenantHorizon
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import StoredSince, state_expired
@@ -76,6 +77,13 @@ SELECT greatest(
         WHERE tenant = $1
     )
 ) FROM {HORIZON}
+"""  # noqa: S608 - a constant
+
+# After a failover that lost the deletion, its id may have no transaction. The next one then gives the time.
+_HORIZONS = f"""
+SELECT deletions.id, (SELECT id_offset FROM {HORIZON}), (
+    SELECT created_at FROM ringward.transactions WHERE id >= deletions.id ORDER BY id LIMIT 1
+) FROM ringward.deletions_of_tenants AS deletions WHERE tenant = $1 ORDER BY deletions.id
 """  # noqa: S608 - a constant
 
 # A transaction that ran concurrently with the newest has a lower id, but may have ended later. With "=" in the
@@ -167,6 +175,11 @@ class PostgresTimeReader:
         """See TimeReader; raises as ``Pool.fetch``."""
         ((time,),) = await self._writer.fetch(_OLDEST_TIME, tenant)
         return cast("datetime | None", time)
+
+    async def horizons(self, tenant: str) -> Sequence[TenantHorizon]:
+        """See TimeReader; raises as ``Pool.fetch``."""
+        rows = await self._writer.fetch(_HORIZONS, tenant)
+        return [TenantHorizon(xid + id_offset, time) for xid, id_offset, time in rows if time]
 
     async def is_due(self, tenant: str, snapshot: Snapshot, time: int) -> bool:
         """See TimeReader; raises as ``SnapshotReads.fetch``."""

@@ -18,6 +18,7 @@ from ringward.bench.workloads.aged import (
     RecentState,
     fill,
 )
+from ringward.insight.facts import FactReader
 from ringward.insight.undo_selection import select
 from ringward.model.decision_log import DecisionQuery, StoredDecision
 from ringward.model.erasure import Erasure, SubjectMentions
@@ -163,6 +164,7 @@ async def times_of_hot_rows(db):
     assert all(await times.stored_since(TENANT, db.at, [*HOT_TUPLES, *HOT_ATTRIBUTES]))
     assert await times.time_of(db.at) <= await times.now()
     await times.oldest_time(TENANT)
+    await times.horizons(TENANT)
     assert not await times.is_due(TIMED_TENANT, db.at, 1)
 
 
@@ -293,6 +295,19 @@ async def undo(db):
     assert await db.store.history.plan_undo(TENANT, wanted)
     schema = RequiredSchema((await db.store.head(TENANT)).schema_version, must_be_latest=True)
     assert (await db.store.undo(TENANT, wanted, schema=schema, author=Author("operator", "undo", ""))).rows
+
+
+@growing(_PASSES_OVER_VERSIONS)
+async def cascade(db):
+    entities = [EntityRef("document", "d0"), EntityRef("user", _HOT.subject_id)]
+
+    async def find(reader):
+        return [fact.key for each in entities for fact in await reader.facts_of(each) if fact.item == _HOT]
+
+    assert await find(FactReader.at(db.store, TENANT, db.at))
+    schema = RequiredSchema((await db.store.head(TENANT)).schema_version, must_be_latest=True)
+    author = Author("operator", "cascade", "")
+    await db.store.delete_found(TENANT, lambda step: find(FactReader(step)), schema=schema, author=author)
 
 
 @operation
