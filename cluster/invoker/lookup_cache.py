@@ -1,7 +1,8 @@
 """Caches the windows of a lookup between its pages, within the memory of the answer cache.
 
 The key names the snapshot, so no write invalidates an entry. ``choose_state`` refuses a snapshot that was collected, or
-that precedes an erasure or the tenant's deletion, before this cache is asked. Another timeline has another log.
+that precedes an erasure or the tenant's deletion, before this cache is asked. A question about the past that crosses an
+erasure does not use the cache. Another timeline has another log.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""After an upgrade, Explain answers for moments at which no node was running."""
+"""Questions about moments at which an earlier release, or no node at all, was running."""
 
 import time
 from datetime import UTC, datetime
@@ -7,7 +7,11 @@ import pytest
 
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
-from tests.support.client import TENANT, tuple_message
+from ringward.proto.ringward.v1.erasure_pb2 import EraseSubjectRequest
+from tests.insight.nodes import refusal
+from tests.insight.test_past import ask, earliest_in
+from tests.insight.undo_calls import as_call, outcomes, undo
+from tests.support.client import TENANT, check_request, tuple_message
 from tests.support.eventually import wait_until
 from tests.support.insight_calls import explain
 from tests.support.programs import RINGWARD
@@ -32,3 +36,30 @@ async def test_explain_counts_starts_and_ends_that_no_node_had_applied(tmp_path)
     async with node_running(RINGWARD, *database) as new:
         verdicts = [(await explain(new, f"doc:1#viewer@user:{user}", at=moment)).can for user in ("ann", "ben")]
     assert verdicts == [base.CHECK_RESULT_DENIED, base.CHECK_RESULT_ALLOWED]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("engine", ["sqlite", "postgres"])
+async def test_only_a_new_node_crosses_only_a_new_erasure(tmp_path, engine, request):
+    uri = request.getfixturevalue("database") if engine == "postgres" else tmp_path / "ringward.db"
+    database = (tmp_path, engine, uri)
+    check = check_request("doc:1#viewer@user:ann")
+
+    def erase(client, name):
+        return client.call("Erasure.Erase", EraseSubjectRequest(tenant_id=TENANT, subject={"type": "user", "id": name}))
+
+    async with node_running(program_of("0.8.0"), *database) as old:
+        await old.write_schema(SCHEMA)
+        before_both = await old.write(*(f"doc:1#viewer@user:{name}" for name in ("ann", "ben", "cyd")))
+        between = (await erase(old, "ben")).snap_token
+    async with node_running(RINGWARD, *database) as new:
+        await erase(new, "cyd")
+        earliest = earliest_in((await refusal(ask(new, before_both, check=check)))[1])
+        for as_of in (earliest, between):
+            response = await ask(new, as_of, check=check)
+            assert (response.check.can, response.moment.erased_subjects_missing) == (base.CHECK_RESULT_ALLOWED, True)
+    async with node_running(program_of("0.8.0"), *database) as old:
+        assert "erased" in (await refusal(ask(old, between, check=check)))[1]
+        # An undo reads the entries of all erasures.
+        await as_call(old).write("doc:2#viewer@user:ann")
+        assert outcomes(await undo(old)) == {"doc:2#viewer@user:ann": "REMOVE"}

@@ -34,7 +34,7 @@ from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost, s
 from ringward.model.errors import AuthzError, SnapshotExpired, Unavailable
 from ringward.model.renames.log import NO_RENAMES, RenameLog
 from ringward.model.renames.names import NameTranslation
-from ringward.model.snapshot import decode_snap_token
+from ringward.model.snapshot import Snapshot, decode_snap_token
 from ringward.storage.base import Head
 
 T = TypeVar("T")
@@ -178,6 +178,14 @@ class SnapshotResolver:
         Raises as ``choose_state`` and the store.
         """
         return await self._with_plan(wanted, *await self._choose(wanted, None))
+
+    async def resolve_in_store(self, wanted: StateRequest, snapshot: Snapshot) -> ResolvedRequest:
+        """Return a request with a schema version at a snapshot that only the store may answer, and validates.
+
+        Neither the index nor a cache is read or filled for it. Raises as the store, and if the version does not fit.
+        """
+        state = State(None, snapshot, wanted.schema_version, is_at_token=True)
+        return await self._with_plan(wanted, state, self.tenants.head(wanted.tenant))
 
     async def answer_lookup(self, wanted: StateRequest, work: Work[T], arrived: float | None = None) -> T:
         """Do as ``answer`` does, for a call that the read lease may serve as it serves a check."""

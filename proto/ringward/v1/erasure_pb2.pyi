@@ -24,7 +24,7 @@ class EraseSubjectRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., subject: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., dry_run: _Optional[bool] = ..., keep_bans: _Optional[bool] = ..., node_count: _Optional[int] = ..., erased_at: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class EraseSubjectResponse(_message.Message):
-    __slots__ = ("snap_token", "deleted", "rows", "history_entries", "decisions", "redacted", "remaining", "out_of_reach", "bans", "similar", "found", "erased_at")
+    __slots__ = ("snap_token", "deleted", "rows", "history_entries", "decisions", "redacted", "remaining", "out_of_reach", "bans", "similar", "found", "erased_at", "lost_past")
     SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
     DELETED_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -37,6 +37,7 @@ class EraseSubjectResponse(_message.Message):
     SIMILAR_FIELD_NUMBER: _ClassVar[int]
     FOUND_FIELD_NUMBER: _ClassVar[int]
     ERASED_AT_FIELD_NUMBER: _ClassVar[int]
+    LOST_PAST_FIELD_NUMBER: _ClassVar[int]
     snap_token: str
     deleted: int
     rows: int
@@ -49,7 +50,18 @@ class EraseSubjectResponse(_message.Message):
     similar: _containers.RepeatedScalarFieldContainer[str]
     found: bool
     erased_at: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, snap_token: _Optional[str] = ..., deleted: _Optional[int] = ..., rows: _Optional[int] = ..., history_entries: _Optional[int] = ..., decisions: _Optional[int] = ..., redacted: _Optional[int] = ..., remaining: _Optional[_Iterable[str]] = ..., out_of_reach: _Optional[_Iterable[str]] = ..., bans: _Optional[_Iterable[_Union[Ban, _Mapping[str, object]]]] = ..., similar: _Optional[_Iterable[str]] = ..., found: _Optional[bool] = ..., erased_at: _Optional[_Iterable[str]] = ...) -> None: ...
+    lost_past: _containers.RepeatedCompositeFieldContainer[LostPast]
+    def __init__(self, snap_token: _Optional[str] = ..., deleted: _Optional[int] = ..., rows: _Optional[int] = ..., history_entries: _Optional[int] = ..., decisions: _Optional[int] = ..., redacted: _Optional[int] = ..., remaining: _Optional[_Iterable[str]] = ..., out_of_reach: _Optional[_Iterable[str]] = ..., bans: _Optional[_Iterable[_Union[Ban, _Mapping[str, object]]]] = ..., similar: _Optional[_Iterable[str]] = ..., found: _Optional[bool] = ..., erased_at: _Optional[_Iterable[str]] = ..., lost_past: _Optional[_Iterable[_Union[LostPast, _Mapping[str, object]]]] = ...) -> None: ...
+
+class LostPast(_message.Message):
+    __slots__ = ("permission", "reason", "checks_remain")
+    PERMISSION_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    CHECKS_REMAIN_FIELD_NUMBER: _ClassVar[int]
+    permission: str
+    reason: str
+    checks_remain: bool
+    def __init__(self, permission: _Optional[str] = ..., reason: _Optional[str] = ..., checks_remain: _Optional[bool] = ...) -> None: ...
 
 class Ban(_message.Message):
     __slots__ = ("fact", "permission", "pending")

@@ -111,7 +111,7 @@ class ExplainRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., metadata: _Optional[_Union[_service_pb2.PermissionCheckRequestMetadata, _Mapping[str, object]]] = ..., entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., permission: _Optional[str] = ..., subject: _Optional[_Union[_base_pb2.Subject, _Mapping[str, object]]] = ..., context: _Optional[_Union[_base_pb2.Context, _Mapping[str, object]]] = ..., arguments: _Optional[_Iterable[_Union[_base_pb2.Argument, _Mapping[str, object]]]] = ..., paths: _Optional[_Union[Paths, str]] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., without: _Optional[_Iterable[_Union[_base_pb2.Tuple, _Mapping[str, object]]]] = ...) -> None: ...
 
 class ExplainResponse(_message.Message):
-    __slots__ = ("can", "sentence", "evidence", "changes", "obstacle", "tree", "schema_version", "snap_token", "at", "cost", "text", "latest_schema_version", "revoked", "events", "until", "until_unknown", "other_paths", "unknown_ids", "blocking_rules", "request_change")
+    __slots__ = ("can", "sentence", "evidence", "changes", "obstacle", "tree", "schema_version", "snap_token", "at", "cost", "text", "latest_schema_version", "revoked", "events", "until", "until_unknown", "other_paths", "unknown_ids", "blocking_rules", "request_change", "erased_subjects_missing")
     CAN_FIELD_NUMBER: _ClassVar[int]
     SENTENCE_FIELD_NUMBER: _ClassVar[int]
     EVIDENCE_FIELD_NUMBER: _ClassVar[int]
@@ -132,6 +132,7 @@ class ExplainResponse(_message.Message):
     UNKNOWN_IDS_FIELD_NUMBER: _ClassVar[int]
     BLOCKING_RULES_FIELD_NUMBER: _ClassVar[int]
     REQUEST_CHANGE_FIELD_NUMBER: _ClassVar[int]
+    ERASED_SUBJECTS_MISSING_FIELD_NUMBER: _ClassVar[int]
     can: _base_pb2.CheckResult
     sentence: str
     evidence: _containers.RepeatedCompositeFieldContainer[Evidence]
@@ -152,7 +153,8 @@ class ExplainResponse(_message.Message):
     unknown_ids: _containers.RepeatedCompositeFieldContainer[UnknownId]
     blocking_rules: _containers.RepeatedCompositeFieldContainer[Step]
     request_change: RequestChange
-    def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., sentence: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Evidence, _Mapping[str, object]]]] = ..., changes: _Optional[_Iterable[_Union[ChangeSet, _Mapping[str, object]]]] = ..., obstacle: _Optional[str] = ..., tree: _Optional[_Union[Step, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., text: _Optional[str] = ..., latest_schema_version: _Optional[str] = ..., revoked: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ..., events: _Optional[_Iterable[_Union[Event, _Mapping[str, object]]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until_unknown: _Optional[bool] = ..., other_paths: _Optional[_Union[OtherPaths, str]] = ..., unknown_ids: _Optional[_Iterable[_Union[UnknownId, _Mapping[str, object]]]] = ..., blocking_rules: _Optional[_Iterable[_Union[Step, _Mapping[str, object]]]] = ..., request_change: _Optional[_Union[RequestChange, _Mapping[str, object]]] = ...) -> None: ...
+    erased_subjects_missing: bool
+    def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., sentence: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Evidence, _Mapping[str, object]]]] = ..., changes: _Optional[_Iterable[_Union[ChangeSet, _Mapping[str, object]]]] = ..., obstacle: _Optional[str] = ..., tree: _Optional[_Union[Step, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., text: _Optional[str] = ..., latest_schema_version: _Optional[str] = ..., revoked: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ..., events: _Optional[_Iterable[_Union[Event, _Mapping[str, object]]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until_unknown: _Optional[bool] = ..., other_paths: _Optional[_Union[OtherPaths, str]] = ..., unknown_ids: _Optional[_Iterable[_Union[UnknownId, _Mapping[str, object]]]] = ..., blocking_rules: _Optional[_Iterable[_Union[Step, _Mapping[str, object]]]] = ..., request_change: _Optional[_Union[RequestChange, _Mapping[str, object]]] = ..., erased_subjects_missing: _Optional[bool] = ...) -> None: ...
 
 class Event(_message.Message):
     __slots__ = ("kind", "tuple", "time", "author", "until")

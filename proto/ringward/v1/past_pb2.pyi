@@ -65,11 +65,13 @@ class PastResponse(_message.Message):
     def __init__(self, moment: _Optional[_Union[PastMoment, _Mapping[str, object]]] = ..., check: _Optional[_Union[_service_pb2.PermissionCheckResponse, _Mapping[str, object]]] = ..., lookup_entity: _Optional[_Union[_service_pb2.PermissionLookupEntityResponse, _Mapping[str, object]]] = ..., lookup_subject: _Optional[_Union[_service_pb2.PermissionLookupSubjectResponse, _Mapping[str, object]]] = ..., subjects: _Optional[_Union[_lookup_pb2.LookupSubjectsResponse, _Mapping[str, object]]] = ..., subject_permission: _Optional[_Union[_service_pb2.PermissionSubjectPermissionResponse, _Mapping[str, object]]] = ..., read_relationships: _Optional[_Union[_relationships_pb2.ReadRelationshipsResponse, _Mapping[str, object]]] = ..., count_relationships: _Optional[_Union[_relationships_pb2.CountRelationshipsResponse, _Mapping[str, object]]] = ..., read_attributes: _Optional[_Union[_service_pb2.AttributeReadResponse, _Mapping[str, object]]] = ..., explain: _Optional[_Union[_insight_pb2.ExplainResponse, _Mapping[str, object]]] = ...) -> None: ...
 
 class PastMoment(_message.Message):
-    __slots__ = ("time", "snap_token", "schema_version")
+    __slots__ = ("time", "snap_token", "schema_version", "erased_subjects_missing")
     TIME_FIELD_NUMBER: _ClassVar[int]
     SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    ERASED_SUBJECTS_MISSING_FIELD_NUMBER: _ClassVar[int]
     time: _timestamp_pb2.Timestamp
     snap_token: str
     schema_version: str
-    def __init__(self, time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., snap_token: _Optional[str] = ..., schema_version: _Optional[str] = ...) -> None: ...
+    erased_subjects_missing: bool
+    def __init__(self, time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., snap_token: _Optional[str] = ..., schema_version: _Optional[str] = ..., erased_subjects_missing: _Optional[bool] = ...) -> None: ...

@@ -11,7 +11,7 @@ from . import encoding
 from .errors import CallFailed
 from .operations import Scope, new_call, paged, read_policy, write_policy
 from .steps import Items, Steps, retried
-from .values import Ban, ErasureResult, Tenant
+from .values import Ban, ErasureResult, LostPast, Tenant
 
 
 def create_tenant(scope: Scope, tenant: str, name: str = "", *, reason: str = "") -> Steps[None]:
@@ -114,4 +114,5 @@ def erase(
         remaining=tuple(answer.remaining),
         out_of_reach=tuple(answer.out_of_reach),
         erased_at=tuple(answer.erased_at),
+        lost_past=tuple(LostPast(each.permission, each.reason, each.checks_remain) for each in answer.lost_past),
     )

@@ -261,6 +261,19 @@ class Ban:
     pending: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class LostPast:
+    """A permission that can no longer be asked about for the moments before an erasure.
+
+    Attributes:
+        checks_remain: Whether only some lookups or explanations are refused.
+    """
+
+    permission: str
+    reason: str
+    checks_remain: bool = False
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ErasureResult:
     """What an erasure did or would do, with the fields of ``EraseSubjectResponse``.
@@ -280,6 +293,7 @@ class ErasureResult:
     remaining: tuple[str, ...]
     out_of_reach: tuple[str, ...]
     erased_at: tuple[str, ...]
+    lost_past: tuple[LostPast, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

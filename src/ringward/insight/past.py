@@ -19,9 +19,17 @@ from ringward.api.validation import check_fields
 from ringward.cluster.invoker.invoker import Invoker, checks_of_all
 from ringward.cluster.invoker.renamed_requests import in_own_names
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
-from ringward.convert import RESULTS, time_from_proto, time_to_proto
+from ringward.convert import (
+    RESULTS,
+    attribute_filter_from_proto,
+    context_from_proto,
+    time_from_proto,
+    time_to_proto,
+    tuple_filter_from_proto,
+)
 from ringward.engine.check.check import check
 from ringward.insight.explain.explainer import Explainer
+from ringward.insight.lost_past import PastScope, PermissionScope, RowScope
 from ringward.insight.moments import Moment, Moments
 from ringward.insight.service import explain_request_of, explanation_to_proto
 from ringward.model.check import CheckAnswer, CheckRequest
@@ -99,14 +107,20 @@ class PastService:
 
         async def answer(moment: Moment, at: ResolvedRequest) -> pb.PastResponse:
             used = pb.PastMoment(
-                time=time_to_proto(moment.time), snap_token=moment.snap_token, schema_version=moment.schema_version
+                time=time_to_proto(moment.time),
+                snap_token=moment.snap_token,
+                schema_version=moment.schema_version,
+                erased_subjects_missing=moment.lacks_erased_subjects,
             )
             response = pb.PastResponse(moment=used)
             getattr(response, field).CopyFrom(await kind.answer(question, moment, at))
             return response
 
         version = getattr(_metadata_of(question), "schema_version", "")
-        return await self._moments.answer(request.tenant_id, _as_of(request), answer, schema_version=version)
+        scope = _scope_of(field, question)
+        return await self._moments.answer(
+            request.tenant_id, _as_of(request), answer, scope=scope, schema_version=version
+        )
 
     async def _check(
         self, request: base.PermissionCheckRequest, _moment: Moment, at: ResolvedRequest
@@ -151,6 +165,26 @@ class PastService:
 
     async def _explain(self, request: ExplainRequest, moment: Moment, at: ResolvedRequest) -> ExplainResponse:
         return explanation_to_proto(await self._present.explainer.explain_at(explain_request_of(request), moment, at))
+
+
+def _scope_of(field: str, question: Any) -> PastScope:
+    """Return what the question in a field of ``PastRequest`` depends on."""
+    match field:
+        case "check" | "explain":
+            return PermissionScope.of_check(check_request_of(question), shows_steps=field == "explain")
+        case "read_attributes":
+            return RowScope(attribute_filter_from_proto(question.filter))
+        case "read_relationships" | "count_relationships":
+            return RowScope(tuple_filter_from_proto(question.filter), tuple(question.relations))
+    context = context_from_proto(question.context)
+    if field == "subject_permission":
+        with_relations = not question.metadata.only_permission
+        return PermissionScope(question.entity.type, None, context, with_relations=with_relations)
+    if field == "lookup_entity":
+        return PermissionScope(question.entity_type, [question.permission], context, lists_entities=True)
+    # Where everyone is allowed, ``subjects`` says so, and lists only the exceptions.
+    listed = question.subject_reference.type if field == "lookup_subject" else ""
+    return PermissionScope(question.entity.type, [question.permission], context, listed_subjects=listed)
 
 
 async def _lookup(handler: ReadHandler[Any, Any], request: Any, _moment: Moment, at: ResolvedRequest) -> Message:

@@ -193,6 +193,7 @@ def explanation_to_proto(explanation: Explanation) -> pb.ExplainResponse:
             pb.UnknownId(entity=base_pb2.Entity(type=entity.type, id=entity.id), similar_ids=similar)
             for entity, similar in explanation.unknown_ids
         ],
+        erased_subjects_missing=explanation.lacks_erased_subjects,
     )
 
 

@@ -79,11 +79,15 @@ class PastClient(NodeClient):
         # A missing answer would read as "denied", or as an empty list.
         if not response.HasField(field):
             raise CallFailed(f"{self.address} sent a response without the field {field}", grpc.StatusCode.DATA_LOSS)
-        if self.moment is None:
+        earlier = self.moment
+        if earlier is None:
             self._pin(response.moment)
-        elif response.moment.snap_token != self.moment.snap_token:
-            self._ensure_not_lost(request, self.moment)
-            self.moment = response.moment
+        elif response.moment.snap_token != earlier.snap_token:
+            self._ensure_not_lost(request, earlier)
+        self.moment = response.moment
+        # An erasure may also end between two pages.
+        if self.moment.erased_subjects_missing and not (earlier and earlier.erased_subjects_missing):
+            _log.info("subjects that were erased since are missing from the answer")
         return getattr(response, field)
 
     def _ensure_not_lost(self, request: PastRequest, earlier: PastMoment) -> None:
@@ -104,7 +108,6 @@ class PastClient(NodeClient):
 
     def _pin(self, moment: PastMoment) -> None:
         """Make all later calls ask for the moment of the first answer."""
-        self.moment = moment
         if self._template.HasField("time"):
             self._template.time.CopyFrom(moment.time)
         _log.info(f"as of {moment.time.ToJsonString()}, with schema version {moment.schema_version}")

@@ -71,10 +71,25 @@ def test_a_command_answers_for_the_moment_and_names_it(ringward, token, command)
 
 @pytest.mark.slow
 def test_a_moment_that_is_gone_is_an_error(ringward, token):
-    ringward("erase", "user:ann", "--yes")
+    ringward("data", "write", "document:plan#owner@team:ops#member")
+    lost = "loses its past: document.view (the erased rows of document#owner@team#member may have mattered to other"
+    assert lost in ringward("erase", "team:ops", "--dry-run").stdout
+    assert lost in ringward("erase", "team:ops", "--yes").stdout
     for command in ANSWERS:
         result = ringward(*command.split(), "--as-of", token, "--json", code=2)
         assert (result.stdout, "earliest" in result.stderr) == ("", True), command
+
+
+@pytest.mark.slow
+def test_an_answer_across_an_erasure_says_that_subjects_are_missing(ringward, token):
+    ringward("data", "write", "document:plan#owner@user:zoe")
+    assert "loses its past" not in ringward("erase", "user:zoe", "--yes").stdout
+    for command, answer in ANSWERS.items():
+        result = ringward(*command.split(), "--as-of", token)
+        assert result.stdout.startswith(answer), command
+        assert result.stderr.splitlines()[1:] == ["subjects that were erased since are missing from the answer"]
+    for command in ("data count document --json", "lookup document#view@user:ann --output json-object"):
+        assert json.loads(ringward(*command.split(), "--as-of", token).stdout)["as_of"]["erased_subjects_missing"]
 
 
 @pytest.mark.parametrize("command", ANSWERS)
@@ -90,7 +105,7 @@ def test_json_objects_have_the_moment(ringward, token):
         return json.loads(ringward(*command.split(), "--as-of", token).stdout)
 
     moment = printed("data count document --json")["as_of"]
-    assert set(moment) == {"time", "snap_token", "schema_version"}
+    assert set(moment) == {"time", "snap_token", "schema_version", "erased_subjects_missing"}
     assert printed("check user:ann view document:plan --json")[0]["as_of"] == moment
     assert printed("explain user:ann view document:plan --json")["as_of"] == moment
     assert printed("data read team -o json-object") == {"results": [], "snap_token_replaced": False, "as_of": moment}

@@ -10,7 +10,7 @@ from ringward.engine.decisions import ALLOWED, FAILED
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError
 from ringward.model.periods import ALWAYS
-from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.ringward.v1.past_pb2 import PastRequest
 from ringward.storage.reads import AttributeFilter, TupleFilter
@@ -61,7 +61,12 @@ class PastQuestion:
         self._user = random.choice([*USERS, _STRANGER])
         self._permission = random.choice(["view", *PERMISSIONS])
         self._context = context(data={"limit": random.choice([0.5, 5, 50])})
+        self._filters = {
+            kind: random.choice([each for each in FILTERS if isinstance(each, kind)])
+            for kind in (TupleFilter, AttributeFilter)
+        }
         self._moment = None
+        self._erased = set()  # the subjects whose rows were removed after the moment
         self._as_of = {}
 
     async def verify(self, time, token, collected_until):
@@ -87,6 +92,7 @@ class PastQuestion:
     async def _verify_answer(self, time, token):
         tenant = self._tenant
         self._moment = moment = tenant.at(time)
+        self._erased = {each.subject for each in tenant.erasures if each.has_removed_rows and time < each.began}
         self._as_of = {"snap_token": token} if token else {"time": timestamp(time)}
         await getattr(self, self._kind)()
         present = tenant.at(self._node.now)
@@ -98,6 +104,7 @@ class PastQuestion:
             "answered with another schema than today's": moment.schema.compiled is not present.schema.compiled,
             "answered after a start or end": moment.rows != stored.rows,
             "answered after an erasure": bool(tenant.erasures),
+            "answered across an erasure": bool(self._erased),
             "answered after the tenant's deletion": tenant.deleted_at > -inf,
         }
         self._seen.update(case for case, holds in cases.items() if holds)
@@ -109,8 +116,7 @@ class PastQuestion:
         response = await self._node.call("Past/Ask", request)
         assert moment.schema, "answered without a schema"
         assert moment.time > tenant.deleted_at, "answered across the tenant's deletion"
-        is_erased = any(each.has_removed_rows and moment.time < each.began for each in tenant.erasures)
-        assert not is_erased, "answered across an erasure"
+        assert response.moment.erased_subjects_missing == bool(self._erased)
         assert response.moment.time == timestamp(moment.time)
         assert response.moment.schema_version == moment.schema.id
         assert response.WhichOneof("answer") == self._kind
@@ -129,6 +135,15 @@ class PastQuestion:
         permission = permission or self._permission
         return allows(self._moment, doc or self._doc, permission, user or self._user, self._context)
 
+    def _assert_verdict(self, is_allowed, *, doc=None, permission=None, user=None):
+        """Assert that a verdict is the model's, or else denies an erased user."""
+        is_erased = ("user", user or self._user) in self._erased
+        assert is_allowed == self._allows(doc=doc, permission=permission, user=user) or (is_erased and not is_allowed)
+
+    def _is_erased(self, key):
+        """Return whether a read may lack a row, or show it with other times."""
+        return key[3:5] in self._erased and not key[5] if isinstance(key, RelationTuple) else key[:2] in self._erased
+
     def _of_subject(self):
         return {"metadata": {"depth": DEPTH}, "subject": {"type": "user", "id": self._user}, "context": self._context}
 
@@ -139,12 +154,9 @@ class PastQuestion:
         """Return the ids of users, in order. ``*`` is one of them if the schema declares no wildcard."""
         return USERS if any(self._moment.schema.compiled.entities["doc"].wildcards.values()) else ("*", *USERS)
 
-    def _filter(self, kind):
-        return self._random.choice([each for each in FILTERS if isinstance(each, kind)])
-
     async def check(self):
         answer = await self._ask(**self._of_subject(), entity=self._entity(), permission=self._permission)
-        assert (answer.can == base.CHECK_RESULT_ALLOWED) == self._allows()
+        self._assert_verdict(answer.can == base.CHECK_RESULT_ALLOWED)
         self._seen["allowed" if self._allows() else "denied"] += 1
         return answer
 
@@ -155,13 +167,16 @@ class PastQuestion:
         question = self._of_subject()
         question["metadata"]["only_permission"] = True
         answer = await self._ask(**question, entity=self._entity())
-        found = {name: result == base.CHECK_RESULT_ALLOWED for name, result in answer.results.items()}
-        assert found == {name: self._allows(permission=name) for name in PERMISSIONS}
+        assert answer.results.keys() == set(PERMISSIONS)
+        for name, result in answer.results.items():
+            self._assert_verdict(result == base.CHECK_RESULT_ALLOWED, permission=name)
 
     async def lookup_entity(self):
         pages = await self._pages(**self._of_subject(), entity_type="doc", permission=self._permission)
         found = [doc for page in pages for doc in page.entity_ids]
-        assert sorted(found) == [doc for doc in DOCS if self._allows(doc=doc)]
+        assert sorted(found) == [doc for doc in DOCS if doc in found]
+        for doc in DOCS:
+            self._assert_verdict(doc in found, doc=doc)
 
     async def _pages_of_subjects(self):
         return await self._pages(
@@ -176,10 +191,11 @@ class PastQuestion:
         found = [user for page in await self._pages_of_subjects() for user in page.subject_ids]
         allowed = [user for user in self._users() if self._allows(user=user)]
         if not self._allows(user=_STRANGER):
-            assert sorted(found) == allowed
+            self._assert_users(found, are_allowed=True)
             return
         # This call cannot say "everyone except". It lists the allowed users that occur in a relationship.
-        named = {row.subject_id for row in self._moment.tuples}
+        named = {row.subject_id for row in self._moment.tuples if not self._is_erased(row)}
+        named -= {each.id for each in self._erased}
         assert named.intersection(allowed) - {"*"} <= set(found) - {"*"} <= set(allowed)
         assert "*" not in found or "*" in allowed or allowed == list(USERS)
 
@@ -188,27 +204,36 @@ class PastQuestion:
         is_everyone = self._allows(user=_STRANGER)
         assert {page.everyone for page in pages} == {is_everyone}
         found = [user for page in pages for user in (page.excluded_ids if is_everyone else page.subject_ids)]
-        assert sorted(found) == [user for user in self._users() if self._allows(user=user) != is_everyone]
+        self._assert_users(found, are_allowed=not is_everyone)
         self._seen["everyone is allowed"] += is_everyone
 
+    def _assert_users(self, found, *, are_allowed):
+        """Assert that a list has the allowed users, or the denied ones."""
+        assert sorted(found) == [user for user in self._users() if user in found]
+        for user in self._users():
+            self._assert_verdict((user in found) == are_allowed, user=user)
+
     async def read_relationships(self):
-        where = self._filter(TupleFilter)
+        where = self._filters[TupleFilter]
         listed = [each for page in await self._pages(filter=filter_message(where)) for each in page.relationships]
         found = {}
         for message in listed:
             key, period = relationship_from_proto(message)
             is_permanent = not message.pending and period.ends_at is None
             found[key] = Grant(ALWAYS if is_permanent else period, message.pending)
-        assert found == {key: row for key, row in self._moment.rows.items() if matches(where, key)}
         assert len(listed) == len(found)
+        stored = {key: row for key, row in self._moment.rows.items() if matches(where, key)}
+        assert all(found.get(key) == stored.get(key) for key in {*found, *stored} if not self._is_erased(key))
 
     async def count_relationships(self):
-        where = self._filter(TupleFilter)
+        where = self._filters[TupleFilter]
         answer = await self._ask(filter=filter_message(where))
-        assert answer.count == sum(matches(where, key) for key in self._moment.tuples)
+        stored = [key for key in self._moment.tuples if matches(where, key)]
+        assert sum(not self._is_erased(key) for key in stored) <= answer.count <= len(stored)
 
     async def read_attributes(self):
-        where = self._filter(AttributeFilter)
+        where = self._filters[AttributeFilter]
         pages = await self._pages(metadata={}, filter=filter_message(where))
         found = [attribute_from_proto(each) for page in pages for each in page.attributes]
-        assert sorted(found) == sorted(each for each in self._moment.attributes if matches(where, each.key))
+        stored = [each for each in self._moment.attributes if matches(where, each.key)]
+        assert sorted(found) == sorted(each for each in stored if each in found or not self._is_erased(each.key))

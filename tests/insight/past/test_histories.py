@@ -21,6 +21,7 @@ CASES = {
     "answered with another schema than today's",
     "answered after a start or end",
     "answered after an erasure",
+    "answered across an erasure",
     "answered after the tenant's deletion",
     *("RESTORE", "REMOVE", "ENDED", "UNLISTED", "CHANGED", "SCHEMA", "nothing to undo", "an outdated plan"),
     "earlier times replace others",

@@ -9,8 +9,10 @@ import grpc
 import pytest
 
 from ringward.proto.base.v1 import base_pb2 as base
+from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_DENIED
 from ringward.proto.ringward.v1.erasure_pb2 import EraseSubjectRequest
 from ringward.proto.ringward.v1.insight_pb2 import HistoryRequest
+from ringward.proto.ringward.v1.past_pb2 import PastRequest
 from tests.support.client import TENANT, Client, check_request
 from tests.support.cluster_load import client_of, load_on
 from tests.support.fleet import ClusterNode, addresses, fleet_of
@@ -60,6 +62,8 @@ async def test_an_erasure_under_load_fails_no_call_and_holds_where_the_replica_l
         assert [await node.can(grant, snap_token=at) for node in (a, b) for at in (token, "")] == [False] * 4
         history = await b.call("Insight.History", HistoryRequest(tenant_id=TENANT, involving="user:zoe"))
         assert history.entries == []
+        past = await b.call("Past.Ask", PastRequest(tenant_id=TENANT, snap_token=token, check=check_request(grant)))
+        assert (past.check.can, past.moment.erased_subjects_missing) == (CHECK_RESULT_DENIED, True)
         await load.goes_on("a", "b")
         replica.execute("SELECT pg_wal_replay_resume()")
         await load.goes_on("a", "b")

@@ -58,7 +58,7 @@ def erase(
     """Erase a subject's relationships, attributes, pending grants, deleted rows, history and decisions.
 
     The history records that a subject of this type was erased, but not its id. If it had rows, older snap tokens of the
-    tenant expire.
+    tenant expire, and the output lists the permissions for which --as-of no longer answers earlier moments.
     """
     try:
         type_, id_ = EntityRef.parse(subject)
@@ -85,7 +85,7 @@ def erase(
         warn_of_wildcards(subject)
     if not dry_run:
         warning = f"{subject} is erased from tenant {node.tenant!r} at {', '.join(addresses)}, with its history."
-        confirm(printable("\n".join([warning, *_ban_lines(erased, request)])), is_confirmed=yes)
+        confirm(printable("\n".join([warning, *_past_lines(erased), *_ban_lines(erased, request)])), is_confirmed=yes)
         request.dry_run = False
         erased = _erase_at(node, addresses, request)
     print_one(to_object(erased), _text_of(erased, request), output)
@@ -107,6 +107,8 @@ def _erase_at(node: NodeClient, addresses: Sequence[str], request: pb.EraseSubje
         total.found |= earlier.found
         named = {ban.fact for ban in total.bans}
         total.bans.extend(ban for ban in earlier.bans if ban.fact not in named)
+        lost = {each.permission for each in total.lost_past}
+        total.lost_past.extend(each for each in earlier.lost_past if each.permission not in lost)
         total.similar[:] = sorted({*earlier.similar, *total.similar})
         # Drop an earlier node's note that other nodes' decision logs remain. This node repeats it if that is still so.
         unresolved = [text for text in earlier.remaining if not text.startswith(OTHER_NODES)]
@@ -140,11 +142,19 @@ def _text_of(erased: pb.EraseSubjectResponse, request: pb.EraseSubjectRequest) -
     else:
         lines.append("nothing of this subject was found")
     lines.append(f"older snap tokens of the tenant {'expire' if erased.rows else 'stay valid'}")
+    lines += _past_lines(erased)
     lines += _ban_lines(erased, request)
     lines += (f"similar, not changed: {text}" for text in erased.similar)
     lines += (f"not erased: {text}" for text in erased.remaining)
     lines += (f"out of reach: {text}" for text in erased.out_of_reach)
     return "\n".join(lines)
+
+
+def _past_lines(erased: pb.EraseSubjectResponse) -> list[str]:
+    return [
+        f"loses its past{', except for checks' if each.checks_remain else ''}: {each.permission} ({each.reason})"
+        for each in erased.lost_past
+    ]
 
 
 def _ban_lines(erased: pb.EraseSubjectResponse, request: pb.EraseSubjectRequest) -> list[str]:

@@ -28,6 +28,7 @@ from ringward.insight.explain.explanation import (
 from ringward.insight.explain.forecast import forecast_of
 from ringward.insight.explain.provenance import TenantHistory, entry_of_times, event_of, evidence_of, revocations_of
 from ringward.insight.explain.unknown_ids import unknown_ids
+from ringward.insight.lost_past import PermissionScope
 from ringward.insight.moments import Moment, Moments
 from ringward.model.check import Verdict
 from ringward.model.current_call import current_call
@@ -84,7 +85,9 @@ class Explainer:
             raise InvalidRequest("a check is explained at a time or at a snap token, not at both")
         if as_of := request.at or check.snap_token:
             work = partial(self.explain_at, request)
-            return await self._moments.answer(check.tenant, as_of, work, schema_version=check.schema_version)
+            scope = PermissionScope.of_check(check, shows_steps=True)
+            version = check.schema_version
+            return await self._moments.answer(check.tenant, as_of, work, scope=scope, schema_version=version)
         now = self._now()
         wanted = StateRequest(check.tenant, "", check.schema_version, current_call().bound, use=TokenUse.PAST)
         explanation = await self._invoker.resolver.answer(wanted, partial(self._explain, request, None))
@@ -93,7 +96,12 @@ class Explainer:
     async def explain_at(self, request: ExplainRequest, moment: Moment, resolved: ResolvedRequest) -> Explanation:
         """Explain a check at a past moment, whatever the request's own time or snap token."""
         explanation = await self._explain(request, moment.time, resolved)
-        return replace(explanation, latest_schema_version=moment.latest_version, at=moment.time)
+        return replace(
+            explanation,
+            latest_schema_version=moment.latest_version,
+            at=moment.time,
+            lacks_erased_subjects=moment.lacks_erased_subjects,
+        )
 
     async def _explain(self, request: ExplainRequest, past: datetime | None, resolved: ResolvedRequest) -> Explanation:
         without = [*map(resolved.translation().relation_tuple, request.without)]

@@ -262,6 +262,7 @@ class Explanation:
         revoked: Deletions of relationships that together would allow a denied check.
         events: Those deletions, then the starts and ends that will change the verdict.
         has_other_paths: Whether an allowed check has a path besides the witness; None if that is unknown.
+        lacks_erased_subjects: Whether rows of the explained moment were erased since.
     """
 
     question: Question
@@ -283,3 +284,4 @@ class Explanation:
     forecast: Forecast = field(default_factory=Forecast)
     has_other_paths: bool | None = None
     unknown_ids: Sequence[UnknownId] = ()
+    lacks_erased_subjects: bool = False

@@ -62,6 +62,8 @@ def text_of(explanation: Explanation) -> str:
     lines += _proposal_lines(explanation)
     if explanation.latest_schema_version:
         lines.append(f"The schema has changed since; checks now use version {explanation.latest_schema_version}")
+    if explanation.lacks_erased_subjects:
+        lines.append("Subjects that were erased since are missing from this answer")
     if at is not None:
         lines.append(
             f"As of {_minute(at)}:{at:%S} UTC, schema {explanation.schema_version};"
