@@ -61,6 +61,8 @@ export interface HistoryEntry extends Fact {
 export interface Moment {
   time: string;
   schema_version: string;
+  /** Absent in the answers of 0.8.0 and earlier. */
+  erased_subjects_missing?: boolean;
 }
 
 export interface Paged {

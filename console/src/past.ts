@@ -49,8 +49,9 @@ export async function ask<T extends object>(
 
 /** The schema version of a past moment. It needs the roles `read` and `insight`. */
 export async function versionAt(scope: Scope, signal: AbortSignal): Promise<string | undefined> {
-  // Every answer names its moment, and this question fits any schema.
-  const { moment } = await ask(scope, "read_relationships", { filter: {}, page_size: 1 }, signal);
+  // Every answer names its moment, and this question fits any schema. It matches no rows, so no erasure refuses it.
+  const filter = { entity: { type: "no_such_type" } };
+  const { moment } = await ask(scope, "read_relationships", { filter, page_size: 1 }, signal);
   return moment?.schema_version;
 }
 

@@ -58,8 +58,9 @@ async def earlier(served):
     return await write_past(served, "audited")
 
 
-async def erase(served, tenant):
-    request = erasure_pb2.EraseSubjectRequest(tenant_id=tenant, subject={"type": "user", "id": "u01"})
+async def erase(served, tenant, entity_type="doc", entity_id="a"):
+    """Erases the document, unless told otherwise, and with it the past of its permissions."""
+    request = erasure_pb2.EraseSubjectRequest(tenant_id=tenant, subject={"type": entity_type, "id": entity_id})
     await served[1].call("Erasure.EraseSubject", request)
 
 
@@ -191,6 +192,15 @@ async def test_a_moment_that_has_gone_leaves_no_answer(served, show, page, tenan
     await expect(rows(page).or_(card(page, "Verdict"))).to_have_count(0)
     await page.get_by_role("link", name="Back to the present").click()
     await expect(page.get_by_role("link", name="user:today").or_(card(page, "Verdict"))).to_be_visible()
+
+
+async def test_an_answer_across_an_erasure_says_that_subjects_are_missing(served, show, page):
+    then = await write_past(served, "across")
+    await erase(served, "across", "user", "u01")
+    for view in (WHY, ACCESS):
+        await show(then.at(view), "admin")
+        await expect(banner(page)).to_contain_text("Subjects that were erased since are missing.")
+    await expect(rows(page).nth(1)).to_contain_text("user:u02")
 
 
 async def test_a_list_is_removed_if_its_moment_goes_before_its_paths_are_read(served, show, page):

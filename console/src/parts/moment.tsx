@@ -28,7 +28,9 @@ export function PastBanner({ tenant, moment, children }: PastBannerProps) {
           <strong>
             This is the past, as of <Time time={moment.time} />
           </strong>{" "}
-          <code>({moment.time})</code>, with schema version <code>{moment.schema_version}</code>. {children}
+          <code>({moment.time})</code>, with schema version <code>{moment.schema_version}</code>.{" "}
+          {moment.erased_subjects_missing && <strong>Subjects that were erased since are missing. </strong>}
+          {children}
         </p>
       ) : (
         <p>

@@ -170,7 +170,8 @@ export async function accessFile(
   const header = ["subject", "permission", "entity", "access", ...details, ...(moment ? PAST_COLUMNS : [])];
   // The moment comes first, since a long name loses its end.
   const asOf = moment ? `as of ${moment.time.replace(/[-:]/g, "")}` : "";
-  const name = csvName("access", asOf, query.tenant, query.entity ?? query.subject ?? "", permission);
+  const gaps = moment?.erased_subjects_missing ? "without erased subjects" : "";
+  const name = csvName("access", asOf, gaps, query.tenant, query.entity ?? query.subject ?? "", permission);
   return { name, rows: [header, ...rows] };
 }
 
