@@ -1,6 +1,5 @@
 """Questions about the past through a running node: who may ask, what is refused, and where the past ends."""
 
-import re
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -11,10 +10,10 @@ from ringward.api.settings import DecisionLogSettings, InsightSettings
 from ringward.node.node import open_node
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.proto.ringward.v1 import backup_pb2, past_pb2
+from ringward.proto.ringward.v1 import backup_pb2
 from tests.insight.nodes import SCHEMA, refusal
 from tests.support.client import check_request
-from tests.support.insight_calls import SETTINGS, client_of, explain, logged, post
+from tests.support.insight_calls import SETTINGS, ask_past, client_of, earliest_in, explain, logged, post
 
 ANN = "doc:1#view@user:ann"
 
@@ -24,13 +23,7 @@ def now():
 
 
 def ask(client, as_of, **question):
-    moment = {"snap_token": as_of} if isinstance(as_of, str) else {"time": as_of}
-    question = question or {"check": check_request(ANN)}
-    return client.call("Past.Ask", past_pb2.PastRequest(tenant_id="t1", **moment, **question))
-
-
-def earliest_in(text):
-    return datetime.fromisoformat(re.search(r"the earliest moment that can be answered is (\S+)", text)[1])
+    return ask_past(client, as_of, **(question or {"check": check_request(ANN)}))
 
 
 async def test_a_moment_before_a_restore_is_refused(any_node):

@@ -3,17 +3,16 @@
 import time
 from datetime import UTC, datetime
 
+import grpc
 import pytest
 
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
 from ringward.proto.ringward.v1.erasure_pb2 import EraseSubjectRequest
-from tests.insight.nodes import refusal
-from tests.insight.test_past import ask, earliest_in
-from tests.insight.undo_calls import as_call, outcomes, undo
-from tests.support.client import TENANT, check_request, tuple_message
+from ringward.proto.ringward.v1.undo_pb2 import UndoRequest, UndoResponse
+from tests.support.client import TENANT, check_request, explanation, tuple_message
 from tests.support.eventually import wait_until
-from tests.support.insight_calls import explain
+from tests.support.insight_calls import ask_past, earliest_in, explain
 from tests.support.programs import RINGWARD
 from tests.support.releases import node_running, program_of
 
@@ -48,18 +47,28 @@ async def test_only_a_new_node_crosses_only_a_new_erasure(tmp_path, engine, requ
     def erase(client, name):
         return client.call("Erasure.Erase", EraseSubjectRequest(tenant_id=TENANT, subject={"type": "user", "id": name}))
 
+    async def refusal(client, as_of):
+        with pytest.raises(grpc.aio.AioRpcError) as raised:
+            await ask_past(client, as_of, check=check)
+        return explanation(raised.value)
+
     async with node_running(program_of("0.8.0"), *database) as old:
         await old.write_schema(SCHEMA)
         before_both = await old.write(*(f"doc:1#viewer@user:{name}" for name in ("ann", "ben", "cyd")))
         between = (await erase(old, "ben")).snap_token
     async with node_running(RINGWARD, *database) as new:
         await erase(new, "cyd")
-        earliest = earliest_in((await refusal(ask(new, before_both, check=check)))[1])
+        earliest = earliest_in(await refusal(new, before_both))
         for as_of in (earliest, between):
-            response = await ask(new, as_of, check=check)
+            response = await ask_past(new, as_of, check=check)
             assert (response.check.can, response.moment.erased_subjects_missing) == (base.CHECK_RESULT_ALLOWED, True)
     async with node_running(program_of("0.8.0"), *database) as old:
-        assert "erased" in (await refusal(ask(old, between, check=check)))[1]
+        assert "erased" in await refusal(old, between)
         # An undo reads the entries of all erasures.
-        await as_call(old).write("doc:2#viewer@user:ann")
-        assert outcomes(await undo(old)) == {"doc:2#viewer@user:ann": "REMOVE"}
+        old._metadata = (("x-request-id", "mistake"),)
+        await old.write("doc:2#viewer@user:ann")
+        plan = old._channel.unary_stream(
+            "/ringward.v1.Undo/Plan", UndoRequest.SerializeToString, UndoResponse.FromString
+        )
+        parts = plan(UndoRequest(tenant_id=TENANT, request_id="mistake"))
+        assert [row.key async for part in parts for row in part.rows] == ["doc:2#viewer@user:ann"]

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Sequence
 from contextlib import closing
+from datetime import datetime
 from http.client import HTTPConnection
 from typing import Any
 
@@ -16,6 +18,7 @@ from ringward.model.history import CHANGE_REASON, encode_reason
 from ringward.node.settings import NodeSettings
 from ringward.proto.ringward.v1 import insight_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.proto.ringward.v1.past_pb2 import PastRequest
 from tests.support.client import Client, check_request
 from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
@@ -48,6 +51,16 @@ def explanation_of(question: str, **options: Any) -> pb.ExplainRequest:
 
 async def explain(client: Client, question: str, **options: Any) -> Any:
     return await client.call("Insight.Explain", explanation_of(question, **options))
+
+
+def ask_past(client, as_of, **question):
+    """Ask a question of Past.Ask, at a time or a snap token."""
+    moment = {"snap_token": as_of} if isinstance(as_of, str) else {"time": as_of}
+    return client.call("Past.Ask", PastRequest(tenant_id="t1", **moment, **question))
+
+
+def earliest_in(text):
+    return datetime.fromisoformat(re.search(r"the earliest moment that can be answered is (\S+)", text)[1])
 
 
 async def records(channel: grpc.aio.Channel, **wanted: Any) -> list[pb.Decision]:

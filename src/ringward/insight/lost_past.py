@@ -9,7 +9,7 @@ erasure has recorded only the shapes of its rows, so the decision holds for any 
     viewer.manager                  refused: the user's manager would appear as denied
 
 The schema is evaluated over two abstract entities, the erased one and any other. Each of their members gets an
-``_Effect``, which says what may have changed. Effects only grow, so recursive permissions reach a fixed point.
+``_ErasureEffect``, which says what may have changed. Effects only grow, so recursive permissions reach a fixed point.
 
 Several erasures are judged one by one: if no single one changes an answer, all of them together don't either.
 """
@@ -155,7 +155,7 @@ async def lost_permissions(schema: CompiledSchema, erased: ErasedRows) -> AsyncI
                 yield loss
 
 
-class _Effect(NamedTuple):
+class _ErasureEffect(NamedTuple):
     """What an erasure may have done to the outcome of a member. A text is the shape of removed rows that can cause it.
 
     Attributes:
@@ -175,7 +175,7 @@ class _Effect(NamedTuple):
     needs_no_rows: bool = False
 
 
-class _Place(NamedTuple):
+class _AbstractPlace(NamedTuple):
     """A member of the erased entity, or of any other."""
 
     entity_type: str
@@ -194,9 +194,9 @@ class _Judge:
         self._schema = schema
         self._erased = erased
         self._contextual = contextual
-        self._effects = _Effects(schema, erased, contextual)
+        self._effects = _EffectSolver(schema, erased, contextual)
         # A subject that no row names is like one of which an erasure has left nothing.
-        self._of_strangers: dict[str, _Effects] = {}
+        self._of_strangers: dict[str, _EffectSolver] = {}
 
     def loss(self, scope: PermissionScope, name: str) -> Loss | None:
         member = f"{scope.entity_type}.{name}"
@@ -220,11 +220,11 @@ class _Judge:
     def _allows_strangers(self, scope: PermissionScope, name: str) -> bool:
         subject_type = scope.listed_subjects
         if subject_type not in self._of_strangers:
-            self._of_strangers[subject_type] = _Effects(self._schema, ErasedRows(subject_type), self._contextual)
+            self._of_strangers[subject_type] = _EffectSolver(self._schema, ErasedRows(subject_type), self._contextual)
         return self._of_strangers[subject_type].of_any_entity(scope.entity_type, name).can_hold
 
 
-class _Effects:
+class _EffectSolver:
     """Computes the effect of one erasure on members, and on all that they depend on."""
 
     def __init__(self, schema: CompiledSchema, erased: ErasedRows, contextual: Iterable[RowShape]) -> None:
@@ -233,14 +233,14 @@ class _Effects:
         self._removed = _by_place(erased.removed)
         # Any id in a context may be the erased one.
         self._present = _by_place({*erased.left, *_with_any_ids(contextual, erased.subject_type)})
-        self._found: dict[_Place, _Effect] = {}
-        self._dependents: dict[_Place, dict[_Place, None]] = defaultdict(dict)
-        self._outdated: dict[_Place, None] = {}
+        self._found: dict[_AbstractPlace, _ErasureEffect] = {}
+        self._dependents: dict[_AbstractPlace, dict[_AbstractPlace, None]] = defaultdict(dict)
+        self._outdated: dict[_AbstractPlace, None] = {}
 
-    def of_any_entity(self, entity_type: str, name: str) -> _Effect:
+    def of_any_entity(self, entity_type: str, name: str) -> _ErasureEffect:
         """Return the effect on a member of an entity, which may be the erased one if it has that type."""
         may_be_erased = entity_type == self._erased.subject_type
-        places = [_Place(entity_type, name, is_erased) for is_erased in sorted({False, may_be_erased})]
+        places = [_AbstractPlace(entity_type, name, is_erased) for is_erased in sorted({False, may_be_erased})]
         for place in places:
             self._so_far(place)
         while self._outdated:
@@ -252,27 +252,29 @@ class _Effects:
                 self._outdated |= self._dependents[place]
         return _any_of(self._found[place] for place in places)
 
-    def _so_far(self, place: _Place, dependent: _Place | None = None) -> _Effect:
+    def _so_far(self, place: _AbstractPlace, dependent: _AbstractPlace | None = None) -> _ErasureEffect:
         """Return what is known of a place, and have the dependent one evaluated again whenever that grows."""
         if dependent:
             self._dependents[place][dependent] = None
         if place not in self._found:
-            self._found[place] = _Effect()
+            self._found[place] = _ErasureEffect()
             self._outdated[place] = None
         return self._found[place]
 
-    def _evaluate(self, place: _Place) -> _Effect:
+    def _evaluate(self, place: _AbstractPlace) -> _ErasureEffect:
         definition = self._schema.entities.get(place.entity_type)
         if definition is None or not definition.has_member(place.name):
-            return _Effect()
+            return _ErasureEffect()
         if place.name in definition.permissions:
             return self._rewrite(definition.permissions[place.name], place)
         if place.name in definition.relations:
             return self._relation(place)
         shape = self._first_removed(place)
-        return _Effect(changes_others=shape, denies=shape, can_hold=not place.is_erased or place in self._present)
+        return _ErasureEffect(
+            changes_others=shape, denies=shape, can_hold=not place.is_erased or place in self._present
+        )
 
-    def _rewrite(self, rewrite: Rewrite, place: _Place) -> _Effect:
+    def _rewrite(self, rewrite: Rewrite, place: _AbstractPlace) -> _ErasureEffect:
         match rewrite:
             case SetOperation(operator, operands):
                 return _combined(operator, [self._rewrite(operand, place) for operand in operands])
@@ -283,18 +285,22 @@ class _Effects:
                 return _any_of([*removed, *(self._across(link, name, place) for link in self._links(links))])
             case SubjectArrow(kind, name):
                 # Each subject reads its own entity, so only the erased subject reads the erased one.
-                others = self._so_far(_Place(kind, name, is_erased=False), place).changes_others
+                others = self._so_far(_AbstractPlace(kind, name, is_erased=False), place).changes_others
                 is_erased_type = kind == self._erased.subject_type
-                own = self._so_far(_Place(kind, name, is_erased=True), place) if is_erased_type else _Effect()
+                own = (
+                    self._so_far(_AbstractPlace(kind, name, is_erased=True), place)
+                    if is_erased_type
+                    else _ErasureEffect()
+                )
                 return own._replace(changes_others=others, needs_no_rows=True)
             case RuleCall(_, arguments):
                 # Without its value, an attribute is zero, which can turn a rule either way.
                 shape = max((self._first_removed(place._replace(name=name)) for name in arguments), default="")
-                return _Effect(shape, allows=shape, denies=shape, can_hold=True, needs_no_rows=True)
+                return _ErasureEffect(shape, allows=shape, denies=shape, can_hold=True, needs_no_rows=True)
             case _:
                 return self._so_far(place._replace(name=rewrite.name), place)
 
-    def _relation(self, place: _Place) -> _Effect:
+    def _relation(self, place: _AbstractPlace) -> _ErasureEffect:
         subject_type = self._erased.subject_type
         has_wildcard = subject_type in self._schema.entities[place.entity_type].wildcards.get(place.name, ())
         effects = [self._of_removed(each, changes_others=not _is_direct(each)) for each in self._removed.get(place, ())]
@@ -302,16 +308,16 @@ class _Effects:
             if link.subject_relation:
                 effects.append(self._across(link, link.subject_relation, place))
             elif link.is_subject_erased or (has_wildcard and link.subject_type == subject_type):
-                effects.append(_Effect(can_hold=True))
+                effects.append(_ErasureEffect(can_hold=True))
         return _any_of(effects)
 
-    def _of_removed(self, shape: RowShape, *, changes_others: bool) -> _Effect:
+    def _of_removed(self, shape: RowShape, *, changes_others: bool) -> _ErasureEffect:
         text = str(shape)
         # If a relationship is left, its earlier times may be among the removed rows. It then seems to have had no end.
         allows = text if shape in self._erased.left else ""
-        return _Effect(text if changes_others else "", allows=allows, denies=text)
+        return _ErasureEffect(text if changes_others else "", allows=allows, denies=text)
 
-    def _links(self, place: _Place) -> Iterator[RowShape]:
+    def _links(self, place: _AbstractPlace) -> Iterator[RowShape]:
         """Yield the shapes that the rows of a relation can still have."""
         yield from self._present.get(place, ())
         if not place.is_erased:
@@ -319,23 +325,23 @@ class _Effects:
             yield from (RowShape(*place[:2], *target) for target in definition.relations.get(place.name, ()))
             yield from (RowShape(*place[:2], kind) for kind in definition.wildcards.get(place.name, ()))
 
-    def _across(self, link: RowShape, name: str, dependent: _Place) -> _Effect:
-        effect = self._so_far(_Place(link.subject_type, name, link.is_subject_erased), dependent)
+    def _across(self, link: RowShape, name: str, dependent: _AbstractPlace) -> _ErasureEffect:
+        effect = self._so_far(_AbstractPlace(link.subject_type, name, link.is_subject_erased), dependent)
         return effect._replace(needs_no_rows=False)
 
-    def _first_removed(self, place: _Place) -> str:
+    def _first_removed(self, place: _AbstractPlace) -> str:
         return next(map(str, self._removed.get(place, ())), "")
 
 
-def _any_of(effects: Iterable[_Effect]) -> _Effect:
+def _any_of(effects: Iterable[_ErasureEffect]) -> _ErasureEffect:
     """Return the effect on a union. Each field is the first that is set."""
-    union = _Effect()
+    union = _ErasureEffect()
     for effect in effects:
-        union = _Effect._make(earlier or later for earlier, later in zip(union, effect, strict=True))
+        union = _ErasureEffect._make(earlier or later for earlier, later in zip(union, effect, strict=True))
     return union
 
 
-def _combined(operator: RewriteOperator, operands: Sequence[_Effect]) -> _Effect:
+def _combined(operator: RewriteOperator, operands: Sequence[_ErasureEffect]) -> _ErasureEffect:
     if operator is RewriteOperator.UNION:
         return _any_of(operands)
     required = operands
@@ -372,10 +378,10 @@ def _other_subject_types(shape: RowShape, schema: CompiledSchema) -> Iterator[st
         yield shape.subject_type
 
 
-def _by_place(shapes: Iterable[RowShape]) -> dict[_Place, list[RowShape]]:
-    found: dict[_Place, list[RowShape]] = {}
+def _by_place(shapes: Iterable[RowShape]) -> dict[_AbstractPlace, list[RowShape]]:
+    found: dict[_AbstractPlace, list[RowShape]] = {}
     for shape in sorted(shapes):
-        found.setdefault(_Place(shape.entity_type, shape.name, shape.is_entity_erased), []).append(shape)
+        found.setdefault(_AbstractPlace(shape.entity_type, shape.name, shape.is_entity_erased), []).append(shape)
     return found
 
 

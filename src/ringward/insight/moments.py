@@ -123,8 +123,10 @@ class Moments:
             InvalidRequest: The time lies in the future, or the token is of another database.
         """
         question = _PastQuestion(tenant, scope, schema_version)
+        asked = _LONG_AGO
         try:
             moment, data = await self._moment_of(question, as_of)
+            asked = moment.time
             # The resolver reads the head after the snapshot was found, so memory is at least as new as that.
             wanted = StateRequest(tenant, moment.snap_token, moment.schema_version, use=TokenUse.PAST)
             if not data.erased:
@@ -136,7 +138,7 @@ class Moments:
             return await work(moment, at)
         except SnapshotExpired as error:
             raise SnapshotExpired(
-                f"{error}{await self._earliest_text(question)}", error.code, token_fault=error.token_fault
+                f"{error}{await self._earliest_text(question, asked)}", error.code, token_fault=error.token_fault
             ) from error
 
     async def _moment_of(self, question: _PastQuestion, as_of: datetime | str) -> tuple[Moment, _PastData]:
@@ -247,13 +249,18 @@ class Moments:
                 times.append(entry.time)
         return max(times)
 
-    async def _earliest_text(self, question: _PastQuestion) -> str:
-        """Return the end of an error's message, with the earliest moment at which the question can be answered."""
+    async def _earliest_text(self, question: _PastQuestion, asked: datetime = _LONG_AGO) -> str:
+        """Return the end of an error's message, with the earliest moment at which the question can be answered.
+
+        Args:
+            asked: The refused moment. Earlier ones are not named, even if their schema would allow an answer.
+        """
         tenant = question.tenant
         versions = await self._store.schemas.stored_times(tenant)
         if not versions:
             return ""
         earliest = max(
+            asked,
             min(version.time for version in versions),
             await self._store.times.oldest_time(tenant="") or _LONG_AGO,
             await self._last_unfinished_erasure(tenant),

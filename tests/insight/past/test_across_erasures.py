@@ -16,9 +16,8 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import erasure_pb2, relationships_pb2
 from tests.insight.nodes import refusal, running
-from tests.insight.test_past import ask, earliest_in
 from tests.support.client import TENANT, check_request, context
-from tests.support.insight_calls import explain
+from tests.support.insight_calls import ask_past, earliest_in, explain
 
 SCHEMA = """
 entity user { relation manager @user }
@@ -66,8 +65,13 @@ def erase(client, subject="user:zoe", **options):
 
 
 async def could(client, as_of, question, **options):
-    response = await ask(client, as_of, check=check_request(question, **options))
+    response = await ask_past(client, as_of, check=check_request(question, **options))
     return response.check.can == base.CHECK_RESULT_ALLOWED
+
+
+async def time_of(client, token):
+    response = await ask_past(client, token, check=check_request("doc:1#viewer@user:ann"))
+    return response.moment.time.ToDatetime(UTC)
 
 
 async def reason_of(client, as_of, question, **options):
@@ -78,12 +82,12 @@ async def reason_of(client, as_of, question, **options):
 
 def viewers(client, as_of, **fields):
     question = {"entity": {"type": "doc", "id": "1"}, "permission": "view", "subject_reference": {"type": "user"}}
-    return ask(client, as_of, subjects={"metadata": {"depth": 20}, **question, **fields})
+    return ask_past(client, as_of, subjects={"metadata": {"depth": 20}, **question, **fields})
 
 
 async def test_the_others_keep_their_past(client):
     token = await client.write(*VIEWERS)
-    time = (await ask(client, token)).moment.time.ToDatetime(UTC)
+    time = await time_of(client, token)
     await client.write("doc:1#blocked@user:ann")
     await erase(client)
     for as_of in (token, time):
@@ -93,7 +97,7 @@ async def test_the_others_keep_their_past(client):
     for explained in (await explain(client, VIEW, at=time), await explain(client, VIEW, snap_token=token)):
         assert (explained.can, explained.erased_subjects_missing) == (base.CHECK_RESULT_ALLOWED, True)
         assert "Subjects that were erased since are missing" in explained.text
-    assert not (await ask(client, await client.write(*VIEWERS))).moment.erased_subjects_missing
+    assert not (await viewers(client, await client.write(*VIEWERS))).moment.erased_subjects_missing
 
 
 async def test_no_cache_returns_the_erased_subject(client):
@@ -143,7 +147,7 @@ async def test_the_dry_run_names_the_permissions_that_are_refused_afterwards(cli
     assert not await could(client, token, "doc:1#view@user:zoe")
     assert "user.manager" in await reason_of(client, token, "user:zoe#manager@user:ann")
     assert "doc.view" in await reason_of(client, token, VIEW, context=context("doc:1#viewer@user:zoe"))
-    assert "doc$deny" in (await refusal(ask(client, token, read_attributes={"metadata": {}, "filter": {}})))[1]
+    assert "doc$deny" in (await refusal(ask_past(client, token, read_attributes={"metadata": {}, "filter": {}})))[1]
 
 
 async def test_a_lookup_is_refused_if_it_could_miss_an_entity(client):
@@ -152,9 +156,9 @@ async def test_a_lookup_is_refused_if_it_could_miss_an_entity(client):
     given = context(data={"who": "user:ann"})
     question = {"entity_type": "doc", "permission": "print", "subject": {"type": "user", "id": "ann"}, "context": given}
     question["metadata"] = {"depth": 20}
-    assert (await ask(client, token, lookup_entity=question)).lookup_entity.entity_ids == ["2"]
+    assert (await ask_past(client, token, lookup_entity=question)).lookup_entity.entity_ids == ["2"]
     assert [(each.permission, each.checks_remain) for each in (await erase(client)).lost_past] == [("doc.print", True)]
-    assert "could miss an id" in (await refusal(ask(client, token, lookup_entity=question)))[1]
+    assert "could miss an id" in (await refusal(ask_past(client, token, lookup_entity=question)))[1]
     assert await could(client, token, "doc:2#print@user:ann", context=given)
 
 
@@ -174,11 +178,11 @@ async def test_the_earliest_moment_is_that_of_the_question(client):
     between = await client.write("doc:2#viewer@user:ben")
     await erase(client, "user:ben")
     earliest = earliest_in(await reason_of(client, token, BROWSE))
-    assert earliest < (await ask(client, between)).moment.time.ToDatetime(UTC)
+    assert earliest < await time_of(client, between)
     assert not await could(client, earliest, BROWSE)
     # The permission ``view`` has its whole past.
     too_early = await refusal(could(client, datetime(2020, 1, 1, tzinfo=UTC), VIEW))
-    assert earliest_in(too_early[1]) < (await ask(client, token)).moment.time.ToDatetime(UTC)
+    assert earliest_in(too_early[1]) < await time_of(client, token)
 
 
 async def test_the_schema_of_the_question_decides(client):
@@ -188,7 +192,7 @@ async def test_the_schema_of_the_question_decides(client):
     await erase(client)
     assert await could(client, token, VIEW)
     assert "doc.view" in await reason_of(client, token, VIEW, schema_version=opened)
-    assert "doc.view" in await reason_of(client, later, VIEW)
+    assert earliest_in(await reason_of(client, later, VIEW)) > await time_of(client, later)
 
 
 async def test_a_ban_counts_under_each_of_its_names(client):
