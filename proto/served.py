@@ -6,6 +6,7 @@ from ringward.proto.base.v1 import service_pb2
 from ringward.proto.ringward.v1 import (
     backup_pb2,
     bundles_pb2,
+    cascade_pb2,
     changes_pb2,
     checks_pb2,
     erasure_pb2,
@@ -35,5 +36,6 @@ SERVICE_FILES = (
     playground_pb2.DESCRIPTOR,
     past_pb2.DESCRIPTOR,
     undo_pb2.DESCRIPTOR,
+    cascade_pb2.DESCRIPTOR,
     lease_pb2.DESCRIPTOR,
 )

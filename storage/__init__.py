@@ -16,7 +16,7 @@ The other modules are what both stores share:
 
     writing         write_queue.py and write_set.py (group commit), stripes.py, atomic.py, changes.py, schedule.py
     renames         renames/, with the writes of both names
-    reading         lists.py, paging.py, key_scans.py, timed_scan.py, commit_changes.py (the change feed)
+    reading         lists.py, scans/, commit_changes.py (the change feed)
     the history     history/, with retention, erasure and undo
     formats         tables.py, encoding.py, bundles.py, tokens.py (continuation tokens), xid.py (schema versions)
 

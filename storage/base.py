@@ -24,7 +24,7 @@ from math import inf
 from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.erasure import Erasure, PastErasure
+from ringward.model.erasure import Erasure, PastErasure, TenantHorizon
 from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired, TokenFault
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.periods import Period, Relationship, text_of_time
@@ -32,11 +32,12 @@ from ringward.model.renames.log import NO_RENAMES, RenameLog
 from ringward.model.renames.names import NO_NAMES, SchemaNames
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
-from ringward.model.undo import RowUndo, Undo
+from ringward.model.undo import RowKey, RowUndo, Undo
 from ringward.storage.atomic import Precondition
-from ringward.storage.key_scans import KeyScanner
 from ringward.storage.lease import LeaseStore
 from ringward.storage.reads import DataFilter, Page, PageRequest, SnapshotReader, TupleFilter
+from ringward.storage.scans.id_scans import ReadIdStep
+from ringward.storage.scans.key_scans import KeyScanner
 from ringward.storage.versions import VersionReader
 
 # --- writes ---
@@ -124,6 +125,13 @@ class RequiredSchema(NamedTuple):
         """Return the error for a tenant that does not meet the requirement."""
         wanted = "latest schema version" if self.must_be_latest else "schema version"
         return NotFound(f"tenant {tenant!r} has no {wanted} {self.version!r}", ErrorCode.SCHEMA_NOT_FOUND)
+
+
+FindKeys = Callable[[ReadIdStep], Awaitable[Collection[RowKey]]]
+"""Returns the keys of the rows to delete, given a function that reads the tenant's present rows.
+
+A store calls it again if it retries its transaction.
+"""
 
 
 class DataWriter(Protocol):
@@ -269,6 +277,9 @@ class TimeReader(Protocol):
 
         States are gone after garbage collection, the tenant's deletion, and an erasure that removed rows.
         """
+
+    async def horizons(self, tenant: str) -> Sequence[TenantHorizon]:
+        """Return the tenant's own horizons in order of id, except those that garbage collection has passed."""
 
     async def is_due(self, tenant: str, snapshot: Snapshot, time: int) -> bool:
         """Return whether a snapshot lacks a start or an end up to a Unix time.
@@ -699,6 +710,13 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
 
         No other write of the tenant comes between the decisions and the commit. Raises as ``apply``, and
         FailedPrecondition if changes that the undo relies on are gone.
+        """
+
+    async def delete_found(self, tenant: str, find: FindKeys, *, schema: RequiredSchema, author: Author) -> Snapshot:
+        """Find rows and delete them with their times, in one transaction without a time limit.
+
+        No other write of the tenant comes between the reads of ``find`` and the commit. During a rename, ``find`` must
+        return the twins too. Raises as ``apply`` and as ``find``.
         """
 
     async def collect_garbage(self, window_s: float, report: CollectionReport | None = None) -> CollectionReport:

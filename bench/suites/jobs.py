@@ -16,7 +16,7 @@ from itertools import count, islice
 from pathlib import Path
 
 from ringward.bench.node_metrics import read_metric
-from ringward.bench.operations import Request
+from ringward.bench.operations import Request, Write
 from ringward.bench.priorities import LOWEST_PRIORITY, give_lowest_priority
 from ringward.bench.suites.large_database import TENANT, USER_RELATIONS, LargeDatabase
 from ringward.bench.systems.import_command import write_csv
@@ -25,13 +25,19 @@ from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import RunningSystem, run_program
 from ringward.bench.tenant_index import IndexNotLoaded, wait_until_loaded
 from ringward.bench.workloads.drive import DriveData
+from ringward.bench.workloads.large import customer
 from ringward.bench.write_loads import MAX_S
 from ringward.cluster.task_group import kept_running
 from ringward.local.programs import NotStarted
 from ringward.proto.base.v1.service_pb2 import SchemaWriteRequest
 
 Work = Callable[[], Awaitable[Mapping[str, float]]]
-"""Does a job, and returns how much it has done by unit, such as ``{"rows": 60_000}``."""
+"""Does a job, and returns how much it has done by unit, such as ``{"rows": 60_000}``.
+
+It may also return ``LONGEST_WRITE``.
+"""
+
+LONGEST_WRITE = "longest write of another customer, s"
 
 # The numbers of rows and writes below apply to a tenant of this size, and scale with the actual size.
 _USUAL_SIZE = 1_100_000
@@ -42,6 +48,7 @@ _ROWS_ALONE = 200_000
 _MAX_INSERTED_ROWS = 200_000
 _MAX_MERGE_S = 60.0
 _DELETED_ROWS = 60_000
+_FIRST_CUSTOMER = 10**6  # the number of a copy that nothing else uses
 _INSERTED_AT_ONCE = 10_000
 _LOADED_ROWS = 500_000
 _SCHEMA_WRITES = 60
@@ -58,10 +65,11 @@ _GARBAGE_COLLECTION_OPTIONS = tuple(
 async def timed(work: Work) -> Mapping[str, float]:
     """Do the work, and return its rate, if it has one, and its duration."""
     began_s = time.monotonic()
-    done = await work()
+    done = dict(await work())
     took_s = time.monotonic() - began_s
+    waits = {LONGEST_WRITE: done.pop(LONGEST_WRITE)} if LONGEST_WRITE in done else {}
     rates = {f"{unit} a second": amount / took_s for unit, amount in done.items()}
-    return {**rates, "duration, s": took_s}
+    return {**rates, **waits, "duration, s": took_s}
 
 
 class Jobs:
@@ -156,6 +164,35 @@ class Jobs:
         await self._database.add_to_all_types(user, rows=rows)
         patterns = [f"{entity_type}#{relation}@user:{user}" for entity_type, relation in USER_RELATIONS.items()]
         yield self._command_work(rows, "data", "delete", "--yes", *patterns)
+
+    @asynccontextmanager
+    async def cascading(self) -> AsyncIterator[Work]:
+        """Remove a customer with its groups, folders and documents, while another one writes."""
+        copy = _FIRST_CUSTOMER + next(self._numbers)
+        roots, rows = customer(copy, size=self._scaled(_DELETED_ROWS))
+        await self._database.add_rows(rows)
+        relations = ("--cascade=folder#parent", "--cascade=document#parent")
+        remove = self._command_work(len(rows), "data", "delete", *map(str, roots), *relations)
+        endpoint = PermifyEndpoint(self._running.addresses[:1], TENANT)
+
+        async def work() -> Mapping[str, float]:
+            waits_s = [0.0]
+
+            async def keep_writing() -> None:
+                for row in self._new_tuples:
+                    began_s = time.monotonic()
+                    await connection.call(endpoint.request(Write([row])))
+                    waits_s.append(time.monotonic() - began_s)
+                    await asyncio.sleep(_POLL_S)
+
+            async with kept_running(keep_writing):
+                removed = await remove()
+                # The write that has waited for the cascade ends a moment after it.
+                await connection.call(endpoint.request(Write([next(self._new_tuples)])))
+            return {**removed, LONGEST_WRITE: max(waits_s)}
+
+        async with endpoint.connect(1) as connection:
+            yield work
 
     @asynccontextmanager
     async def deleting_watched(self) -> AsyncIterator[Work]:
@@ -338,6 +375,7 @@ JOBS: Mapping[str, Callable[[Jobs], AbstractAsyncContextManager[Work]]] = {
     "delete": Jobs.deleting,
     "delete-watched": Jobs.deleting_watched,
     "delete-all-types": Jobs.deleting_all_types,
+    "cascade": Jobs.cascading,
     "merge": Jobs.merging,
     "import": Jobs.importing,
     "import-other-node": Jobs.importing_elsewhere,

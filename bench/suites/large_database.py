@@ -8,7 +8,7 @@ generated from it, by combining each id with the number of a copy (see ``workloa
 from __future__ import annotations
 
 import csv
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,6 +19,7 @@ from ringward.local.ports import free_port
 from ringward.local.postgres_server import PostgresServer, migrate, programs_folder
 from ringward.local.processes import resident_bytes
 from ringward.local.programs import NotStarted, give_to_plain_user
+from ringward.model.tuples import RelationTuple
 
 TENANT = "t1"
 USER_RELATIONS = {"document": "viewer", "folder": "viewer", "group": "member"}
@@ -169,6 +170,14 @@ class LargeDatabase:
             ORDER BY percent_rank() OVER (PARTITION BY entity_type ORDER BY place, copy) LIMIT {rows}"""
         await _run(self.server, _CHANGE.format(statement))
 
+    async def add_rows(self, rows: Iterable[RelationTuple]) -> None:
+        """Add some new rows in one transaction."""
+        _write_csv(self.server.folder / "added.csv", rows)
+        statement = f"""CREATE TEMPORARY TABLE added AS SELECT {_COLUMNS} FROM ringward.tuples LIMIT 0;
+            COPY added FROM '../added.csv' (FORMAT csv, NULL 'null');
+            INSERT INTO ringward.tuples (tenant, {_COLUMNS}) SELECT '{TENANT}', * FROM added"""
+        await _run(self.server, _CHANGE.format(statement))
+
     async def add_tenant(self, tenant: str, *, rows: int) -> None:
         """Create a tenant with the schema and the first rows of the large one."""
         await _run(self.server, _ADD_TENANT.format(tenant=tenant, rows=rows))
@@ -208,8 +217,7 @@ async def _fill(server: PostgresServer, data: LargeData) -> None:
     except RuntimeError as error:
         raise NotStarted(f"no database could be created in {server.folder}: {error}") from error
     rows = [(place, *row) for place, row in enumerate(data.drive.tuples())]
-    with (server.folder / "drive.csv").open("w", encoding="utf-8", newline="") as file:
-        csv.writer(file).writerows(rows)
+    _write_csv(server.folder / "drive.csv", rows)
     sizes = {"rows": len(rows), "copies": data.copies, "batch": _ROWS_PER_TRANSACTION}
     with server.running(**_FILL_SETTINGS):
         migrate(server.uri())
@@ -217,6 +225,11 @@ async def _fill(server: PostgresServer, data: LargeData) -> None:
             server, _FILL.format(tenant=TENANT, schema=data.drive.schema, columns=_COLUMNS, values=_VALUES, **sizes)
         )
     (server.folder / "filled").touch()
+
+
+def _write_csv(path: Path, rows: Iterable[Iterable[object]]) -> None:
+    with path.open("w", encoding="utf-8", newline="") as file:
+        csv.writer(file).writerows(rows)
 
 
 async def _run(server: PostgresServer, script: str) -> None:

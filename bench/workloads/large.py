@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import random
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
 from itertools import count, islice
@@ -28,6 +28,16 @@ UUID_SQL = "md5(copy || {})::uuid::text"
 def uuid_of(copy: int, name: str) -> str:
     """Return the UUID that an entity such as ``d17`` has in one copy."""
     return str(UUID(bytes=hashlib.md5(f"{copy}{name}".encode(), usedforsecurity=False).digest()))
+
+
+def customer(copy: int, *, size: int) -> tuple[Sequence[EntityRef], Sequence[RelationTuple]]:
+    """Return a drive of about ``size`` tuples, and its groups and outermost folders, to which all else belongs."""
+    uuid = cache(partial(uuid_of, copy))
+    rows = [
+        row._replace(entity_id=uuid(row.entity_id), subject_id=uuid(row.subject_id)) for row in DriveData(size).tuples()
+    ]
+    parts = {row.entity for row in rows if row.relation == "parent"}
+    return sorted({row.entity for row in rows} - parts), rows
 
 
 @dataclass(frozen=True, slots=True)

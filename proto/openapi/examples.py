@@ -1,8 +1,8 @@
 """Holds an example request for each operation.
 
-They succeed if they are sent in this order to a node without data; those of Past and Undo need a time and ids of that
-node. They model a small drive: people in groups, documents in folders. Fields of the path are left out; the tenant is
-``t1``.
+They succeed if they are sent in this order to a node without data; those of Past, Undo and Cascade need a time and ids
+of that node. They model a small drive: people in groups, documents in folders. Fields of the path are left out; the
+tenant is ``t1``.
 """
 
 from __future__ import annotations
@@ -54,6 +54,7 @@ def _tuple(text: str) -> dict[str, Any]:
 _METADATA = {"depth": 20}
 _ANA = _subject("user:ana")
 _PLAN = _entity("document:plan")
+_CASCADE = {"entities": [_entity("folder:archive")], "belongs_to": [{"type": "document", "relation": "folder"}]}
 
 EXAMPLES: Mapping[str, Any] = {
     "base.v1.Tenancy.Create": {"id": "acme", "name": "ACME Corporation"},
@@ -214,6 +215,11 @@ EXAMPLES: Mapping[str, Any] = {
     "ringward.v1.Past.Ask": {"time": "2026-12-01T09:00:00Z", "count_relationships": {}},
     "ringward.v1.Undo.Plan": {"request_id": "cleanup-17"},
     "ringward.v1.Undo.Apply": {"request_id": "cleanup-17", "plan_id": "5f0c2e9a41d7b386"},
+    "ringward.v1.Cascade.Plan": _CASCADE,
+    "ringward.v1.Cascade.Apply": {**_CASCADE, "plan_id": "8c1d7b0e52f9a634"},
+    "ringward.v1.Restrictions.PlanDelete": {
+        "filters": [{"tuple_filter": {"entity": {"type": "document"}, "relation": "blocked"}}]
+    },
     "ringward.v1.Backup.ListTenants": {"page_size": 50},
     "ringward.v1.Backup.ReadTenant": {},
     "ringward.v1.Backup.WriteTenant": {"name": "Drive", "created_at": "2024-01-15T09:30:00Z"},

@@ -25,6 +25,7 @@ from ringward.storage.base import (
     BundleStore,
     ChangeFeed,
     CollectionReport,
+    FindKeys,
     HistoryStore,
     RequiredSchema,
     ScheduleStore,
@@ -34,7 +35,6 @@ from ringward.storage.base import (
 )
 from ringward.storage.encoding import attribute_of
 from ringward.storage.history.erasure import SubjectEraser
-from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
 from ringward.storage.lease import LeaseStore
 from ringward.storage.postgres.admin.readiness import ensure_ready, open_connection
 from ringward.storage.postgres.horizon import HORIZON
@@ -74,6 +74,7 @@ from ringward.storage.reads import (
     TupleFilter,
 )
 from ringward.storage.renames.twins import TwinWriter
+from ringward.storage.scans.key_scans import KeyFilter, KeyScanner, few_rows
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of
 
 _MARK = f"SELECT mark, id_offset FROM {HORIZON}"  # noqa: S608 - a constant
@@ -192,6 +193,10 @@ class PostgresStorage:
         """See Storage."""
         return await self._fence.run(partial(self._committer.undo, tenant, undo, schema=schema, author=author))
 
+    async def delete_found(self, tenant: str, find: FindKeys, *, schema: RequiredSchema, author: Author) -> Snapshot:
+        """See Storage."""
+        return await self._fence.run(partial(self._committer.delete_found, tenant, find, schema=schema, author=author))
+
     async def read_renames(self, tenant: str, snapshot: Snapshot) -> RenameLog:
         """See VersionReader."""
         if not is_searchable(tenant):
@@ -231,7 +236,8 @@ class PostgresStorage:
         """See Storage."""
         await self._heads.read("")
         timeline = self._heads.timeline
-        eraser = SubjectEraser(self._runner, erasure, deletion.xmax - 1 - self._heads.id_offset)
+        offset = self._heads.id_offset
+        eraser = SubjectEraser(self._runner, erasure, deletion.xmax - 1 - offset, id_offset=offset)
         await eraser.erase_decisions()
         # After a failover that lost the deletion, this server may not have reached its id yet. The erasure's own id is
         # stored then.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from sqlite3 import Connection
@@ -12,9 +12,9 @@ from ringward.model.errors import AuthzError
 from ringward.model.history import SCHEDULE_AUTHOR, Author
 from ringward.model.renames.log import RenameStep
 from ringward.model.snapshot import Snapshot
-from ringward.model.undo import RowUndo, Undo, plan_lost
+from ringward.model.undo import RowKey, RowUndo, Undo, plan_lost
 from ringward.storage.atomic import deletions_of
-from ringward.storage.base import AppliedChange, AppliedUndo, RequiredSchema
+from ringward.storage.base import AppliedChange, AppliedUndo, Changeset, RequiredSchema
 from ringward.storage.history.entries import stored_author
 from ringward.storage.history.undo import changeset_of, parts_of
 from ringward.storage.renames.rows import author_of_rows
@@ -79,12 +79,43 @@ class SqliteCommitter:
         def work(connection: Connection, number: int) -> None:
             _ensure_schema(connection, tenant, schema)
             time = self.clock()
-            rows[:] = decide_undo(connection, tenant, undo, parts, time)
-            changeset = with_twins(changeset_of(rows), current_log(connection, tenant))
-            changes.apply_changesets(connection, tenant=tenant, number=number, changesets=[changeset], time=time)
+            with self._writer.long_work():
+                rows[:] = decide_undo(connection, tenant, undo, parts, time)
+                changeset = with_twins(changeset_of(rows), current_log(connection, tenant))
+                changes.apply_changesets(connection, tenant=tenant, number=number, changesets=[changeset], time=time)
             self._date_again(connection, number)
 
         return AppliedUndo(await self.commit(tenant, work, author), rows)
+
+    async def delete_found(
+        self,
+        tenant: str,
+        find: Callable[[Snapshot], Awaitable[Collection[RowKey]]],
+        *,
+        schema: RequiredSchema,
+        author: Author,
+    ) -> Snapshot:
+        """See Storage.
+
+        Args:
+            find: Gets the head. It runs on the event loop, where it can give way to checks.
+        """
+        keys: Collection[RowKey] = ()
+
+        async def prepare() -> None:
+            nonlocal keys
+            keys = await find(self._commit_range.snapshot_at(self._commit_range.head))
+
+        def work(connection: Connection, number: int) -> None:
+            _ensure_schema(connection, tenant, schema)
+            changesets = [Changeset.deleting(keys)]
+            with self._writer.long_work():
+                changes.apply_changesets(
+                    connection, tenant=tenant, number=number, changesets=changesets, time=self.clock()
+                )
+            self._date_again(connection, number)
+
+        return await self.commit(tenant, work, author, prepare=prepare)
 
     async def commit_step(
         self, tenant: str, plan_step: Callable[[Connection], RenameStep | None], insert: InsertVersion, author: Author
@@ -116,11 +147,19 @@ class SqliteCommitter:
 
         await self._writer.run(work, publish=publish)
 
-    async def commit(self, tenant: str, work: Callable[[Connection, int], object], author: Author) -> Snapshot:
+    async def commit(
+        self,
+        tenant: str,
+        work: Callable[[Connection, int], object],
+        author: Author,
+        *,
+        prepare: Callable[[], Awaitable[None]] | None = None,
+    ) -> Snapshot:
         """Run ``work`` as the next commit, and return the snapshot that includes it.
 
         Args:
             work: Called with the connection and the number of the commit.
+            prepare: See ``SqliteWriter.run``.
         """
 
         def numbered(connection: Connection) -> int:
@@ -129,11 +168,16 @@ class SqliteCommitter:
             work(connection, number)
             return number
 
-        number = await self.run(numbered, author, publish=partial(self._publish, tenant))
+        number = await self.run(numbered, author, publish=partial(self._publish, tenant), prepare=prepare)
         return self._commit_range.snapshot_at(number)
 
     async def run(
-        self, work: Callable[[Connection], T], author: Author, *, publish: Callable[[T], object] | None = None
+        self,
+        work: Callable[[Connection], T],
+        author: Author,
+        *,
+        publish: Callable[[T], object] | None = None,
+        prepare: Callable[[], Awaitable[None]] | None = None,
     ) -> T:
         """Run ``work`` as ``SqliteWriter.run`` does; the history's triggers record its changes under the author."""
 
@@ -141,7 +185,7 @@ class SqliteCommitter:
             with self._authored(connection, author):
                 return work(connection)
 
-        return await self._writer.run(as_author, publish=publish)
+        return await self._writer.run(as_author, publish=publish, prepare=prepare)
 
     async def commit_group(self, group: WriteGroup) -> Sequence[AppliedChange]:
         """See CommitGroup.

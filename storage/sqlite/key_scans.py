@@ -1,12 +1,14 @@
-"""Runs the steps of ``storage/key_scans.py``, and lets the event loop run between them."""
+"""Runs the steps of ``storage/scans/key_scans.py`` and ``storage/scans/id_scans.py``, each in about a millisecond."""
 
 from __future__ import annotations
 
+import json
 from itertools import chain
 
 from ringward.model.snapshot import Snapshot
 from ringward.model.turns import give_way
-from ringward.storage.key_scans import KeyStep, KeyStepResult, prefix_end
+from ringward.storage.scans.id_scans import ROWS_PER_STEP, IdScan, Rows
+from ringward.storage.scans.key_scans import Key, KeyStep, KeyStepResult, prefix_end
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import ROWS_PER_COMMIT
 from ringward.storage.sqlite.pages import condition_of, parameters_of
@@ -58,3 +60,23 @@ class SqliteKeyScanner:
         await give_way()
         last_key = last[0] if last else None
         return KeyStepResult((), rows[0][0], last_key) if step.only_counts else KeyStepResult(rows, len(rows), last_key)
+
+    async def id_step(self, tenant: str, snapshot: Snapshot, scan: IdScan, start: Key) -> Rows:
+        """See KeyScanner."""
+        number = self._commit_range.number_of(snapshot)
+        type_column, id_column, *others = scan.order.columns
+        equal = "".join(f" AND {column} = ?" for column in (type_column, *others[: len(scan.further)]))
+        key = ", ".join(scan.open_columns)
+        statement = (
+            f"SELECT {', '.join(scan.table.columns)} FROM {scan.table.name} INDEXED BY {scan.order.name}"  # noqa: S608 - names are constants
+            f" WHERE tenant = ?{equal} AND {id_column} IN (SELECT value FROM json_each(?))"
+            f" AND ({key}) >= ({', '.join('?' * len(start))}) AND +id < ? AND +expired > ?"
+            f" ORDER BY {id_column}, {key} LIMIT {ROWS_PER_STEP}"
+        )
+        ids = json.dumps(scan.ids, ensure_ascii=False)
+        visible = ((number + 1) * ROWS_PER_COMMIT, number)
+        rows = self._reader.rows(statement, (tenant, scan.type, *scan.further, ids, *start, *visible))
+
+        self._commit_range.ensure_readable(number)
+        await self._feed.ensure_kept(tenant, snapshot)
+        return rows

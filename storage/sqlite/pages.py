@@ -1,7 +1,8 @@
 """Reads pages of tuples and attributes in the order they were written, which is the order of row ids.
 
 A filter that names entities or subjects uses an index and sorts the result, as long as the index finds few rows.
-All other pages come from the scans of ``storage/paging.py``. Both ways let the event loop run about every millisecond.
+All other pages come from the scans of ``storage/scans/paging.py``. Both ways let the event loop run about every
+millisecond.
 """
 
 from __future__ import annotations
@@ -14,8 +15,8 @@ from itertools import chain
 from typing import TypeVar
 
 from ringward.model.turns import give_way
-from ringward.storage.paging import ScanStep, SortedRows, scan_page
 from ringward.storage.reads import Page, PageRequest
+from ringward.storage.scans.paging import ScanStep, SortedRows, scan_page
 from ringward.storage.sqlite.layout import ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
 from ringward.storage.tables import Index, Restriction, Table

@@ -21,8 +21,10 @@ from ringward.storage.base import (
     BundleStore,
     ChangeFeed,
     CollectionReport,
+    FindKeys,
     Head,
     HistoryStore,
+    RequiredSchema,
     ScheduleStore,
     SchemaStore,
     TableSizes,
@@ -31,10 +33,10 @@ from ringward.storage.base import (
 )
 from ringward.storage.encoding import attribute_of
 from ringward.storage.history.erasure import SubjectEraser
-from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
 from ringward.storage.lease import LeaseStore
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, IdRange, Listing, Page, PageRequest, TupleFilter
 from ringward.storage.renames.twins import TwinWriter
+from ringward.storage.scans.key_scans import KeyFilter, KeyScanner, few_rows
 from ringward.storage.sqlite import changes, pages
 from ringward.storage.sqlite.catalog import SqliteBundles, SqliteSchemas, SqliteTenants
 from ringward.storage.sqlite.commits import SqliteCommitter
@@ -95,7 +97,7 @@ class SqliteStorage:
         self._lists = SqliteListReader(reader, commit_range)
         self._notifier = SqliteCommitNotifier()
         self._feed = feed = SqliteChangeReader(reader, commit_range, self._notifier)
-        committer = SqliteCommitter(self._writer, commit_range, self._notifier, clock)
+        self._committer = committer = SqliteCommitter(self._writer, commit_range, self._notifier, clock)
         self.write_queue = WriteQueue(committer.commit_group, QueueLimits(settings.max_waiting_writes))
         self._runner = SqliteRunner(reader, self._writer, committer)
         self._schemas = SqliteSchemas(reader, commit_range, committer)
@@ -213,6 +215,12 @@ class SqliteStorage:
     async def read_renames(self, tenant: str, snapshot: Snapshot) -> RenameLog:  # noqa: ARG002 - any snapshot
         """See VersionReader."""
         return (await self.head(tenant)).renames
+
+    async def delete_found(self, tenant: str, find: FindKeys, *, schema: RequiredSchema, author: Author) -> Snapshot:
+        """See Storage; the writes of all tenants wait meanwhile."""
+        return await self._committer.delete_found(
+            tenant, lambda head: find(partial(self.keys.id_step, tenant, head)), schema=schema, author=author
+        )
 
     async def collect_garbage(self, window_s: float, report: CollectionReport | None = None) -> CollectionReport:
         """See Storage; if it is cancelled or fails, it only leaves expired rows for the next pass."""

@@ -1,4 +1,4 @@
-"""Scans a relation for the relationships that have or had times (see ``storage/timed_scan.py``)."""
+"""Scans a relation for the relationships that have or had times (see ``storage/scans/timed_scan.py``)."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from collections.abc import AsyncGenerator, Sequence
 
 from ringward.model.snapshot import Snapshot
 from ringward.storage.reads import TimedPair, TypedRelation
+from ringward.storage.scans.timed_scan import OF_HISTORY, OF_SCHEDULE, IndexScan, timed_pages
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import LAYOUT_VERSION, ROWS_PER_COMMIT, LayoutFeature
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
-from ringward.storage.timed_scan import OF_HISTORY, OF_SCHEDULE, IndexScan, timed_pages
 
 _SOURCE = "{table} INDEXED BY {index}"
 _RECENT = IndexScan(table="schedule", index_name="schedule_by_tenant", where="tenant = $2", key=("id",))

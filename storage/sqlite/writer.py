@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager, suppress
-from threading import BoundedSemaphore, Lock
+from contextlib import AbstractContextManager, contextmanager, suppress
+from threading import BoundedSemaphore, Event, Lock
 from typing import TypeVar
 
 from ringward.model.current_call import waiting_for
@@ -29,7 +29,7 @@ class SqliteWriter:
         ensure_in_place: Raises if the file has been removed or replaced.
 
     Attributes:
-        is_in_long_work: Whether the thread is rewriting the file, or copying or deleting the rows of a rename.
+        is_in_long_work: Whether the thread is busy with the whole file, a rename, an undo or a cascade.
     """
 
     def __init__(
@@ -51,7 +51,13 @@ class SqliteWriter:
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="sqlite-writer")
         self._stopped: Future[None] | None = None
 
-    async def run(self, work: Callable[[sqlite3.Connection], T], *, publish: Callable[[T], object] | None = None) -> T:
+    async def run(
+        self,
+        work: Callable[[sqlite3.Connection], T],
+        *,
+        publish: Callable[[T], object] | None = None,
+        prepare: Callable[[], Awaitable[None]] | None = None,
+    ) -> T:
         """Run ``work`` in a transaction, and return its result once everything it changed is durable.
 
         If ``work`` raises, the transaction is rolled back. Raises Unavailable or StorageFailed (DATASTORE), also if the
@@ -59,13 +65,19 @@ class SqliteWriter:
 
         Args:
             publish: Called with the result right after COMMIT, on the writer thread, even if the caller has left.
+            prepare: Awaited right before the transaction, while the thread is idle, so it can read the state that
+                ``work`` will find. It must not write. If it raises, ``work`` does not run.
         """
         self.ensure_open()
         if not self._slots.acquire(blocking=False):
             raise queue_full(self._max_waiting)
+        # No await lies between these two, so no other job can come between them on the thread.
+        pause = _ThreadPause(self._thread, self.long_work) if prepare else None
         job = self._thread.submit(self._transact, work, publish)
         job.add_done_callback(lambda _: self._slots.release())
         try:
+            if pause and prepare:
+                await pause.run(prepare, on_error=job.cancel)
             with waiting_for("store"):
                 return await asyncio.wrap_future(job)
         finally:
@@ -155,3 +167,39 @@ class SqliteWriter:
         with suppress(sqlite3.Error):  # the caller gets the first error; the next BEGIN reports a broken connection
             if self._connection.in_transaction:  # some errors roll back by themselves
                 self._connection.execute("ROLLBACK")
+
+
+class _ThreadPause:
+    """A job that keeps a thread idle, from its turn until ``run`` ends.
+
+    Args:
+        context: Entered on the thread for that time.
+    """
+
+    def __init__(self, thread: ThreadPoolExecutor, context: Callable[[], AbstractContextManager[None]]) -> None:
+        self._has_begun: Future[None] = Future()
+        # A running future can't be cancelled, so the thread can set its result after the caller has left.
+        self._has_begun.set_running_or_notify_cancel()
+        self._may_end = Event()
+        thread.submit(self._idle, context)
+
+    async def run(self, work: Callable[[], Awaitable[None]], *, on_error: Callable[[], object]) -> None:
+        """Await work while the thread is idle.
+
+        Args:
+            on_error: Called before the thread goes on, if the work fails or is cancelled.
+        """
+        try:
+            with waiting_for("store"):
+                await asyncio.wrap_future(self._has_begun)
+            await work()
+        except BaseException:
+            on_error()
+            raise
+        finally:
+            self._may_end.set()
+
+    def _idle(self, context: Callable[[], AbstractContextManager[None]]) -> None:
+        with context():
+            self._has_begun.set_result(None)
+            self._may_end.wait()

@@ -10,8 +10,8 @@ import pytest
 from ringward.model.errors import InvalidRequest, SnapshotExpired
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
-from ringward.storage.key_scans import KeyFilter, count_rows, few_rows, read_rows_by_key
 from ringward.storage.reads import PageRequest, TupleFilter
+from ringward.storage.scans.key_scans import KeyFilter, count_rows, few_rows, read_rows_by_key
 from ringward.storage.tables import TUPLES
 from ringward.storage.tokens import token_of
 from tests.support.writes import delete_from, write_to

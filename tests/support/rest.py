@@ -23,6 +23,7 @@ from ringward.model.errors import StorageFailed
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.proto.openapi.examples import EXAMPLES
 from tests.support.patience import PATIENCE_S
 
 CHECK = "/v1/tenants/t1/permissions/check"
@@ -146,6 +147,8 @@ async def own_fields(rest: Rest, path: str) -> dict[str, str]:
     """The fields of the example for a path that have to name a moment, a call or a plan of this node."""
     if path.endswith("/past"):
         return {"time": datetime.now(UTC).isoformat()}
+    if path.endswith("/cascade/apply"):
+        return {"plan_id": await _plan_id(rest, path.removesuffix("/apply"), EXAMPLES["ringward.v1.Cascade.Plan"])}
     tenant_path, _, undo_step = path.partition("/undo/")
     if not undo_step:
         return {}
@@ -153,6 +156,10 @@ async def own_fields(rest: Rest, path: str) -> dict[str, str]:
     async with rest.session.post(f"{url}/history", json={"kinds": ["HISTORY_KIND_RELATIONSHIP"]}) as response:
         fields = {"request_id": (await response.json())["entries"][0]["author"]["request_id"]}
     if undo_step == "apply":
-        async with rest.session.post(f"{url}/undo/plan", json=fields) as response:
-            fields["plan_id"] = json.loads((await response.text()).splitlines()[-1])["result"]["summary"]["plan_id"]
+        fields["plan_id"] = await _plan_id(rest, f"{tenant_path}/undo", fields)
     return fields
+
+
+async def _plan_id(rest: Rest, path: str, body: Any) -> str:
+    async with rest.session.post(f"{rest.url}{path}/plan", json=body) as response:
+        return json.loads((await response.text()).splitlines()[-1])["result"]["summary"]["plan_id"]

@@ -30,7 +30,7 @@ from ringward.cluster.tenants.index.lanes import Lane
 from ringward.cluster.tenants.index.loaded_tenant import LoadedTenant
 from ringward.cluster.tenants.index.unread import UnreadGap
 from ringward.model.errors import AuthzError, SnapshotExpired
-from ringward.model.turns import as_check, give_way
+from ringward.model.turns import as_check, give_way, run_ahead_of_checks
 from ringward.storage.versions import Gap, VersionPage, VersionReader
 
 log = structlog.get_logger(__name__)
@@ -49,7 +49,7 @@ _MIN_ROW_BYTES = 25
 _USUAL_ROW_BYTES = 150
 _ATTEMPTS = 20  # to read a gap, before the index gives up on it
 _RETRY_S = 0.5
-_PAGES_PER_SLICE = 6  # noted in under a millisecond
+_PAGES_PER_SLICE = 16  # noted in about a millisecond
 _UNREADABLE = "a large change could not be read into memory"
 
 _Pages = Sequence[VersionPage]
@@ -221,7 +221,7 @@ class GapReader:
     async def _move_ready_pages(self, loaded: LoadedTenant) -> None:
         """Move the pages that are ready into the journals, yielding in between."""
         while self._budget.update(loaded) and loaded.take_unread(_PAGES_PER_SLICE):
-            await give_way()
+            await run_ahead_of_checks()
         self._on_change(loaded)
 
     def _room_bytes(self, loaded: LoadedTenant, rows: int) -> int:

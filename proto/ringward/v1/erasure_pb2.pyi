@@ -54,14 +54,16 @@ class EraseSubjectResponse(_message.Message):
     def __init__(self, snap_token: _Optional[str] = ..., deleted: _Optional[int] = ..., rows: _Optional[int] = ..., history_entries: _Optional[int] = ..., decisions: _Optional[int] = ..., redacted: _Optional[int] = ..., remaining: _Optional[_Iterable[str]] = ..., out_of_reach: _Optional[_Iterable[str]] = ..., bans: _Optional[_Iterable[_Union[Ban, _Mapping[str, object]]]] = ..., similar: _Optional[_Iterable[str]] = ..., found: _Optional[bool] = ..., erased_at: _Optional[_Iterable[str]] = ..., lost_past: _Optional[_Iterable[_Union[LostPast, _Mapping[str, object]]]] = ...) -> None: ...
 
 class LostPast(_message.Message):
-    __slots__ = ("permission", "reason", "checks_remain")
+    __slots__ = ("permission", "reason", "checks_remain", "known_subjects_remain")
     PERMISSION_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     CHECKS_REMAIN_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_SUBJECTS_REMAIN_FIELD_NUMBER: _ClassVar[int]
     permission: str
     reason: str
     checks_remain: bool
-    def __init__(self, permission: _Optional[str] = ..., reason: _Optional[str] = ..., checks_remain: _Optional[bool] = ...) -> None: ...
+    known_subjects_remain: bool
+    def __init__(self, permission: _Optional[str] = ..., reason: _Optional[str] = ..., checks_remain: _Optional[bool] = ..., known_subjects_remain: _Optional[bool] = ...) -> None: ...
 
 class Ban(_message.Message):
     __slots__ = ("fact", "permission", "pending")

@@ -114,5 +114,8 @@ def erase(
         remaining=tuple(answer.remaining),
         out_of_reach=tuple(answer.out_of_reach),
         erased_at=tuple(answer.erased_at),
-        lost_past=tuple(LostPast(each.permission, each.reason, each.checks_remain) for each in answer.lost_past),
+        lost_past=tuple(
+            LostPast(each.permission, each.reason, each.checks_remain, each.known_subjects_remain)
+            for each in answer.lost_past
+        ),
     )

@@ -267,11 +267,13 @@ class LostPast:
 
     Attributes:
         checks_remain: Whether only some lookups or explanations are refused.
+        known_subjects_remain: Whether questions are answered about the subjects that had rows which were not erased.
     """
 
     permission: str
     reason: str
     checks_remain: bool = False
+    known_subjects_remain: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

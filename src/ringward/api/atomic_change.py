@@ -26,6 +26,18 @@ from ringward.storage.atomic import Precondition, filter_text, is_broad
 from ringward.storage.base import SchemaStore, schema_versions
 from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 
+_MAX_FILTERS = 10_000
+
+
+def filters_to_delete(request: pb.DeleteRequest) -> list[DataFilter]:
+    """Convert the filters of a Delete.
+
+    Raises InvalidRequest (VALIDATION) if there are none or too many, and as ``filter_from_proto``.
+    """
+    if not 0 < len(request.filters) <= _MAX_FILTERS:
+        raise InvalidRequest(f"expected 1 to {_MAX_FILTERS} filters, got {len(request.filters)}", ErrorCode.VALIDATION)
+    return [filter_from_proto(message, needs_id=False) for message in request.filters]
+
 
 def precondition_from_proto(message: pb.Precondition) -> Precondition:
     """Convert a precondition.

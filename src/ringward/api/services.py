@@ -71,8 +71,8 @@ class Rpc:
     @property
     def acknowledges(self) -> bool:
         """Whether an answer can tell its caller that a change has happened, and so must wait out the read lease."""
-        # A plan can say that nothing is left to undo.
-        return self.writes or self.name == "/ringward.v1.Undo/Plan"
+        # A plan can say that nothing is left to undo, or to delete.
+        return self.writes or self.name in {"/ringward.v1.Undo/Plan", "/ringward.v1.Cascade/Plan"}
 
     @property
     def revealing_errors(self) -> tuple[type[AuthzError], ...]:

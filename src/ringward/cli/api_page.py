@@ -65,7 +65,7 @@ curl localhost:3476/v1/tenants/t1/schemas/list -H "Authorization: Bearer $RINGWA
 The examples build on those of [schemas/write](#post-schemaswrite), [data/write](#post-datawrite) and
 [bundle/write](#post-bundlewrite), so send these first. Watching needs the [setting](configuration.md)
 `service.watch.enabled`, and reading decisions needs a [decision log](../guides/decision-log.md). In the examples of
-`past` and `undo`, put in a time, a request id and a plan id from your own node.
+`past`, `undo` and `cascade/apply`, put in a time, a request id and a plan id from your own node.
 
 - **Authentication.** If the node [requires a key](../guides/secure-a-node.md) or an OIDC token, send it as above, or as
   gRPC metadata. Each call names the [role](security.md#roles) that it needs.

@@ -11,64 +11,44 @@ too, since the rule may negate it.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from functools import partial
-from typing import NamedTuple, TypeVar
+from collections import defaultdict
+from collections.abc import Container, Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from ringward.engine.plan import Plan
 from ringward.insight.explain.dependents import Edge, MemberKind, reachable, reverse_schema
+from ringward.insight.facts import FactReader, FoundFact
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.periods import Relationship
-from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.turns import give_way
-from ringward.storage.base import Storage
-from ringward.storage.reads import AttributeFilter, Page, PageRequest, TupleFilter
+from ringward.schema.compiled import (
+    Arrow,
+    CompiledSchema,
+    ComputedAttribute,
+    ComputedUserset,
+    Rewrite,
+    RewriteOperator,
+    SetOperation,
+    text_of,
+)
+from ringward.storage.reads import AttributeFilter, TupleFilter
 
-T = TypeVar("T")
-
-_PAGE_SIZE = 200
 _ANY_ENTITY = ""
+_MAX_DEPTH = 100  # of nested operands; each takes up to four frames of Python's stack
 
 
-class SubjectFact(NamedTuple):
-    """A relationship or attribute of a subject.
+class FoundBan(NamedTuple):
+    """A fact whose deletion can widen access.
 
     Attributes:
-        is_pending: Whether it is a relationship whose start has not been applied yet.
-        denies: For a ban, one permission that it restricts, as ``type.name``.
+        denies: One permission that it restricts, as ``type.name``.
+        operand: The operand of that permission by which it does.
     """
 
-    item: RelationTuple | Attribute
-    is_pending: bool = False
-    denies: str = ""
-
-    @property
-    def key(self) -> RelationTuple | EntityAttribute:
-        """The key under which the fact is stored."""
-        return self.item.key if isinstance(self.item, Attribute) else self.item
-
-
-class FactReader:
-    """Reads a tenant's facts at one snapshot; errors of the store propagate."""
-
-    def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot) -> None:
-        self._tuples = partial(storage.read_tuples, tenant, snapshot)
-        self._pending = partial(storage.schedule.read_pending, tenant, snapshot)
-        self._attributes = partial(storage.read_attributes, tenant, snapshot)
-
-    async def facts_of(self, subject: EntityRef) -> list[SubjectFact]:
-        """Return the facts that have the subject on either side."""
-        as_entity, as_subject, attributes = filters_of(subject)
-        facts = [*await self.relationships(as_entity), *await self.relationships(as_subject)]
-        facts += map(SubjectFact, await _all_pages(partial(self._attributes, attributes)))
-        return list(dict.fromkeys(facts))
-
-    async def relationships(self, where: TupleFilter) -> list[SubjectFact]:
-        """Return the stored, then the pending relationships that match."""
-        stored = await _all_pages(partial(self._tuples, where))
-        pending = await _all_pages(partial(self._pending, where))
-        return [*map(SubjectFact, stored), *(SubjectFact(row, is_pending=True) for row, _ in pending)]
+    fact: FoundFact
+    denies: str
+    operand: str
 
 
 def filters_of(subject: EntityRef) -> tuple[TupleFilter, TupleFilter, AttributeFilter]:
@@ -122,78 +102,133 @@ class ExcludedMembers:
         return self._only_excluded[kind]
 
 
+class EntityContents:
+    """Entities all of whose facts are known, so that it is known which of their members hold for nobody."""
+
+    def __init__(self, schema: CompiledSchema, entities: Container[EntityRef] = frozenset()) -> None:
+        self._schema = schema
+        self._entities = entities
+        self._stored: dict[tuple[str, ...], list[RelationTuple | Attribute]] = defaultdict(list)
+        self._may_hold: dict[tuple[EntityRef, str], bool] = {}
+
+    def add(self, facts: Iterable[FoundFact]) -> None:
+        """Add facts. All must be added before the first call of ``may_hold``."""
+        for item, _ in facts:
+            if not is_default(item):
+                # A tuple and an attribute both begin with entity type, entity id and member name.
+                self._stored[item.entity_type, item.entity_id, item[2]].append(item)
+
+    def may_hold(self, entity: EntityRef, name: str, depth: int = 0) -> bool:
+        """Return False if a member of an entity certainly holds for no subject."""
+        if entity not in self._entities:
+            return True
+        definition = self._schema.entities.get(entity.type)
+        if definition is None or name not in definition.permissions:
+            return (*entity, name) in self._stored
+        if (entity, name) not in self._may_hold:
+            # In a cycle, the inner visit finds True. That may be too much, but never too little.
+            self._may_hold[entity, name] = True
+            self._may_hold[entity, name] = self._may_allow(entity, definition.permissions[name], depth + 1)
+        return self._may_hold[entity, name]
+
+    def _may_allow(self, entity: EntityRef, rewrite: Rewrite, depth: int) -> bool:
+        if depth > _MAX_DEPTH:
+            return True
+        match rewrite:
+            case SetOperation(RewriteOperator.EXCLUSION, operands):
+                return self._may_allow(entity, operands[0], depth + 1)
+            case SetOperation(operator, operands):
+                combine = any if operator is RewriteOperator.UNION else all
+                return combine(self._may_allow(entity, each, depth + 1) for each in operands)
+            case ComputedUserset(name) | ComputedAttribute(name):
+                return self.may_hold(entity, name, depth)
+            case Arrow(relation, name):
+                links = self._stored.get((*entity, relation), ())
+                targets = (link.subject_entity for link in links if isinstance(link, RelationTuple))
+                return any(self.may_hold(target, name, depth) for target in targets)
+        # A rule, or a member of the subject, needs no fact of the entity.
+        return True
+
+
 class BanFinder:
-    """Finds the bans among some facts.
+    """Finds the bans among facts that are deleted together.
 
     Args:
-        subject: Set if the facts are all those of one subject, and are deleted together.
+        targets: The entities whose facts are known. A link to one of them carries no restriction that cannot hold
+            there: ``doc:1#owner@user:ann`` is a ban by ``not owner.suspended`` only if ann may be suspended.
+        emptied: The entities that lose all their facts, and whose own bans are of no interest unless a permission of
+            them can hold without any fact.
     """
 
     def __init__(
-        self, reader: FactReader, plan: Plan, *, subject: EntityRef | None, facts: Sequence[SubjectFact]
+        self,
+        reader: FactReader,
+        plan: Plan,
+        *,
+        targets: EntityContents | None = None,
+        emptied: Container[EntityRef] = frozenset(),
     ) -> None:
         self._reader = reader
-        self._schema = plan.schema
         self._reverse = reverse_schema(plan)
-        self._subject = subject
-        self._facts = [fact for fact in facts if not is_default(fact.item)]
-        # A tuple and an attribute both begin with entity type, entity id and member name.
-        self._own_members = {fact.item[2] for fact in self._facts if fact.item[:2] == subject}
-        self._harmless: set[tuple[MemberKind, str]] = set()
         self._excluded = ExcludedMembers(plan)
-
-    async def bans(self) -> list[SubjectFact]:
-        """Return the bans, each with one permission that it restricts."""
-        bans = []
+        self._targets = targets or EntityContents(plan.schema)
+        self._emptied = emptied
+        self._afterwards = EntityContents(plan.schema, emptied)
+        self._harmless: set[tuple[MemberKind, str]] = set()
         # The members of a large group all start at the same edges, so their links are read only once.
-        found: dict[tuple[str, tuple[Edge, ...]], MemberKind | None] = {}
-        for fact in self._facts:
+        self._found: dict[tuple[str, tuple[Edge, ...]], Edge | None] = {}
+
+    async def bans(self, facts: Iterable[FoundFact]) -> list[FoundBan]:
+        """Return the bans among facts, which must have the names of the schema."""
+        bans = []
+        for fact in facts:
             await give_way()
+            if is_default(fact.item) or not self._excluded.may_deny(member_of(fact.item)):
+                continue
             start = (fact.item.entity_id, tuple(self._edges_from(fact.item)))
-            if start not in found:
-                found[start] = await self._first_exclusion(*start)
-            if denied := found[start]:
-                bans.append(fact._replace(denies=".".join(denied)))
+            if start not in self._found:
+                self._found[start] = await self._first_exclusion(*start)
+            if edge := self._found[start]:
+                assert edge.leaf, "only an operand negates"
+                bans.append(FoundBan(fact, ".".join(edge.kind), text_of(edge.leaf)))
         return bans
 
-    async def _first_exclusion(self, entity_id: str, edges: Sequence[Edge]) -> MemberKind | None:
-        """Search from a fact, depth first, and return the first permission that has it behind a ``not``, or None."""
+    async def _first_exclusion(self, entity_id: str, edges: Sequence[Edge]) -> Edge | None:
+        """Search from a fact, depth first, and return the first edge that has it behind a ``not``, or None."""
         stack = [(edge, entity_id) for edge in edges]
         seen = set()
         while stack:
+            await give_way()
             edge, id_ = stack.pop()
-            if edge.negates:
-                return edge.kind
+            entity = EntityRef(edge.kind[0], id_)
+            is_emptied = id_ != _ANY_ENTITY and entity in self._emptied
+            # A permission that holds for nobody afterwards has not grown, whatever it has excluded. The search goes on,
+            # since that permission may itself be excluded further up.
+            if edge.negates and (not is_emptied or self._afterwards.may_hold(entity, edge.kind[1])):
+                return edge
             # Every use of this member leads to an exclusion, so it is a ban on any entity: no links need to be read.
-            if self._excluded.is_only_excluded(edge.kind):
-                id_ = _ANY_ENTITY
-            place = (edge.kind, id_)
+            if not is_emptied and self._excluded.is_only_excluded(edge.kind):
+                entity = entity._replace(id=_ANY_ENTITY)
+            place = (edge.kind, entity.id)
             if place in seen or place in self._harmless:
                 continue
             seen.add(place)
             for above in self._reverse.edges[edge.kind]:
                 # Following an edge may read the store, so skip those from which the schema leads to no exclusion.
                 if above.negates or self._excluded.is_excludable(above.kind):
-                    stack += [(above, each) for each in await self._follow(above, EntityRef(edge.kind[0], id_))]
+                    stack += [(above, each) for each in await self._follow(above, entity)]
         # No exclusion was reached from any of these places, so the searches for later facts can skip them.
         self._harmless |= seen
         return None
 
     def _edges_from(self, item: RelationTuple | Attribute) -> Iterator[Edge]:
-        """Yield edges to the fact's own member, and to the permissions whose arrows pass over it."""
-        yield Edge((item.entity_type, item[2]))
-        if isinstance(item, Attribute):
-            return
-        # The subject is the entity, as in ``user:ann#manager@user:bob``. Any arrow over the relation loses a target.
-        if item.subject[:2] != self._subject:
-            yield from self._reverse.arrows[item.entity_type, item.relation]
-        # The relationship points at the subject, as in ``doc:1#owner@user:ann``. An arrow such as ``owner.suspended``
-        # matters only if that member can hold on ann: it is a permission, or she has a fact for it.
-        elif definition := self._schema.entities.get(item.subject_type):
-            for name in (*sorted(self._own_members), *definition.permissions):
-                for edge in self._reverse.edges[item.subject_type, name]:
-                    if edge.kind[0] == item.entity_type and edge.via == (item.relation, item.subject_relation):
-                        yield edge
+        """Yield edges to the fact's own member, and to the permissions whose arrows find something over it."""
+        yield Edge(member_of(item))
+        if isinstance(item, RelationTuple):
+            for edge in self._reverse.arrows[member_of(item)]:
+                assert isinstance(edge.leaf, Arrow)
+                if self._targets.may_hold(item.subject_entity, edge.leaf.name):
+                    yield edge
 
     async def _follow(self, edge: Edge, start: EntityRef) -> Sequence[str]:
         """Return the ids of the entities to which an edge leads."""
@@ -201,16 +236,14 @@ class BanFinder:
             return [_ANY_ENTITY]
         if edge.via is None:
             return [start.id]
-        where = TupleFilter(edge.kind[0], (), edge.via[0], start.type, (start.id,), edge.via[1])
-        return [link.item.entity_id for link in await self._reader.relationships(where)]
+        relation, subject_relation = edge.via
+        return await self._reader.holders(edge.kind[0], relation, start, subject_relation)
 
 
-async def _all_pages(read: Callable[[PageRequest], Awaitable[Page[T]]]) -> list[T]:
-    items: list[T] = []
-    token: str | None = ""
-    while token is not None:
-        await give_way()
-        page = await read(PageRequest(_PAGE_SIZE, token))
-        items += page.items
-        token = page.next_token or None
-    return items
+async def bans_of_subject(
+    reader: FactReader, plan: Plan, subject: EntityRef, facts: Sequence[FoundFact]
+) -> list[FoundBan]:
+    """Return the bans among all facts of one subject."""
+    known = EntityContents(plan.schema, {subject})
+    known.add(facts)
+    return await BanFinder(reader, plan, targets=known).bans(facts)

@@ -10,8 +10,10 @@ from typing import Protocol
 from ringward.api.rpc.author import current_author
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.engine.plan import Plan
-from ringward.insight.bans import BanFinder, FactReader, SubjectFact, filters_of
+from ringward.insight.bans import FoundBan, bans_of_subject, filters_of
 from ringward.insight.explain.dependents import reverse_schema
+from ringward.insight.facts import FactReader, FoundFact
+from ringward.insight.lost_past import lost_permissions
 from ringward.model.attributes import Attribute
 from ringward.model.erasure import Erasure, SubjectMentions, is_distinctive
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
@@ -106,11 +108,11 @@ class ErasureService:
             await self._storage.history.begin_erasure(tenant, subject)
             head = await self._storage.head(tenant)
         plan = await self._invoker.resolver.plan(tenant, head.schema_version) if head.schema_version else None
-        reader = FactReader(self._storage, tenant, head.snapshot)
+        reader = FactReader.at(self._storage, tenant, head.snapshot)
         facts = await reader.facts_of(subject)
-        bans = await BanFinder(reader, plan, subject=subject, facts=facts).bans() if plan else []
+        bans = await bans_of_subject(reader, plan, subject, facts) if plan else []
         # Deleting the twin of a ban would delete the ban too.
-        kept = {form for ban in bans if request.keep_bans for form in forms_of(ban.key, head.renames)}
+        kept = {form for ban in bans if request.keep_bans for form in forms_of(ban.fact.key, head.renames)}
         erasure = Erasure(tenant, await self._mentions_of(tenant, subject, plan), request.dry_run, kept)
         # The caller passes ``erased_at`` on from node to node. A dry run at a node must not count for a real erasure.
         erased_at = {name for name in request.erased_at if request.dry_run or not name.startswith(_DRY_RUN)}
@@ -138,9 +140,17 @@ class ErasureService:
                 await self._storage.erase(erasure, deletion, author=author)
             response.snap_token = encode_snap_token(deletion, self._storage.mark)
         response.MergeFrom(_findings(erasure, bans))
+        if plan and erasure.report.rows:
+            async for loss in lost_permissions(plan.schema, erasure.rows):
+                response.lost_past.add(
+                    permission=loss.member,
+                    reason=loss.reason,
+                    checks_remain=loss.checks_remain,
+                    known_subjects_remain=loss.known_subjects_remain,
+                )
         return response
 
-    async def _delete(self, erasure: Erasure, facts: Sequence[SubjectFact], author: Author) -> AppliedChange:
+    async def _delete(self, erasure: Erasure, facts: Sequence[FoundFact], author: Author) -> AppliedChange:
         """Delete the subject's facts, except the bans that are kept."""
         async with self._invoker.writes.writing(erasure.tenant):
             if not erasure.kept:
@@ -195,7 +205,7 @@ def _author_of(erasure: Erasure) -> Author:
     return Author(caller, *map(erasure.mentions.redact_own, texts))
 
 
-def _findings(erasure: Erasure, bans: Sequence[SubjectFact]) -> pb.EraseSubjectResponse:
+def _findings(erasure: Erasure, bans: Sequence[FoundBan]) -> pb.EraseSubjectResponse:
     report = erasure.report
     return pb.EraseSubjectResponse(
         found=report.has_changes or bool(bans),
@@ -205,11 +215,13 @@ def _findings(erasure: Erasure, bans: Sequence[SubjectFact]) -> pb.EraseSubjectR
         redacted=report.redacted,
         remaining=report.remaining,
         similar=[f"{place}: {count}" for place, count in sorted(report.similar.items()) if count],
-        bans=[pb.Ban(fact=_text_of(ban, erasure), permission=ban.denies, pending=ban.is_pending) for ban in bans],
+        bans=[
+            pb.Ban(fact=_text_of(fact, erasure), permission=denies, pending=fact.is_pending) for fact, denies, _ in bans
+        ],
     )
 
 
-def _text_of(ban: SubjectFact, erasure: Erasure) -> str:
+def _text_of(ban: FoundFact, erasure: Erasure) -> str:
     item = ban.item
     text = f"{item.entity_type}:{item.entity_id}${item.name}" if isinstance(item, Attribute) else str(item)
     return erasure.mentions.redact_fact(text)

@@ -8,6 +8,8 @@ erasure has recorded only the shapes of its rows, so the decision holds for any 
     (viewer or public) not blocked  refused: the erased user would appear as allowed
     viewer.manager                  refused: the user's manager would appear as denied
 
+The second case concerns only the erased user. ``past_subject.py`` can often rule out that a question is about them.
+
 The schema is evaluated over two abstract entities, the erased one and any other. Each of their members gets an
 ``_ErasureEffect``, which says what may have changed. Effects only grow, so recursive permissions reach a fixed point.
 
@@ -25,6 +27,7 @@ from typing import NamedTuple, Protocol
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context
 from ringward.model.erasure import ErasedRows, RowShape
 from ringward.model.renames.names import NameTranslation
+from ringward.model.tuples import SubjectRef
 from ringward.model.turns import give_way
 from ringward.schema.compiled import (
     Arrow,
@@ -37,6 +40,8 @@ from ringward.schema.compiled import (
 )
 from ringward.storage.reads import AttributeFilter, TupleFilter
 
+_ANY_SUBJECT = SubjectRef("", "")
+
 
 class Loss(NamedTuple):
     """Why a question cannot be answered for the moments before an erasure.
@@ -44,11 +49,13 @@ class Loss(NamedTuple):
     Attributes:
         member: The permission, relation or attribute that was asked about.
         checks_remain: Whether a check of it is still answered.
+        known_subjects_remain: Whether a check is still answered if its subject had a row that was not erased.
     """
 
     member: str
     reason: str
     checks_remain: bool = False
+    known_subjects_remain: bool = False
 
 
 class PastScope(Protocol):
@@ -68,6 +75,10 @@ class PermissionScope:
 
     Attributes:
         members: The permissions, relations or attributes asked about; None for all permissions of the type.
+        entity_id: Empty in a lookup of entities.
+        subject: Its id is empty in a lookup of subjects. By default it may be any subject.
+        subject_rows: The shapes of some rows that the subject has at the moment, as if it were the erased one.
+        denies_strangers: Whether the entity is known to deny all members to a subject of that type without rows.
         arguments: The attributes to call a rule with, if a check names one.
         with_relations: Whether all relations of the type are asked about too.
         lists_entities: Whether the question is a lookup of entities.
@@ -83,26 +94,47 @@ class PermissionScope:
     lists_entities: bool = False
     listed_subjects: str = ""
     shows_steps: bool = False
+    entity_id: str = ""
+    subject: SubjectRef = _ANY_SUBJECT
+    subject_rows: frozenset[RowShape] = frozenset()
+    denies_strangers: bool = False
 
     @classmethod
     def of_check(cls, check: CheckRequest, *, shows_steps: bool = False) -> PermissionScope:
         """Return the scope of a check with one question."""
         (question,) = check.questions
-        members = (question.permission,)
-        return cls(question.entity.type, members, check.context, question.arguments, shows_steps=shows_steps)
+        return cls(
+            question.entity.type,
+            (question.permission,),
+            check.context,
+            question.arguments,
+            shows_steps=shows_steps,
+            entity_id=question.entity.id,
+            subject=question.subject,
+        )
+
+    def names_in(self, schema: CompiledSchema, names: NameTranslation) -> Sequence[str]:
+        """Return the members that are asked about, under the names of a schema that has the entity type."""
+        definition = schema.entities[self.entity_type]
+        members = [*(definition.permissions if self.members is None else self.members)]
+        members += definition.relations if self.with_relations else ()
+        return [names.name(self.entity_type, member) for member in members]
+
+    def is_about_others(self, erased: ErasedRows) -> bool:
+        """Return whether the subject is certainly not that of an erasure."""
+        if self.subject.relation or self.subject.type not in ("", erased.subject_type):
+            return True
+        return bool(self.subject_rows - erased.left)
 
     def loss(self, schema: CompiledSchema, names: NameTranslation, erased: ErasedRows) -> Loss | None:
         """See ``PastScope``."""
-        definition = schema.entities.get(self.entity_type)
-        if definition is None:
+        if self.entity_type not in schema.entities:
             return None
         arguments = {(self.entity_type, names.name(self.entity_type, name)) for name in self.arguments}
         if shape := min((each for each in erased.removed if each[:2] in arguments), default=None):
             return Loss(str(shape), "a rule is called with it, and the erased rows include values of it")
-        members = [*(definition.permissions if self.members is None else self.members)]
-        members += definition.relations if self.with_relations else ()
         judge = _Judge(schema, erased, [*_shapes_in(self.context, names)])
-        losses = (judge.loss(self, names.name(self.entity_type, member)) for member in members)
+        losses = (judge.loss(self, name) for name in self.names_in(schema, names))
         return next(filter(None, losses), None)
 
 
@@ -203,8 +235,11 @@ class _Judge:
         effect = self._effects.of_any_entity(scope.entity_type, name)
         if effect.changes_others:
             return Loss(member, f"the erased rows of {effect.changes_others} may have mattered to other subjects")
-        if effect.allows:
-            return Loss(member, f"without the erased rows of {effect.allows}, their subject could appear as allowed")
+        may_be_erased = not scope.is_about_others(self._erased)
+        is_erased_denied = scope.denies_strangers and not self._erased.left
+        if effect.allows and may_be_erased and not is_erased_denied:
+            reason = f"without the erased rows of {effect.allows}, their subject could appear as allowed"
+            return Loss(member, reason, known_subjects_remain=True)
         # If ids need no rows to be allowed, a lookup lists those that occur in any row.
         for shape in sorted(self._erased.removed):
             misses_entity = scope.lists_entities and effect.needs_no_rows and scope.entity_type in _other_types(shape)
@@ -212,12 +247,14 @@ class _Judge:
             if misses_entity or (names_subject and self._allows_strangers(scope, name)):
                 reason = f"a lookup could miss an id that occurred only in the erased rows of {shape}"
                 return Loss(member, reason, checks_remain=True)
-        if scope.shows_steps and (cause := effect.allows_in_step):
+        if scope.shows_steps and may_be_erased and (cause := effect.allows_in_step):
             reason = f"without the erased rows of {cause}, an explanation could show their subject as allowed in a step"
             return Loss(member, reason, checks_remain=True)
         return None
 
     def _allows_strangers(self, scope: PermissionScope, name: str) -> bool:
+        if scope.denies_strangers:
+            return False
         subject_type = scope.listed_subjects
         if subject_type not in self._of_strangers:
             self._of_strangers[subject_type] = _EffectSolver(self._schema, ErasedRows(subject_type), self._contextual)

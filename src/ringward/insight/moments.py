@@ -22,7 +22,8 @@ from typing import NamedTuple, TypeVar
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import State, StateRequest, TokenUse
-from ringward.insight.lost_past import Loss, PastScope
+from ringward.insight.lost_past import Loss, PastScope, PermissionScope
+from ringward.insight.past_subject import with_findings
 from ringward.model.erasure import ErasedRows
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound, SnapshotExpired, TokenFault
 from ringward.model.history import HistoryFilter
@@ -132,7 +133,7 @@ class Moments:
             if not data.erased:
                 return await self._resolver.answer(wanted, partial(work, moment))
             at = await self._resolver.resolve_in_store(wanted, data.snapshot)
-            if loss := await _first_loss(scope, at.plan.schema, at.translation(), data.erased):
+            if loss := await self._loss_at(question, at, data.erased):
                 gone = f"the state of {text_of_time(moment.time)} is gone for {loss.member}"
                 raise SnapshotExpired(f"{gone}: {loss.reason}", token_fault=TokenFault.ERASED)
             return await work(moment, at)
@@ -140,6 +141,16 @@ class Moments:
             raise SnapshotExpired(
                 f"{error}{await self._earliest_text(question, asked)}", error.code, token_fault=error.token_fault
             ) from error
+
+    async def _loss_at(self, question: _PastQuestion, at: ResolvedRequest, erased: Sequence[ErasedRows]) -> Loss | None:
+        """Return why a question cannot be answered across some erasures; None if it can."""
+        tenant, scope, _ = question
+        loss = await _first_loss(scope, at.plan.schema, at.translation(), erased)
+        # The schema alone decides most questions, without any read.
+        if loss is None or not isinstance(scope, PermissionScope):
+            return loss
+        examined = await with_findings(scope, self._store, tenant, at)
+        return await _first_loss(examined, at.plan.schema, at.translation(), erased)
 
     async def _moment_of(self, question: _PastQuestion, as_of: datetime | str) -> tuple[Moment, _PastData]:
         tenant, _, schema_version = question

@@ -23,6 +23,7 @@ from ringward.convert import (
     RESULTS,
     attribute_filter_from_proto,
     context_from_proto,
+    subject_from_proto,
     time_from_proto,
     time_to_proto,
     tuple_filter_from_proto,
@@ -36,6 +37,7 @@ from ringward.model.check import CheckAnswer, CheckRequest
 from ringward.model.current_call import current_call
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.snapshot import decode_snap_token, is_of_permify
+from ringward.model.tuples import SubjectRef
 from ringward.proto.base.v1 import service_pb2 as base
 from ringward.proto.ringward.v1 import past_pb2 as pb
 from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest, ExplainResponse
@@ -177,14 +179,20 @@ def _scope_of(field: str, question: Any) -> PastScope:
         case "read_relationships" | "count_relationships":
             return RowScope(tuple_filter_from_proto(question.filter), tuple(question.relations))
     context = context_from_proto(question.context)
-    if field == "subject_permission":
-        with_relations = not question.metadata.only_permission
-        return PermissionScope(question.entity.type, None, context, with_relations=with_relations)
     if field == "lookup_entity":
-        return PermissionScope(question.entity_type, [question.permission], context, lists_entities=True)
+        subject = subject_from_proto(question.subject)
+        return PermissionScope(
+            question.entity_type, [question.permission], context, lists_entities=True, subject=subject
+        )
+    of_entity = partial(PermissionScope, question.entity.type, context=context, entity_id=question.entity.id)
+    if field == "subject_permission":
+        subject = subject_from_proto(question.subject)
+        return of_entity(None, subject=subject, with_relations=not question.metadata.only_permission)
+    wanted = question.subject_reference
     # Where everyone is allowed, ``subjects`` says so, and lists only the exceptions.
-    listed = question.subject_reference.type if field == "lookup_subject" else ""
-    return PermissionScope(question.entity.type, [question.permission], context, listed_subjects=listed)
+    listed = wanted.type if field == "lookup_subject" else ""
+    subject = SubjectRef(wanted.type, "", wanted.relation)
+    return of_entity([question.permission], subject=subject, listed_subjects=listed)
 
 
 async def _lookup(handler: ReadHandler[Any, Any], request: Any, _moment: Moment, at: ResolvedRequest) -> Message:

@@ -19,7 +19,8 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import latest_version
 from ringward.convert import time_from_proto, time_to_proto
 from ringward.engine.plan import Plan
-from ringward.insight.bans import BanFinder, ExcludedMembers, FactReader, SubjectFact
+from ringward.insight.bans import BanFinder, ExcludedMembers
+from ringward.insight.facts import FactReader, FoundFact
 from ringward.insight.history import author_to_proto, entry_to_proto
 from ringward.insight.missing_bans import MissingRows, erased_rows, risk_of, truncated_rows
 from ringward.insight.undo_selection import (
@@ -36,7 +37,6 @@ from ringward.model.erasure import REDACTED
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
 from ringward.model.history import HistoryFilter
 from ringward.model.periods import ALWAYS, Relationship
-from ringward.model.renames.names import NameTranslation
 from ringward.model.snapshot import decode_snap_token, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
@@ -185,14 +185,14 @@ class UndoService:
     async def _lifted_bans(self, tenant: str, plan: Plan, rows: Sequence[RowUndo]) -> Mapping[RowKey, str]:
         """Return the rows that are bans and restrict less after the undo, each with a permission that it restricts."""
         names = plan.schema.new_names
-        facts = {row.key: SubjectFact(_fact_of(row.current, names)) for row in rows if row.current and row.takes_away()}
+        facts = {row.key: _fact_of(row.current).translated(names) for row in rows if row.current and row.takes_away()}
         if not facts:
             return {}
-        reader = FactReader(self._storage, tenant, (await self._storage.head(tenant)).snapshot)
+        reader = FactReader.at(self._storage, tenant, (await self._storage.head(tenant)).snapshot)
         # During a rename, twins are the same fact.
         distinct = {fact.key: fact for fact in facts.values()}
-        bans = await BanFinder(reader, plan, subject=None, facts=[*distinct.values()]).bans()
-        denied = {ban.key: ban.denies for ban in bans}
+        bans = await BanFinder(reader, plan).bans(distinct.values())
+        denied = {ban.fact.key: ban.denies for ban in bans}
         return {key: denied[fact.key] for key, fact in facts.items() if fact.key in denied}
 
 
@@ -236,8 +236,8 @@ def _admits(schema: CompiledSchema, row: StoredRow) -> bool:
     return True
 
 
-def _fact_of(row: StoredRow, names: NameTranslation) -> RelationTuple | Attribute:
-    return names.relation_tuple(row.key) if isinstance(row, Relationship) else names.attribute(row)
+def _fact_of(row: StoredRow) -> FoundFact:
+    return FoundFact(row.key if isinstance(row, Relationship) else row)
 
 
 async def _messages_of(rows: Sequence[RowUndo], bans: Mapping[RowKey, str]) -> AsyncIterator[pb.UndoResponse]:

@@ -126,6 +126,11 @@ class RelationTuple(NamedTuple):
         return SubjectRef(self.subject_type, self.subject_id, self.subject_relation)
 
     @property
+    def subject_entity(self) -> EntityRef:
+        """The entity of the subject, without the relation of a userset."""
+        return EntityRef(self.subject_type, self.subject_id)
+
+    @property
     def looks_like_wildcard(self) -> bool:
         """True if the subject is ``type:*``; the schema decides whether that is a wildcard."""
         return self.subject_id == WILDCARD and not self.subject_relation

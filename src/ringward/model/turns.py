@@ -84,6 +84,14 @@ async def give_way() -> None:
         _slices.ends_at_s = perf_counter() + min(max(SLICE_S, paused_s / 4), SLICE_S * _QUIET_SLICES)
 
 
+async def run_ahead_of_checks() -> None:
+    """Let other tasks run as ``give_way`` does, but within ``as_check`` without queueing behind the tenant's checks.
+
+    This is for work that makes those checks cheaper. Behind them it would advance the slower, the more they need it.
+    """
+    await (give_way() if _check_tenant.get() is None else asyncio.sleep(0))
+
+
 def give_way_on_thread() -> None:
     """Let the event loop run, from Python code that may be on another thread.
 

@@ -23,6 +23,8 @@ from ringward.api.rpc.watch import WatchService
 from ringward.api.services import Services
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.watch.tails import Tails
+from ringward.insight.cascade.plain_delete import RestrictionsService
+from ringward.insight.cascade.service import CascadeService
 from ringward.insight.erasure import ErasureService
 from ringward.insight.explain.explainer import Explainer
 from ringward.insight.impact.comparer import SchemaComparer
@@ -94,6 +96,8 @@ def services_of(  # noqa: PLR0913 - the composition root
             "Erasure": erasure,
             "Past": PastService(Moments(storage, invoker), invoker, present),
             "Undo": UndoService(storage, invoker, retention_s=settings.database.history_retention_s),
+            "Cascade": CascadeService(storage, invoker),
+            "Restrictions": RestrictionsService(storage, invoker),
             "Playground": playground or PlaygroundService(is_enabled=False),
             "Tenancy": TenancyService(storage.tenants, invoker),
             "Watch": WatchService(tails, settings.watch, storage.mark, budget),

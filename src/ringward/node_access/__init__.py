@@ -9,7 +9,8 @@ An *item* is a relationship or an attribute. A *pattern* is an item with parts l
              bulk calls give way to checks)
     reads    pages.py (schemas and paged lists), feed.py (follows a tenant's changes), past.py (a client that
              reads a past moment)
-    writes   change_request.py (builds requests of the Changes service), undo.py (plans and applies an undo)
+    writes   change_request.py (builds requests of the Changes service), undo.py (plans and applies an undo),
+             plans.py (reads the answer of an undo or a cascade)
     text     data_text.py (parses items and patterns), schema_text.py and cel_text.py (print a compiled schema),
              schema_diff.py (compares two versions)
 

@@ -48,6 +48,8 @@ _LONG_RPCS = frozenset(
         "ringward.v1.Playground/Validate",
         "ringward.v1.Insight/CompareSchema",
         "ringward.v1.Undo/Plan",
+        "ringward.v1.Cascade/Plan",
+        "ringward.v1.Restrictions/PlanDelete",
         "ringward.v1.Lease/Set",
     }
 )
@@ -67,6 +69,7 @@ _WRITE_RPCS = frozenset(
         "base.v1.Tenancy/Delete",
         "ringward.v1.Backup/WriteSchemas",
         "ringward.v1.Backup/WriteTenant",
+        "ringward.v1.Cascade/Apply",
         "ringward.v1.Changes/Add",
         "ringward.v1.Changes/Apply",
         "ringward.v1.Changes/Delete",

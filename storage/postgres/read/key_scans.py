@@ -1,13 +1,16 @@
-"""Runs the steps of ``storage/key_scans.py``, each as one statement."""
+"""Runs the steps of ``storage/scans/key_scans.py`` and ``storage/scans/id_scans.py``, each as one statement."""
 
 from __future__ import annotations
 
 from functools import lru_cache
 
+import asyncpg
+
 from ringward.model.snapshot import Snapshot
-from ringward.storage.key_scans import KeyStep, KeyStepResult, prefix_end
 from ringward.storage.postgres.read.reading import SnapshotReads
-from ringward.storage.postgres.snapshots import visible
+from ringward.storage.postgres.snapshots import LIVE, visible
+from ringward.storage.scans.id_scans import ROWS_PER_STEP, IdScan, Rows
+from ringward.storage.scans.key_scans import Key, KeyStep, KeyStepResult, prefix_end
 from ringward.storage.tables import Index, Table
 
 _MAX_ROWS = 2000  # what the driver decodes in two or three milliseconds
@@ -24,6 +27,15 @@ FROM (SELECT) AS one LEFT JOIN (
 ) AS found ON true
 """
 _FIRST_KEY = 4
+# The parameters are the tenant, the ids, the type, the further values, and the start. The order and the inner limit
+# make each id one descent into the index, whatever the planner's statistics say.
+_ID_STEP = """
+SELECT found.* FROM unnest($3::text[]) WITH ORDINALITY AS one (id, place) CROSS JOIN LATERAL (
+  SELECT {columns} FROM ringward.{table}
+  WHERE tenant = $2 AND {id_column} = one.id{equal} AND ({key}) >= ({start}) AND {version}
+  ORDER BY {key} LIMIT (SELECT {size})
+) AS found ORDER BY place LIMIT (SELECT {size})
+"""
 
 
 class PostgresKeyScanner:
@@ -59,6 +71,33 @@ class PostgresKeyScanner:
         # A step without matches still returns one row, which has only the last key.
         rows = [row[1 : 2 + len(step.table.columns)] for row in found if row[1] is not None]
         return KeyStepResult(rows, len(rows), last_key)
+
+    async def id_step(self, tenant: str, snapshot: Snapshot, scan: IdScan, start: Key) -> Rows:
+        """See KeyScanner."""
+        statement = _id_statement(scan, version=visible("{at}"))
+        return await self._reads.fetch(snapshot, statement, tenant, scan.ids, scan.type, *scan.further, *start)
+
+
+async def read_live_ids(connection: asyncpg.Connection, tenant: str, scan: IdScan, start: Key) -> Rows:
+    """Run a step of ``id_scans.py`` on the live rows, in a transaction that holds the tenant's lock."""
+    statement = _id_statement(scan, version="expired >= $1")
+    return await connection.fetch(statement, LIVE, tenant, scan.ids, scan.type, *scan.further, *start)
+
+
+def _id_statement(scan: IdScan, *, version: str) -> str:
+    type_column, id_column, *others = scan.order.columns
+    places = [f"${place}::text" for place, _ in enumerate(scan.order.columns[1:], _FIRST_KEY)]
+    fixed = (type_column, *others[: len(scan.further)])
+    return _ID_STEP.format(
+        columns=", ".join(scan.table.columns),
+        table=scan.table.name,
+        id_column=id_column,
+        equal="".join(f" AND {column} = {place}" for column, place in zip(fixed, places, strict=False)),
+        key=", ".join(scan.open_columns),
+        start=", ".join(places[len(fixed) :]),
+        version=version,
+        size=ROWS_PER_STEP,
+    )
 
 
 @lru_cache(maxsize=256)

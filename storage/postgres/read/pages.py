@@ -1,8 +1,8 @@
 """Reads pages of tuples and attributes in the order they were written, which is the order of row ids.
 
 A filter that names a type and ids of entities or subjects uses an index and sorts the result, as long as the index
-finds few rows. All other pages come from the scans of ``storage/paging.py``. Either way each statement reads a limited
-number of rows.
+finds few rows. All other pages come from the scans of ``storage/scans/paging.py``. Either way each statement reads a
+limited number of rows.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from typing import TypeVar
 import asyncpg
 
 from ringward.model.snapshot import Snapshot
-from ringward.storage.paging import PageRow, Scan, ScanStep, SortedRows, scan_page
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.snapshot_query import NO_ROWS, is_searchable
 from ringward.storage.postgres.snapshots import visible
 from ringward.storage.reads import Page, PageRequest
+from ringward.storage.scans.paging import PageRow, Scan, ScanStep, SortedRows, scan_page
 from ringward.storage.tables import Index, Restriction, Table
 from ringward.storage.tokens import page_of_rows, row_id_of
 

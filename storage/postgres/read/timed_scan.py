@@ -1,4 +1,4 @@
-"""Scans a relation for the relationships that have or had times (see ``storage/timed_scan.py``)."""
+"""Scans a relation for the relationships that have or had times (see ``storage/scans/timed_scan.py``)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ringward.storage.postgres.horizon import HORIZON, SNAPSHOT_COLUMN
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.snapshots import raised, snapshot_of
 from ringward.storage.reads import TimedPair, TypedRelation
-from ringward.storage.timed_scan import IN_RELATION, OF_HISTORY, OF_SCHEDULE, timed_pages
+from ringward.storage.scans.timed_scan import IN_RELATION, OF_HISTORY, OF_SCHEDULE, timed_pages
 
 _MAX_RECENT = 5_000  # transactions or rows; with more, the whole relation is scanned
 

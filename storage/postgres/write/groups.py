@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import chain, zip_longest
 from typing import NamedTuple
 
@@ -25,11 +26,13 @@ from ringward.model.attributes import EntityAttribute
 from ringward.model.errors import Conflict, FailedPrecondition, LimitExceeded, NotFound, OutcomeUnknown, Unavailable
 from ringward.model.history import SCHEDULE_AUTHOR, Author
 from ringward.model.renames.log import RenameLog
+from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.undo import RowUndo, Undo
 from ringward.storage.atomic import Deletion, deletions_of
-from ringward.storage.base import AppliedChange, AppliedUndo, AtomicChange, Changeset, RequiredSchema
+from ringward.storage.base import AppliedChange, AppliedUndo, AtomicChange, Changeset, FindKeys, RequiredSchema
 from ringward.storage.history.undo import changeset_of, parts_of
+from ringward.storage.postgres.read.key_scans import read_live_ids
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.write.changes import (
     FIND_BY_KEY,
@@ -96,7 +99,7 @@ class _Changes(NamedTuple):
 
 
 class GroupCommitter:
-    """Commits the groups of its ``queue``, the starts and ends that are due, and undos.
+    """Commits the groups of its ``queue``, the starts and ends that are due, undos and cascades.
 
     Raises as ``PostgresWriter.commit``.
     """
@@ -143,6 +146,18 @@ class GroupCommitter:
         kind = TransactionKind(locks_on_tenant(tenant), FIND_BY_KEY, is_unbounded=True)
         record = await self._writer.commit_recorded(kind, work)
         return AppliedUndo(record.snapshot, rows)
+
+    async def delete_found(self, tenant: str, find: FindKeys, *, schema: RequiredSchema, author: Author) -> Snapshot:
+        """See Storage."""
+        authors = authors_setting([(author, ())])
+
+        async def work(connection: asyncpg.Connection) -> TransactionRecord:
+            keys = await find(partial(read_live_ids, connection, tenant))
+            record = await _apply(connection, tenant, _Changes([Changeset.deleting(keys)], authors, schema=schema))
+            return await finish_long(connection, record)
+
+        kind = TransactionKind(locks_on_tenant(tenant), FIND_BY_KEY, is_unbounded=True)
+        return (await self._writer.commit_recorded(kind, work)).snapshot
 
     async def _commit(self, group: WriteGroup) -> Sequence[AppliedChange]:
         """Commit a group, and return a result for each write that was sealed; see ``CommitGroup``."""

@@ -378,11 +378,11 @@ async def test_bans_are_named_and_can_be_kept(any_store):
         pending = [{"tuple": tuple_message(row), "starts_at": {"seconds": 2**33}} for row in later]
         await client.call("Changes.Apply", changes_pb2.ApplyRequest(tenant_id=TENANT, relationships=pending))
         kept = await erase(client, "zoe", keep_bans=True)
-        assert [(ban.fact, ban.permission, ban.pending) for ban in kept.bans] == [
+        assert {(ban.fact, ban.permission, ban.pending) for ban in kept.bans} == {
             *((f"{row}@user:(erased)", "doc.view", False) for row in bans),
             ("doc:4#blocked@user:(erased)", "doc.view", True),
             ("user:(erased)$suspended", "doc.edit", False),
-        ]
+        }
         assert (kept.deleted, kept.remaining) == (7, [])
         assert not any([await client.can(f"doc:{id_}#view@user:zoe") for id_ in "1235"])
         lifted = await erase(client, "zoe")
@@ -397,7 +397,7 @@ async def test_a_member_that_is_only_excluded_is_a_ban_without_links(client):
         entity org { relation banned @user @group#member  permission bad = banned }
         entity doc { relation org @org  relation viewer @group#member  permission view = viewer not org.bad }
     """)
-    bans = ["org:o#banned", "group:out#member"]
+    bans = ["group:out#member", "org:o#banned"]
     await client.write(*(f"{row}@user:eve" for row in (*bans, "group:staff#member")), "org:o#banned@group:out#member")
     kept = await erase(client, "eve", keep_bans=True)
     assert ([ban.fact for ban in kept.bans], kept.deleted) == ([f"{row}@user:(erased)" for row in bans], 1)

@@ -24,7 +24,10 @@ class SlowNode(grpc.GenericRpcHandler):
         self.timeouts_s = []
         self.code = grpc.StatusCode.OK
 
-    def service(self, _details):
+    def service(self, details):
+        if details.method.endswith("/PlanDelete"):
+            return grpc.unary_unary_rpc_method_handler(lambda *_: b"")
+
         def answer(_request, context):
             self.timeouts_s.append(context.time_remaining())
             context.add_callback(self.released.set)

@@ -1,20 +1,15 @@
 """``ringward undo`` shows its whole plan, never applies it unasked, and says what is left or unknown."""
 
 import json
-import os
-import pty
-import re
 import shlex
 import signal
-import subprocess
-import sys
-from contextlib import contextmanager
 from threading import Event
 
 import grpc
 import pytest
 
 from ringward.proto.ringward.v1 import undo_pb2 as pb
+from tests.cli.node_commands.plans import at_terminal, stored, undo_of
 from tests.cli.node_commands.stand_ins import serving
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until
@@ -30,34 +25,11 @@ entity document {
 """
 
 
-def undo_of(result):
-    """The words of the undo that a command has printed."""
-    return shlex.split(re.search(r"^to undo: ringward (.*)$", result.stderr, re.MULTILINE)[1])
-
-
-def stored(ringward):
-    return set(ringward("data", "read").stdout.splitlines())
-
-
 @pytest.fixture
 def undo(ringward):
     """The words that undo a deletion of three rows."""
     ringward("data", "write", ANN, BOB, SIZE)
     return undo_of(ringward("data", "delete", "document:plan", "--reason", "tidy up"))
-
-
-@contextmanager
-def at_terminal(words):
-    """The command as a process whose input is a terminal, and a function that types at it."""
-    ours, theirs = pty.openpty()
-    pipes = {"stdin": theirs, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
-    with subprocess.Popen([sys.executable, "-m", "ringward", *words], **pipes) as process:
-        try:
-            yield process, lambda text: os.write(ours, text.encode())
-        finally:
-            process.kill()
-            os.close(ours)
-            os.close(theirs)
 
 
 def test_an_undo_restores_rows_and_can_be_undone(ringward, undo):

@@ -38,6 +38,8 @@ VIEWERS = [f"doc:1#viewer@user:{name}" for name in ("ann", "ben", "cyd", "zoe")]
 BAN = "doc:1#blocked@user:zoe"
 VIEW = "doc:1#view@user:ann"
 BROWSE = "doc:1#browse@user:ann"
+GUEST = "doc:1#browse@user:guest"
+PUBLIC = ["doc:1$public|boolean:true"]
 
 
 @pytest.fixture(autouse=True)
@@ -100,6 +102,20 @@ async def test_the_others_keep_their_past(client):
     assert not (await viewers(client, await client.write(*VIEWERS))).moment.erased_subjects_missing
 
 
+async def test_an_erased_ban_ends_only_the_questions_that_may_be_about_its_subject(client):
+    token = await client.write(*VIEWERS, BAN, attributes=PUBLIC)
+    (lost,) = (await erase(client)).lost_past
+    assert (lost.permission, lost.known_subjects_remain) == ("doc.browse", True)
+    assert await could(client, token, BROWSE)
+    assert (await explain(client, BROWSE, snap_token=token)).can == base.CHECK_RESULT_ALLOWED
+    for name in ("zoe", "guest"):
+        assert "could appear as allowed" in await reason_of(client, token, f"doc:1#browse@user:{name}")
+        assert not await could(client, token, f"doc:private#browse@user:{name}")
+    await refusal(viewers(client, token, permission="browse"))
+    private = await viewers(client, token, permission="browse", entity={"type": "doc", "id": "private"})
+    assert (private.subjects.everyone, private.subjects.subject_ids) == (False, [])
+
+
 async def test_no_cache_returns_the_erased_subject(client):
     token = await client.write(*VIEWERS)
     for _ in range(3):
@@ -135,18 +151,18 @@ async def test_the_token_of_a_past_answer_has_expired(client):
 
 async def test_the_dry_run_names_the_permissions_that_are_refused_afterwards(client):
     rows = (*VIEWERS, BAN, "doc:1#author@user:zoe", "user:zoe#manager@user:ann")
-    token = await client.write(*rows, attributes=["doc:1$deny|string[]:user:ben,user:zoe"])
+    token = await client.write(*rows, attributes=["doc:1$deny|string[]:user:ben,user:zoe", *PUBLIC])
     await client.write(attributes=["doc:1$deny|string[]:user:ben"])
     planned = (await erase(client, dry_run=True)).lost_past
     assert (await erase(client)).lost_past == planned
     assert [each.permission for each in planned] == ["doc.browse", "doc.approve", "doc.print"]
     for each in planned:
-        text = await reason_of(client, token, f"doc:1#{each.permission.partition('.')[2]}@user:ben")
+        text = await reason_of(client, token, f"doc:1#{each.permission.partition('.')[2]}@user:guest")
         assert f"is gone for {each.permission}: {each.reason}; the earliest moment" in text
     assert await could(client, token, VIEW)
     assert not await could(client, token, "doc:1#view@user:zoe")
     assert "user.manager" in await reason_of(client, token, "user:zoe#manager@user:ann")
-    assert "doc.view" in await reason_of(client, token, VIEW, context=context("doc:1#viewer@user:zoe"))
+    assert "doc.view" in await reason_of(client, token, "doc:1#view@user:zoe", context=context("doc:1#viewer@user:zoe"))
     assert "doc$deny" in (await refusal(ask_past(client, token, read_attributes={"metadata": {}, "filter": {}})))[1]
 
 
@@ -163,52 +179,52 @@ async def test_a_lookup_is_refused_if_it_could_miss_an_entity(client):
 
 
 async def test_a_kept_ban_keeps_the_past_until_it_is_erased_too(client):
-    token = await client.write(*VIEWERS, BAN, attributes=["doc:1$public|boolean:true"])
+    token = await client.write(*VIEWERS, BAN, attributes=PUBLIC)
     assert not (await erase(client, keep_bans=True, dry_run=True)).lost_past
     await erase(client, keep_bans=True)
     assert await could(client, token, BROWSE)
     assert not await could(client, token, "doc:1#browse@user:zoe")
     await erase(client)
-    assert "doc#blocked@user" in await reason_of(client, token, BROWSE)
+    assert "doc#blocked@user" in await reason_of(client, token, GUEST)
 
 
 async def test_the_earliest_moment_is_that_of_the_question(client):
-    token = await client.write(*VIEWERS, BAN)
+    token = await client.write(*VIEWERS, BAN, attributes=PUBLIC)
     await erase(client)
     between = await client.write("doc:2#viewer@user:ben")
     await erase(client, "user:ben")
-    earliest = earliest_in(await reason_of(client, token, BROWSE))
+    earliest = earliest_in(await reason_of(client, token, GUEST))
     assert earliest < await time_of(client, between)
-    assert not await could(client, earliest, BROWSE)
+    assert await could(client, earliest, GUEST)
     # The permission ``view`` has its whole past.
     too_early = await refusal(could(client, datetime(2020, 1, 1, tzinfo=UTC), VIEW))
     assert earliest_in(too_early[1]) < await time_of(client, token)
 
 
 async def test_the_schema_of_the_question_decides(client):
-    token = await client.write(*VIEWERS, BAN)
+    token = await client.write(*VIEWERS, BAN, attributes=PUBLIC)
     opened = await client.write_schema(SCHEMA.replace("view = viewer not", "view = (viewer or public) not"))
     later = await client.write("doc:2#viewer@user:ben")
     await erase(client)
     assert await could(client, token, VIEW)
-    assert "doc.view" in await reason_of(client, token, VIEW, schema_version=opened)
-    assert earliest_in(await reason_of(client, later, VIEW)) > await time_of(client, later)
+    assert "doc.view" in await reason_of(client, token, "doc:1#view@user:guest", schema_version=opened)
+    assert earliest_in(await reason_of(client, later, "doc:1#view@user:guest")) > await time_of(client, later)
 
 
 async def test_a_ban_counts_under_each_of_its_names(client):
-    tokens = [await client.write(*VIEWERS, BAN)]
+    tokens = [await client.write(*VIEWERS, BAN, attributes=PUBLIC)]
     renamed = SCHEMA.replace("blocked", "banned")
     for text in (renamed.replace("banned @user", "banned @user renamed from blocked"), renamed):
         await client.write_schema(text)
         tokens.append(await client.write("doc:2#viewer@user:ben"))
     await erase(client)
     for token, name in zip(tokens, ("blocked", "banned", "banned"), strict=True):
-        assert f"doc#{name}@user" in await reason_of(client, token, BROWSE)
+        assert f"doc#{name}@user" in await reason_of(client, token, GUEST)
         assert await could(client, token, VIEW)
 
 
 async def test_the_record_has_rows_without_history_and_no_ids(storage, client):
-    token = await client.write(*VIEWERS, BAN)
+    token = await client.write(*VIEWERS, BAN, attributes=PUBLIC)
     await client.call(
         "Data.Delete",
         pb.DataDeleteRequest(tenant_id=TENANT, tuple_filter={"entity": {"type": "doc"}}, attribute_filter={}),
@@ -216,7 +232,7 @@ async def test_the_record_has_rows_without_history_and_no_ids(storage, client):
     history = storage.history
     assert await history.remove(0)
     await erase(client)
-    assert "doc#blocked@user" in await reason_of(client, token, BROWSE)
+    assert "doc#blocked@user" in await reason_of(client, token, GUEST)
     (entry,) = await history.erasures(TENANT)
     stored = json.loads(entry.value)
     assert stored["rows"]["removed"] == [["doc", name, "user", "", False, True] for name in ("blocked", "viewer")]
@@ -246,7 +262,7 @@ async def test_a_horizon_without_a_record_ends_the_past(storage, client, monkeyp
 
 
 async def test_an_erasure_during_a_question_fails_it(client, monkeypatch):
-    token = await client.write(*VIEWERS, BAN, attributes=["doc:1$public|boolean:true"])
+    token = await client.write(*VIEWERS, BAN, attributes=PUBLIC)
     await erase(client, "user:ben")
     first_loss = moments._first_loss
 

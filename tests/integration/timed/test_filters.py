@@ -15,8 +15,8 @@ from ringward.model.lookup import FilterRequest
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.schema.compiler import compile_schema
-from ringward.storage import timed_scan
 from ringward.storage.reads import TypedRelation
+from ringward.storage.scans import timed_scan
 from tests.integration.timed.grants import grant, period
 from tests.support.extended import if_extended
 from tests.support.naive import NaiveEvaluator

@@ -266,7 +266,7 @@ async def test_a_scan_finds_what_was_given_times_in_one_relation(store, clock, m
         pages = store.scan_timed("t1", await head_of(store), TypedRelation("doc", "viewer", "user", ""), since=since)
         return {subject async for page in pages for _, subject in page}
 
-    monkeypatch.setattr("ringward.storage.timed_scan.ROWS_PER_READ", 2)
+    monkeypatch.setattr("ringward.storage.scans.timed_scan.ROWS_PER_READ", 2)
     first = decode_snap_token(await grant(store, ANN, end=10))
     await grant(store, "doc:1#viewer@user:permanent")
     await grant(store, "doc:1#viewer@user:foreign", end=10, tenant="other")

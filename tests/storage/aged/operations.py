@@ -30,7 +30,6 @@ from ringward.schema.compiler import compile_schema
 from ringward.storage.atomic import Precondition
 from ringward.storage.base import AtomicChange, Bundle, Changeset, RequiredSchema, Storage, Tenant
 from ringward.storage.commit_changes import MAX_WHOLE_ROWS
-from ringward.storage.key_scans import KeyFilter, count_rows, read_rows_by_key
 from ringward.storage.lease import change_lease
 from ringward.storage.postgres.admin import readiness
 from ringward.storage.postgres.read.entities import MAX_ROWS
@@ -49,6 +48,7 @@ from ringward.storage.reads import (
     WithAttribute,
     WithSeveral,
 )
+from ringward.storage.scans.key_scans import KeyFilter, count_rows, read_rows_by_key
 from ringward.storage.tables import TUPLES, restriction_of
 from ringward.storage.versions import ALL_TYPES, Gap
 from tests.support.writes import write_to

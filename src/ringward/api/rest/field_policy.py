@@ -53,7 +53,7 @@ _SELECTING_TYPES = (FieldDescriptor.CPPTYPE_STRING, FieldDescriptor.CPPTYPE_MESS
 _READ_OPTIONS = ("snap_token", "snapToken", "depth")
 _SCHEMA_VERSION = ("schema_version", "schemaVersion")
 _STRICT_TYPES = frozenset(
-    f"ringward.v1.{name}Request" for name in ("Explain", "CountRelationships", "Past", "Undo", "SetLease")
+    f"ringward.v1.{name}Request" for name in ("Explain", "CountRelationships", "Past", "Undo", "Cascade", "SetLease")
 )
 
 _is_comment = re.compile(r"comments?|(_+|\$)(comment|note)s?(_\w*|\d+)?|//", re.IGNORECASE).fullmatch

@@ -256,6 +256,10 @@ _SPELLINGS: Mapping[str, tuple[Spelling, ...]] = {
     "ringward.v1.DeleteRequest": (Spelling("", f"dryrun|notafter|precondition|mustexist|mustnotexist|{_ANY_FILTER}"),),
     "ringward.v1.EraseSubjectRequest": (Spelling("dry_run"), Spelling("keep_bans"), Spelling("node_count", "nodes")),
     "ringward.v1.PastRequest": (Spelling("time", "asof|at"), Spelling("snap_token", _SNAPSHOT)),
+    "ringward.v1.CascadeRequest": (
+        Spelling("belongs_to", "cascade|links|relations"),
+        Spelling("", f"dryrun|{_ANY_FILTER}"),
+    ),
     "ringward.v1.UndoRequest": (
         Spelling("request_id"),
         Spelling("caller", "author|actor"),

@@ -18,6 +18,7 @@ from ringward.api.atomic_change import (
     admit_filter,
     ensure_can_match,
     filter_from_proto,
+    filters_to_delete,
     periods_of,
     precondition_from_proto,
 )
@@ -81,7 +82,6 @@ M = TypeVar("M")
 T = TypeVar("T")
 
 _ITEMS_PER_SLICE = 100
-_MAX_FILTERS = 10_000
 _MAX_SMALL_WRITE = 100
 
 
@@ -232,11 +232,8 @@ class DataService:
 
         Raises NotFound for a filter that cannot match.
         """
-        if not 0 < len(request.filters) <= _MAX_FILTERS:
-            message = f"expected 1 to {_MAX_FILTERS} filters, got {len(request.filters)}"
-            raise InvalidRequest(message, ErrorCode.VALIDATION)
         tenant = request.tenant_id
-        filters = [filter_from_proto(message, needs_id=False) for message in request.filters]
+        filters = filters_to_delete(request)
         await ensure_can_match(
             self._storage.schemas, tenant, (await self._invoker.resolver.plan(tenant, "")).schema, filters
         )

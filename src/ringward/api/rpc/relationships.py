@@ -19,9 +19,9 @@ from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1 import relationships_pb2 as pb
 from ringward.storage.base import Storage
-from ringward.storage.key_scans import KeyFilter, count_rows, read_rows_by_key
 from ringward.storage.reads import Page, PageRequest, TupleFilter
 from ringward.storage.renames.twins import names_in
+from ringward.storage.scans.key_scans import KeyFilter, count_rows, read_rows_by_key
 from ringward.storage.schedule import ACTIVE, PENDING, SCHEDULE, ScheduleRow, relationship_of
 from ringward.storage.tables import TUPLES, Table
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of

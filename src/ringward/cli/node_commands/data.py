@@ -15,11 +15,13 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DURATION, MOMENT, TextForm, parse_texts
 from ringward.cli.node_commands.apply import apply
 from ringward.cli.node_commands.as_of import as_of_option, state_fields
+from ringward.cli.node_commands.cascade import RELATION, CascadeOptions, delete_cascade
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, connected_to, long_running
 from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list, print_one
 from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.node_commands.warnings import (
     deleted_warnings,
+    lifted_warnings,
     unmatched_wildcards,
     warn_of_wildcards,
     written_warnings,
@@ -35,6 +37,7 @@ from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern, parse_item, without_times
 from ringward.node_access.feed import follow, follow_to_present, in_batches, item_of, present_token
 from ringward.node_access.pages import PAGE_SIZE, read_items, read_narrowed, readable_snap_token
+from ringward.proto.base.v1.base_pb2 import RelationReference
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedRequest, FeedResponse
 from ringward.proto.ringward.v1.relationships_pb2 import (
@@ -55,6 +58,7 @@ Examples:
   ringward data read document#owner@user:ann      what somebody owns
   ringward data count team:sales#member
   ringward data delete document:plan#owner@user:ann
+  ringward data delete organization:acme --cascade project#organization
   ringward data apply --delete document:plan#owner --write document:plan#owner@user:bob
   ringward data watch
 
@@ -205,54 +209,57 @@ def current_token(node: NodeClient, output: str) -> None:
 
 @data.command(cls=ClientCommand, writes=True, short_help="Delete relationships and attributes.")
 @click.argument("patterns", nargs=-1, required=True, type=_PATTERN, metavar="PATTERN...")
+@click.option(
+    "--cascade",
+    "belongs_to",
+    multiple=True,
+    type=RELATION,
+    metavar="TYPE#RELATION",
+    help="Also remove the entities that belong to a removed one by this relation; may be repeated.",
+)
+@click.option("--lift-restrictions", is_flag=True, help="Cascade even if remaining entities lose restrictions.")
 @click.option("--dry-run", is_flag=True, help="Delete nothing; print what would be deleted.")
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
 @output_option
-def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes: bool, output: str) -> None:
+def delete(
+    node: NodeClient,
+    patterns: Sequence[DataPattern],
+    *,
+    belongs_to: Sequence[RelationReference],
+    lift_restrictions: bool,
+    dry_run: bool,
+    yes: bool,
+    output: str,
+) -> None:
     """Delete the relationships and attributes that match a pattern; see `ringward data read --help`.
 
     `document:plan` deletes all that is stored of the entity itself, and no relationships in which it is the subject.
-    Prints how many rows were deleted. A pattern that no version of the schema lets match is refused.
+    Prints how many rows were deleted, and warns if that lifts restrictions. A pattern that no version of the schema
+    lets match is refused.
 
-    Exit code: 0 on success, 1 if you decline at the prompt, 2 on error.
+    With --cascade, each PATTERN is one entity. It is removed in one transaction, with all that belongs to it, and with
+    the relationships in which any of these is the subject. That needs the roles read and write-data.
+
+    Exit code: 0 on success; 1 if you decline at the prompt, or a cascade needs --lift-restrictions; 2 on error.
     """
+    if belongs_to:
+        delete_cascade(node, patterns, CascadeOptions(belongs_to, lift_restrictions, dry_run, yes, output))
+        return
+    if lift_restrictions:
+        raise click.UsageError("--lift-restrictions is for --cascade; a plain delete only warns of restrictions")
     if dry_run:
         _print_stored(node, ((pattern, read_items(node, pattern)) for pattern in patterns), output)
+        _warn_of_restrictions(node, patterns)
         return
     # A filter without a subject relation also matches that subject's usersets, such as group:staff#member.
     for pattern in patterns:
         if pattern.is_relationship and not pattern.subject_relation and not yes:
             _require_no_userset(node, pattern)
+    _warn_of_restrictions(node, patterns)
     if wide := [str(pattern) for pattern in patterns if not (pattern.is_relationship or pattern.is_attribute)]:
         place = f"from tenant {node.tenant!r} at {node.address}"
         confirm(f"Everything that matches {', '.join(wide)} is deleted {place}; --dry-run shows it.", is_confirmed=yes)
-    # Probe before the deletion: afterwards, no pattern matches anything.
-    unmatched = unmatched_wildcards(node, patterns)
-    parts = [patterns[start : start + _PATTERNS_PER_CALL] for start in range(0, len(patterns), _PATTERNS_PER_CALL)]
-    unit = "the deletion" if len(parts) == 1 else f"the deletion of each batch of {_PATTERNS_PER_CALL} patterns"
-    say_undo_on_write(node)
-    try:
-        with long_running(node, "deleting", if_cancelled=f"{unit} {ALL_OR_NOTHING}") as client:
-            responses = [client.call(DELETE, delete_request(node.tenant, part), ApplyResponse) for part in parts]
-    except CallFailed as error:
-        if error.code is not grpc.StatusCode.UNIMPLEMENTED:
-            raise
-        # The server lacks Ringward's own call. Fall back to that of Permify's API, which returns no count.
-        tokens = [delete_by_pattern(node, node.tenant, pattern) for pattern in patterns]
-        token = tokens[-1]
-        warn(f"{node.address} does not tell how many rows it deleted")
-        warn_of_wildcards(*unmatched)
-        print_one({"snap_token": token}, f"deleted, snap token {token}", output)
-        return
-    # Only a read could tell whether the earlier parts have survived, and the key need not allow one.
-    if len({epoch_of(response.snap_token) for response in responses} - {0}) > 1:
-        give_up("the database failed over or restarted midway, and may have lost deletions; run it again", code=FAILED)
-    token = responses[-1].snap_token
-    count = sum(response.deleted for response in responses)
-    warn_of_wildcards(*(unmatched if count else patterns))
-    for warning in deleted_warnings(node, patterns, deleted=count):
-        warn(warning)
-    print_one({"snap_token": token, "deleted": count}, f"deleted: {count}, snap token {token}", output)
+    _delete_matching(node, patterns, output)
 
 
 @data.command(cls=ClientCommand, writes=True, changes="other", short_help="Print changes as they are committed.")
@@ -401,6 +408,46 @@ def _value_of(item: DataItem) -> dict[str, Any]:
     bounds = item.period._asdict().items()
     times = {name: f"{time_at(bound):%Y-%m-%dT%H:%M:%SZ}" for name, bound in bounds if bound is not None}
     return {**to_object(tuple_to_proto(item.key)), **times}
+
+
+def _delete_matching(node: NodeClient, patterns: Sequence[DataPattern], output: str) -> None:
+    # Probe before the deletion: afterwards, no pattern matches anything.
+    unmatched = unmatched_wildcards(node, patterns)
+    parts = _parts_of(patterns)
+    unit = "the deletion" if len(parts) == 1 else f"the deletion of each batch of {_PATTERNS_PER_CALL} patterns"
+    say_undo_on_write(node)
+    try:
+        with long_running(node, "deleting", if_cancelled=f"{unit} {ALL_OR_NOTHING}") as client:
+            responses = [client.call(DELETE, delete_request(node.tenant, part), ApplyResponse) for part in parts]
+    except CallFailed as error:
+        if error.code is not grpc.StatusCode.UNIMPLEMENTED:
+            raise
+        # The server lacks Ringward's own call. Fall back to that of Permify's API, which returns no count.
+        tokens = [delete_by_pattern(node, node.tenant, pattern) for pattern in patterns]
+        token = tokens[-1]
+        warn(f"{node.address} does not tell how many rows it deleted")
+        warn_of_wildcards(*unmatched)
+        print_one({"snap_token": token}, f"deleted, snap token {token}", output)
+        return
+    # Only a read could tell whether the earlier parts have survived, and the key need not allow one.
+    if len({epoch_of(response.snap_token) for response in responses} - {0}) > 1:
+        give_up("the database failed over or restarted midway, and may have lost deletions; run it again", code=FAILED)
+    token = responses[-1].snap_token
+    count = sum(response.deleted for response in responses)
+    warn_of_wildcards(*(unmatched if count else patterns))
+    for warning in deleted_warnings(node, patterns, deleted=count):
+        warn(warning)
+    print_one({"snap_token": token, "deleted": count}, f"deleted: {count}, snap token {token}", output)
+
+
+def _parts_of(patterns: Sequence[DataPattern]) -> Sequence[Sequence[DataPattern]]:
+    """Return the patterns of each call."""
+    return [patterns[start : start + _PATTERNS_PER_CALL] for start in range(0, len(patterns), _PATTERNS_PER_CALL)]
+
+
+def _warn_of_restrictions(node: NodeClient, patterns: Sequence[DataPattern]) -> None:
+    for warning in lifted_warnings(node, _parts_of(patterns)):
+        warn(warning)
 
 
 def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:

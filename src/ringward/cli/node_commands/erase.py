@@ -151,10 +151,13 @@ def _text_of(erased: pb.EraseSubjectResponse, request: pb.EraseSubjectRequest) -
 
 
 def _past_lines(erased: pb.EraseSubjectResponse) -> list[str]:
-    return [
-        f"loses its past{', except for checks' if each.checks_remain else ''}: {each.permission} ({each.reason})"
-        for each in erased.lost_past
-    ]
+    return [f"loses its past{_extent_of(each)}: {each.permission} ({each.reason})" for each in erased.lost_past]
+
+
+def _extent_of(lost: pb.LostPast) -> str:
+    if lost.checks_remain:
+        return ", except for checks"
+    return " for unknown subjects" if lost.known_subjects_remain else ""
 
 
 def _ban_lines(erased: pb.EraseSubjectResponse, request: pb.EraseSubjectRequest) -> list[str]:

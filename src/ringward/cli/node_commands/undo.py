@@ -7,7 +7,6 @@ from datetime import datetime
 from typing import Any
 
 import click
-import grpc
 
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TIME, UNTIL, TextForm
@@ -27,10 +26,10 @@ from ringward.cli.terminal import give_up, warn
 from ringward.model.errors import InvalidRequest
 from ringward.model.times import WrittenTime
 from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.plans import may_be_applied
 from ringward.node_access.undo import apply_undo, plan_undo
 from ringward.proto.ringward.v1 import insight_pb2
 from ringward.proto.ringward.v1 import undo_pb2 as pb
-from ringward.sdk.errors import Unavailable
 from ringward.text.escapes import one_line, printable
 from ringward.transfer.state_files import forget_import
 
@@ -155,7 +154,7 @@ def _apply(node: NodeClient, selection: pb.UndoRequest, plan: pb.UndoSummary) ->
         with long_running(node, "undoing", if_cancelled="") as client:
             return apply_undo(client, selection, plan)
     except (KeyboardInterrupt, CallFailed) as error:
-        if isinstance(error, KeyboardInterrupt | Unavailable) or error.code is grpc.StatusCode.UNKNOWN:
+        if may_be_applied(error):
             warn(
                 f"the undo {ALL_OR_NOTHING}. It is complete if `ringward history --request-id {node.access.request_id}`"
                 f" lists changes in tenant {node.tenant!r}. Otherwise repeat it; that never changes a row twice"

@@ -1,4 +1,4 @@
-"""Warns of likely mistakes: a ``%`` or ``*`` that is no wildcard, and a deletion that leaves access in place.
+"""Warns of likely mistakes: a ``%`` or ``*`` that is no wildcard, and a deletion that keeps or widens access.
 
 Most warnings need further reads. They are left out if the caller may not read the schema or the data.
 """
@@ -16,15 +16,21 @@ import grpc
 from ringward.cli.terminal import warn
 from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.node_access.change_request import delete_request
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern, wildcard_note
 from ringward.node_access.pages import PAGE_SIZE, read_items, read_schema
 from ringward.node_access.schema_text import declares_wildcard
+from ringward.proto.ringward.v1.cascade_pb2 import LostRestriction, PlanDeleteResponse
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.warnings import is_undeclared_wildcard, new_wildcard_warning, plain_id_warning
+from ringward.sdk.steps import Call
 from ringward.transfer.foreign.grants import grant_id
 
 _MAX_PROBES = 100  # each is a call, and must not hold up the deletion of thousands of percent-encoded ids
+_MAX_SEARCH_S = 10.0  # a revocation must not wait long for a warning
+_FAULTS_OF_REQUESTS = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNAUTHENTICATED)
+_TOO_OLD = "that needs a node newer than 0.8.0"
 
 
 def warn_of_wildcards(*filters: object) -> None:
@@ -82,6 +88,34 @@ def deleted_warnings(node: NodeClient, patterns: Sequence[DataPattern], *, delet
                 assert isinstance(link, Relationship)
                 rest = shlex.join([str(link.key), f"{link.key.subject_type}:{link.key.subject_id}"])
                 yield f"{row} still holds under a condition; to revoke that too, run `ringward data delete {rest}`"
+
+
+def lifted_warnings(node: NodeClient, parts: Iterable[Sequence[DataPattern]]) -> Iterator[str]:
+    """Yield a warning for each of the first restrictions that deleting some lists of patterns lifts.
+
+    Call it before the deletion.
+    """
+    timeout_s = min(node.access.timeout_s, _MAX_SEARCH_S)
+    for patterns in parts:
+        request = delete_request(node.tenant, patterns)
+        try:
+            plan = node.perform(Call("/ringward.v1.Restrictions/PlanDelete", request, PlanDeleteResponse, timeout_s))
+        except CallFailed as error:
+            # The deletion itself reports a bad request, and must work on a node that lacks this call.
+            if error.code not in _FAULTS_OF_REQUESTS:
+                cause = _TOO_OLD if error.code is grpc.StatusCode.UNIMPLEMENTED else error
+                yield f"cannot tell whether the deletion lifts restrictions: {cause}"
+            return
+        texts = dict.fromkeys(map(restriction_text, plan.restrictions))
+        yield from (f"the deletion can allow more: {text}" for text in texts)
+        if plan.is_partial:
+            yield "the deletion may lift further restrictions"
+            return
+
+
+def restriction_text(lost: LostRestriction) -> str:
+    """Return a lost restriction as a sentence."""
+    return f"{lost.row or 'a row'} restricts {lost.permission} by {lost.operand}"
 
 
 def stored_warnings(node: NodeClient, schema: CompiledSchema) -> Iterator[str]:

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, Protocol
 
 from ringward.model.snapshot import Snapshot
 from ringward.storage.reads import Page, PageRequest, TupleFilter
+from ringward.storage.scans.id_scans import IdScan, Rows
 from ringward.storage.tables import Index, Restriction, Table, restriction_of
 from ringward.storage.tokens import bad_token, lower_bound_of, page_of
 
@@ -91,6 +92,12 @@ class KeyScanner(Protocol):
         """Return the matches of a step that a snapshot shows.
 
         Raises as a ``SnapshotReader`` does.
+        """
+
+    async def id_step(self, tenant: str, snapshot: Snapshot, scan: IdScan, start: Key) -> Rows:
+        """Run a step of ``id_scans.py`` at a snapshot; see ``ReadIdStep``.
+
+        Raises as ``step``.
         """
 
 

@@ -1,0 +1,171 @@
+"""Handles the Restrictions service: finds restrictions that a delete by filter would lift.
+
+Only the rows of those relations and attributes are read from which the schema leads to an exclusion or a rule. So for
+most deletes, no row is read at all.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import aclosing
+from dataclasses import replace
+from functools import partial
+from typing import TypeVar
+
+from ringward.api.atomic_change import ensure_can_match, filters_to_delete
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.state.snapshot_resolver import latest_version
+from ringward.engine.plan import Plan
+from ringward.insight.bans import BanFinder, ExcludedMembers, FoundBan
+from ringward.insight.cascade.service import restriction_to_proto
+from ringward.insight.facts import FactReader, FoundFact
+from ringward.insight.undo_selection import MAX_CHANGES
+from ringward.model.caller import Role
+from ringward.model.current_call import current_call
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.model.turns import give_way
+from ringward.model.undo import RowKey
+from ringward.proto.ringward.v1 import cascade_pb2 as pb
+from ringward.proto.ringward.v1.changes_pb2 import DeleteRequest
+from ringward.storage.base import Storage
+from ringward.storage.reads import AttributeFilter, DataFilter, Page, PageRequest, TupleFilter
+
+T = TypeVar("T")
+
+_MAX_RESTRICTIONS = 10
+_PAGE_SIZE = 400
+
+
+class RestrictionsService:
+    """Implements the Restrictions service."""
+
+    def __init__(self, storage: Storage, invoker: Invoker) -> None:
+        self._storage = storage
+        self._invoker = invoker
+
+    async def plan_delete(self, request: DeleteRequest) -> pb.PlanDeleteResponse:
+        """Return the first restrictions that a Delete would lift; raise as that call does for its request."""
+        tenant = request.tenant_id
+        filters = filters_to_delete(request)
+        head = await self._storage.head(tenant)
+        plan = await self._invoker.resolver.plan(tenant, latest_version(tenant, head))
+        await ensure_can_match(self._storage.schemas, tenant, plan.schema, filters)
+        bans, is_partial = await first_lifted_bans(self._storage, tenant, head.snapshot, plan=plan, filters=filters)
+        response = pb.PlanDeleteResponse(restrictions=map(restriction_to_proto, bans), is_partial=is_partial)
+        if Role.READ not in current_call().caller.roles:
+            for restriction in response.restrictions:
+                restriction.ClearField("row")
+        return response
+
+
+async def first_lifted_bans(
+    storage: Storage, tenant: str, snapshot: Snapshot, *, plan: Plan, filters: Sequence[DataFilter]
+) -> tuple[Sequence[FoundBan], bool]:
+    """Return some bans among the rows that match filters, and whether there may be more."""
+    finder = BanFinder(FactReader.at(storage, tenant, snapshot), plan, emptied=_EmptiedEntities(filters))
+    bans: dict[RowKey, FoundBan] = {}
+    examined = 0
+    for where in await _of_possible_bans(plan, filters):
+        async with aclosing(_matches(storage, tenant, snapshot, where)) as pages:
+            async for facts in pages:
+                found = await finder.bans(fact.translated(plan.schema.new_names) for fact in facts)
+                bans.update((ban.fact.key, ban) for ban in found)
+                examined += len(facts)
+                if len(bans) > _MAX_RESTRICTIONS or examined > MAX_CHANGES:
+                    return list(bans.values())[:_MAX_RESTRICTIONS], True
+    return list(bans.values()), False
+
+
+async def _matches(
+    storage: Storage, tenant: str, snapshot: Snapshot, where: DataFilter
+) -> AsyncGenerator[list[FoundFact]]:
+    """Yield the facts that match a filter, some at a time."""
+    if isinstance(where, AttributeFilter):
+        async for attributes in _pages(partial(storage.read_attributes, tenant, snapshot, where)):
+            yield [*map(FoundFact, attributes)]
+        return
+    # A filter for one tuple also matches the usersets of its subject.
+    exact = where if isinstance(where, RelationTuple) else None
+    wider = _filter_for(where) if isinstance(where, RelationTuple) else where
+    async for rows in _pages(partial(storage.read_tuples, tenant, snapshot, wider)):
+        yield [FoundFact(row) for row in rows if exact in (None, row)]
+    async for pending in _pages(partial(storage.schedule.read_pending, tenant, snapshot, wider)):
+        yield [FoundFact(row, is_pending=True) for row, _ in pending if exact in (None, row)]
+
+
+class _EmptiedEntities:
+    """The entities of which some filters match all relationships and all attributes."""
+
+    def __init__(self, filters: Sequence[DataFilter]) -> None:
+        self._without_tuples: set[tuple[str, str]] = set()  # an empty id stands for all of the type
+        self._without_attributes: set[tuple[str, str]] = set()
+        for where in filters:
+            if isinstance(where, RelationTuple):
+                continue
+            whole = type(where)(where.entity_type, where.entity_ids)
+            if where == whole:
+                emptied = self._without_tuples if isinstance(where, TupleFilter) else self._without_attributes
+                emptied.update((where.entity_type, id_) for id_ in where.entity_ids or ("",))
+
+    def __contains__(self, entity: object) -> bool:
+        assert isinstance(entity, EntityRef)
+        return all(
+            entity in emptied or (entity.type, "") in emptied
+            for emptied in (self._without_tuples, self._without_attributes)
+        )
+
+
+async def _of_possible_bans(plan: Plan, filters: Sequence[DataFilter]) -> Sequence[DataFilter]:
+    """Return filters for those matches that may be bans, by the schema; each names one relation or attribute.
+
+    Filters that differ only in their entities are joined, so that they share their reads.
+    """
+    excluded = ExcludedMembers(plan)
+    narrowed: list[DataFilter] = []
+    entity_ids: dict[TupleFilter | AttributeFilter, list[str]] = defaultdict(list)
+    for where in filters:
+        await give_way()
+        if isinstance(where, RelationTuple):
+            narrowed += [where] if excluded.may_be_ban(where) else []
+            continue
+        for one in _for_each_member(plan, excluded, where):
+            if one.entity_ids:
+                entity_ids[replace(one, entity_ids=())] += one.entity_ids
+            else:
+                narrowed.append(one)
+    return [*narrowed, *(replace(where, entity_ids=ids) for where, ids in entity_ids.items())]
+
+
+def _for_each_member(
+    plan: Plan, excluded: ExcludedMembers, where: TupleFilter | AttributeFilter
+) -> Iterator[TupleFilter | AttributeFilter]:
+    """Yield a filter once for each relation or attribute that it matches, and whose rows may be bans."""
+    schema = plan.schema
+    for entity in schema.entities.values():
+        if where.entity_type not in ("", entity.name):
+            continue
+        given = where.names if isinstance(where, AttributeFilter) else filter(None, [where.relation])
+        wanted = {schema.new_names.name(entity.name, name) for name in given}
+        for name in entity.attributes if isinstance(where, AttributeFilter) else entity.relations:
+            if (wanted and name not in wanted) or not excluded.may_deny((entity.name, name)):
+                continue
+            if isinstance(where, AttributeFilter):
+                yield replace(where, entity_type=entity.name, names=(name,))
+            else:
+                yield replace(where, entity_type=entity.name, relation=name, subject_ids=tuple(where.subject_ids))
+
+
+def _filter_for(row: RelationTuple) -> TupleFilter:
+    entity_type, entity_id, relation, subject_type, subject_id, subject_relation = row
+    return TupleFilter(entity_type, (entity_id,), relation, subject_type, (subject_id,), subject_relation)
+
+
+async def _pages(read: Callable[[PageRequest], Awaitable[Page[T]]]) -> AsyncIterator[Sequence[T]]:
+    token: str | None = ""
+    while token is not None:
+        await give_way()
+        page = await read(PageRequest(_PAGE_SIZE, token))
+        yield page.items
+        token = page.next_token or None
