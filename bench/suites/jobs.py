@@ -181,14 +181,14 @@ class Jobs:
             async def keep_writing() -> None:
                 for row in self._new_tuples:
                     began_s = time.monotonic()
-                    await connection.call(endpoint.request(Write([row])))
+                    await connection.call(endpoint.request(Write((row,))))
                     waits_s.append(time.monotonic() - began_s)
                     await asyncio.sleep(_POLL_S)
 
             async with kept_running(keep_writing):
                 removed = await remove()
                 # The write that has waited for the cascade ends a moment after it.
-                await connection.call(endpoint.request(Write([next(self._new_tuples)])))
+                await connection.call(endpoint.request(Write((next(self._new_tuples),))))
             return {**removed, LONGEST_WRITE: max(waits_s)}
 
         async with endpoint.connect(1) as connection:
