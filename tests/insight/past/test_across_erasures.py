@@ -188,6 +188,14 @@ async def test_a_kept_ban_keeps_the_past_until_it_is_erased_too(client):
     assert "doc#blocked@user" in await reason_of(client, token, GUEST)
 
 
+async def test_a_kept_ban_does_not_make_its_subject_a_known_one(client):
+    token = await client.write(BAN, "doc:2#blocked@user:zoe", attributes=PUBLIC)
+    lifted = {"entity": {"type": "doc", "ids": ["1"]}}
+    await client.call("Data.Delete", pb.DataDeleteRequest(tenant_id=TENANT, tuple_filter=lifted, attribute_filter={}))
+    await erase(client, keep_bans=True)
+    assert "could appear as allowed" in await reason_of(client, token, "doc:1#browse@user:zoe")
+
+
 async def test_the_earliest_moment_is_that_of_the_question(client):
     token = await client.write(*VIEWERS, BAN, attributes=PUBLIC)
     await erase(client)
