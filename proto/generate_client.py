@@ -21,6 +21,7 @@ from google.rpc import error_details_pb2, status_pb2
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import (
     backup_pb2,
+    cascade_pb2,
     changes_pb2,
     checks_pb2,
     erasure_pb2,
@@ -55,6 +56,8 @@ _METHODS: list[tuple[Any, str, str]] = [
     (changes_pb2, "Changes", "Apply"),
     (changes_pb2, "Changes", "Add"),
     (changes_pb2, "Changes", "Delete"),
+    (cascade_pb2, "Cascade", "Plan"),
+    (cascade_pb2, "Cascade", "Apply"),
     (erasure_pb2, "Erasure", "Erase"),
     (insight_pb2, "Insight", "Explain"),
     (lease_pb2, "Lease", "Wait"),

@@ -25,6 +25,7 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import (
     backup_pb2,
+    cascade_pb2,
     changes_pb2,
     checks_pb2,
     feed_pb2,
@@ -43,6 +44,7 @@ _METHODS: list[tuple[Any, str, tuple[str, ...]]] = [
     (service_pb2, "Data", ("Write", "ReadAttributes")),
     (service_pb2, "Tenancy", ("Create", "Delete", "List")),
     (backup_pb2, "Backup", ("ListSchemas",)),
+    (cascade_pb2, "Cascade", ("Plan", "Apply")),
     (changes_pb2, "Changes", ("Apply", "Add")),
     (checks_pb2, "Checks", ("Decide",)),
     (feed_pb2, "Feed", ("Watch",)),

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+
+	"ringward/internal/wire"
 )
 
 const (
@@ -25,7 +27,7 @@ const (
 
 var pauses = [...]time.Duration{50 * time.Millisecond, 200 * time.Millisecond, 500 * time.Millisecond, time.Second}
 
-// call is a request that is no stream.
+// call is a request with one response. A [wire.CascadeResponse] is joined from a stream.
 type call struct {
 	method            string
 	request, response any
@@ -84,10 +86,28 @@ func (c *Client) attempt(ctx context.Context, call call) error {
 	if err != nil {
 		return err
 	}
+	if whole, ok := call.response.(*wire.CascadeResponse); ok {
+		return c.join(ctx, call, whole)
+	}
 	if err := c.conn.Invoke(ctx, call.method, call.request, call.response, call.options...); err != nil {
 		return c.failureOf(ctx, err)
 	}
 	return nil
+}
+
+// openStream sends the only request of a server stream. The stream ends with the context.
+func (c *Client) openStream(ctx context.Context, method string, request any) (grpc.ClientStream, error) {
+	stream, err := c.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
+	if err == nil {
+		err = stream.SendMsg(request)
+	}
+	if err == nil {
+		err = stream.CloseSend()
+	}
+	if err != nil {
+		return nil, c.failureOf(ctx, err)
+	}
+	return stream, nil
 }
 
 func (c *Client) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {

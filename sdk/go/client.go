@@ -73,7 +73,7 @@ func (o connectionOption) configure(c *Client) { o(c.connection) }
 func WithTenant(id string) Setting { return func(s *settings) { s.tenant = id } }
 
 // WithTimeout limits each request, including its retries; by default to 5 s. Each page and each batch of 100 checks
-// is a request. With 0, only the context sets a limit.
+// is a request. With 0, only the context sets a limit. A cascade gets at least five minutes.
 func WithTimeout(timeout time.Duration) Setting { return func(s *settings) { s.timeout = timeout } }
 
 // WithDepth sets how many levels a check may go down, by default 100.

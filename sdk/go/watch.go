@@ -228,20 +228,10 @@ func (w *watcher) open(ctx context.Context) (grpc.ClientStream, error) {
 	if err != nil {
 		return nil, err
 	}
-	stream, err := w.client.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, "/ringward.v1.Feed/Watch")
-	if err == nil {
-		err = stream.SendMsg(&wire.FeedRequest{
-			TenantId: w.client.tenant, SnapToken: w.snapToken, SendStart: true,
-			EntityTypes: w.entityTypes, Relations: w.relations, WithSchemas: w.wantsSchemas,
-		})
-	}
-	if err == nil {
-		err = stream.CloseSend()
-	}
-	if err != nil {
-		return nil, w.client.failureOf(ctx, err)
-	}
-	return stream, nil
+	return w.client.openStream(ctx, "/ringward.v1.Feed/Watch", &wire.FeedRequest{
+		TenantId: w.client.tenant, SnapToken: w.snapToken, SendStart: true,
+		EntityTypes: w.entityTypes, Relations: w.relations, WithSchemas: w.wantsSchemas,
+	})
 }
 
 func (w *watcher) canResume(err error) bool {

@@ -123,6 +123,16 @@ async def test_concurrent_requests_each_have_their_own_calls(application, connec
     await asyncio.gather(*(handle(f"n{number}") for number in range(10)))
 
 
+async def test_a_cascade_has_a_span_for_each_call(application, connect, ringward_address):
+    authz = connect(ringward_address)
+    await authz.write(OWNER)
+    with application.request() as request:
+        plan = await authz.plan_cascade("document:plan", belongs_to=[])
+        assert (await authz.apply_cascade(plan)).deleted == 1
+    for method in ("Plan", "Apply"):
+        await application.node_span(request, f"ringward.v1.Cascade/{method}")
+
+
 async def test_each_attempt_is_a_span_of_the_request(relay, application, connect):
     relay.failures = relay.refusals = 1
     with application.request() as request:

@@ -7,8 +7,8 @@ A *declared model* is a Django or SQLAlchemy model whose ``__ringward__`` says w
 attributes. The *outbox* copies their changes to Ringward. A *list filter* is an SQL condition for the permitted rows.
 
     the interface     clients.py, values.py, errors.py, typed.py (for generated types), pending.py (a missing await)
-    operations        operations.py (checks and lookups), data.py, administration.py, watching.py with feed.py,
-                      read_lease.py (waits before success is reported from reads alone)
+    operations        operations.py (checks and lookups), data.py, cascade.py, administration.py, watching.py with
+                      feed.py, read_lease.py (waits before success is reported from reads alone)
     running them      steps.py (retries and paging), connection.py (gRPC channels), tokens.py (bearer tokens),
                       idle_timer.py (silent streams)
     tracing           instrumented.py (streams under OpenTelemetry's instrumentation)
@@ -29,6 +29,9 @@ from .outbox.reconciliation import TooManyDeletions
 from .values import (
     Attribute,
     Ban,
+    CascadeCount,
+    CascadePlan,
+    CascadeResult,
     Commit,
     Condition,
     EntityPage,
@@ -37,8 +40,10 @@ from .values import (
     Expansion,
     Explanation,
     LostPast,
+    LostRestriction,
     Match,
     Relationship,
+    SharedEntity,
     SnapToken,
     SubjectPage,
     Subjects,
@@ -51,6 +56,9 @@ __all__ = [
     "Attribute",
     "Ban",
     "CallFailed",
+    "CascadeCount",
+    "CascadePlan",
+    "CascadeResult",
     "Client",
     "Commit",
     "Condition",
@@ -64,10 +72,12 @@ __all__ = [
     "InvalidDeclaration",
     "InvalidReference",
     "LostPast",
+    "LostRestriction",
     "Match",
     "PreconditionFailed",
     "Related",
     "Relationship",
+    "SharedEntity",
     "SnapToken",
     "SubjectPage",
     "SubjectSet",

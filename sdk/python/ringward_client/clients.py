@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar, cast
 from warnings import warn
 
-from . import administration, data, operations, watching
+from . import administration, cascade, data, operations, watching
 from .connection import (
     DEFAULT_ADDRESS,
     DEFAULT_TENANT,
@@ -196,6 +196,8 @@ class Client(_ClientBase):
     add = _blocking(data.add)
     delete = _blocking(data.delete)
     apply = _blocking(data.apply)
+    plan_cascade = _blocking(cascade.plan_cascade)
+    apply_cascade = _blocking(cascade.apply_cascade)
     write_schema = _blocking(administration.write_schema)
     read_schema = _blocking(administration.read_schema)
     create_tenant = _blocking(administration.create_tenant)
@@ -241,6 +243,8 @@ class AsyncClient(_ClientBase):
     add = _awaited(data.add)
     delete = _awaited(data.delete)
     apply = _awaited(data.apply)
+    plan_cascade = _awaited(cascade.plan_cascade)
+    apply_cascade = _awaited(cascade.apply_cascade)
     write_schema = _awaited(administration.write_schema)
     read_schema = _awaited(administration.read_schema)
     create_tenant = _awaited(administration.create_tenant)

@@ -139,13 +139,15 @@ class Channels:
             stubs[call.method, call.response] = stub
         return stub
 
-    def stream(self, call: Call, loop: asyncio.AbstractEventLoop | None, metadata: Metadata) -> Any:
-        """Open the stream of a call, without a timeout. The caller must cancel it when it is done."""
+    def stream(
+        self, call: Call, loop: asyncio.AbstractEventLoop | None, metadata: Metadata, timeout_s: float | None = None
+    ) -> Any:
+        """Open the stream of a call. The caller must cancel it when it is done."""
         # gRPC's own channels return streams that can be cancelled; one that instrumentation has wrapped may not.
         if loop or type(self._channel_and_stubs(None)[0]).__module__ == "grpc._channel":
-            return self.stub(call, loop, "unary_stream")(call.request, metadata=metadata)
+            return self.stub(call, loop, "unary_stream")(call.request, timeout=timeout_s, metadata=metadata)
         own = Channels(self._access, self._extra_options)
-        messages = own.stub(call, None, "unary_stream")(call.request, metadata=metadata)
+        messages = own.stub(call, None, "unary_stream")(call.request, timeout=timeout_s, metadata=metadata)
         self._stream_channels.add(own)
 
         def close_channel() -> None:
@@ -295,6 +297,17 @@ class _ConnectionBase:
         """Open the stream of a call, without a timeout."""
         return self.channels.stream(call, loop, self._metadata_of(call, token))
 
+    def _open_joined(self, call: Call, loop: asyncio.AbstractEventLoop | None, token: str, spent_s: float) -> Any:
+        """Open the stream of a call with the rest of its timeout, as ``_start`` does."""
+        left_s = self._timeout_of(call) - spent_s
+        return self.channels.stream(call, loop, self._metadata_of(call, token), None if left_s == math.inf else left_s)
+
+    def _with_summary(self, joined: Any) -> Any:
+        """Return the merged messages of a stream, or raise Unavailable if the last one is missing."""
+        if not joined.HasField("summary"):
+            raise Unavailable(f"{self.access.address} ended its answer without a summary", grpc.StatusCode.UNAVAILABLE)
+        return joined
+
     def _idle_timeout_error(self, step: Receive) -> CallFailed:
         text = f"{self.access.address} sent no heartbeat for {step.idle_s:g} s"
         return Unavailable(text, grpc.StatusCode.DEADLINE_EXCEEDED)
@@ -311,7 +324,7 @@ class Connection(_ConnectionBase):
         """Perform one step and return its result, or raise CallFailed."""
         try:
             if isinstance(step, Call):
-                return self._call(step)
+                return self._join(step) if step.is_joined else self._call(step)
             if isinstance(step, Pause):
                 return sleep(step.seconds)
             if step.stream is None:
@@ -328,6 +341,16 @@ class Connection(_ConnectionBase):
         response, finished = self._start(stub.with_call, call, token, spent_s)
         self._read_headers(call, dict(finished.initial_metadata() or ()))
         return response
+
+    def _join(self, call: Call) -> Any:
+        stream = self._open_joined(call, None, *self._token())
+        joined = call.response()
+        try:
+            while (part := next(stream, None)) is not None:
+                joined.MergeFrom(part)
+        finally:
+            stream.cancel()
+        return self._with_summary(joined)
 
     def _receive(self, step: Receive) -> Any:
         if step.idle_s is None:
@@ -399,7 +422,7 @@ class AsyncConnection(_ConnectionBase):
         loop = asyncio.get_running_loop()
         try:
             if isinstance(step, Call):
-                return await self._call(step, loop)
+                return await (self._join(step, loop) if step.is_joined else self._call(step, loop))
             if isinstance(step, Pause):
                 return await asyncio.sleep(step.seconds)
             if step.stream is None:
@@ -418,6 +441,16 @@ class AsyncConnection(_ConnectionBase):
         if self._wants_headers(call):
             self._read_headers(call, dict(iter(await started.initial_metadata())))
         return response
+
+    async def _join(self, call: Call, loop: asyncio.AbstractEventLoop) -> Any:
+        stream = self._open_joined(call, loop, *await self._token(call))
+        joined = call.response()
+        try:
+            while part := await stream.read():  # grpc.aio.EOF is false
+                joined.MergeFrom(part)
+        finally:
+            stream.cancel()
+        return self._with_summary(joined)
 
     async def _token(self, call: Call) -> tuple[str, float]:
         if self._token_function is None:

@@ -144,9 +144,9 @@ def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallF
     return _class_of(code, text)(text or code.name, code, text if is_reason else "")
 
 
-def too_old(address: str, feature: str) -> CallFailed:
-    """Return the error for a node that has ignored a part of the request."""
-    return CallFailed(f"{address} cannot {feature}; upgrade it from 0.4.0", grpc.StatusCode.UNIMPLEMENTED)
+def too_old(address: str, feature: str, *, release: str = "0.4.0") -> CallFailed:
+    """Return the error for a node that lacks a call, or has ignored a part of the request."""
+    return CallFailed(f"{address} cannot {feature}; upgrade it from {release}", grpc.StatusCode.UNIMPLEMENTED)
 
 
 @contextmanager

@@ -299,6 +299,81 @@ class ErasureResult:
 
 
 @dataclass(frozen=True, slots=True)
+class CascadeCount:
+    """What the entities of one type lose in a cascade.
+
+    Attributes:
+        entities: How many are removed. ``relationships`` and ``attributes`` count their rows.
+        references: How many relationships of remaining entities are deleted, because their subject is removed.
+    """
+
+    entity_type: str
+    entities: int
+    relationships: int
+    attributes: int
+    references: int
+
+
+@dataclass(frozen=True, slots=True)
+class SharedEntity:
+    """An entity that stays in a cascade, because it also belongs to the remaining entity ``belongs_to``."""
+
+    entity: str
+    belongs_to: str
+
+
+@dataclass(frozen=True, slots=True)
+class LostRestriction:
+    """A relationship or attribute whose deletion can allow more than is allowed now.
+
+    Attributes:
+        row: The relationship, or the attribute without its value.
+        permission: One permission that the row restricts, such as ``project.download``.
+        operand: The operand of that permission by which the row restricts it.
+    """
+
+    row: str
+    permission: str
+    operand: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _CascadeEffects:
+    deleted: int
+    types: tuple[CascadeCount, ...]
+    shared: tuple[SharedEntity, ...]
+    restrictions: tuple[LostRestriction, ...]
+    warnings: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CascadePlan(_CascadeEffects):
+    """What a cascade would do, and the request that ``apply_cascade`` repeats.
+
+    Attributes:
+        deleted: How many relationships and attributes it would delete in all.
+        warnings: Why the request may not mean what you want.
+    """
+
+    id: str
+    tenant: str
+    entities: tuple[str, ...]
+    belongs_to: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CascadeResult(_CascadeEffects):
+    """What a cascade did. That differs from its plan if there were writes in between.
+
+    Attributes:
+        request_id: The id under which the history has the cascade, and by which it can be undone.
+    """
+
+    snap_token: SnapToken
+    request_id: str
+
+
+@dataclass(frozen=True, slots=True)
 class Tenant:
     """A registered tenant."""
 

@@ -1,6 +1,6 @@
 // Implements the methods of the client.
 
-import { atLeast, flag, show, wellFormed, withKeys } from "./arguments.js";
+import { atLeast, flag, listed, show, wellFormed, withKeys } from "./arguments.js";
 import { verdicts } from "./bulk.js";
 import { type Call, Connection } from "./connection.js";
 import * as decode from "./decode.js";
@@ -8,6 +8,7 @@ import * as encode from "./encode.js";
 import { CallFailed, Denied, isMissingRoute, nodeTooOld, TooMany, Unavailable } from "./errors.js";
 import { deniesMissing, isMissing } from "./missing-ids.js";
 import type {
+  ApplyCascadeOptions,
   ApplyOptions,
   CallOptions,
   ChangeOptions,
@@ -15,6 +16,7 @@ import type {
   ClientOptions,
   LookupOptions,
   PageOptions,
+  PlanCascadeOptions,
   ReadOptions,
   Scope,
   WatchFilter,
@@ -23,6 +25,8 @@ import type {
 import type { ColumnName, Entity, EntityType, EntityWith, Permission, Schema, TypeOf } from "./schema.js";
 import type {
   Attribute,
+  CascadePlan,
+  CascadeResult,
   Change,
   ChangeResult,
   Check,
@@ -46,6 +50,7 @@ import { Subjects } from "./values.js";
 import { commits } from "./watch.js";
 
 const LIST_ATTEMPTS = 5;
+const MIN_CASCADE_TIMEOUT_MS = 300_000; // A client's timeout is meant for checks, and a cascade can take a minute.
 const SCOPE_OPTIONS = ["tenant", "timeoutMs", "background"];
 const CHECK_OPTIONS = ["context", "contextual", "schemaVersion"];
 
@@ -361,6 +366,37 @@ export class Client<S extends Schema = Schema> {
     return { snapToken: reply.get("snap_token").string(), deleted };
   }
 
+  /**
+   * Returns what removing the entities with all that belongs to them would do, and changes nothing.
+   * The timeout is five minutes, or the client's if that is longer. Needs the roles `read` and `write-data`.
+   */
+  async planCascade(entities: OneOrMany<Entity<S>>, options: PlanCascadeOptions<S>): Promise<CascadePlan> {
+    const call = this.#calls(options, "belongsTo");
+    const request = { entities: listed(entities) as string[], belongsTo: listed(options.belongsTo) as string[] };
+    const reply = await this.#cascade("read", call("cascade/plan", encode.cascade(request)));
+    const id = reply.get("summary").get("plan_id").string();
+    return { id, tenant: decodeURIComponent(this.#tenant), ...request, ...decode.cascadeEffects(reply) };
+  }
+
+  /**
+   * Removes the entities of a plan in one transaction, with the timeout of `planCascade`. Throws PreconditionFailed if
+   * the plan is outdated, or has restrictions that you have not accepted. After Unavailable, plan again to find out
+   * whether it was applied.
+   */
+  async applyCascade(plan: CascadePlan, options: ApplyCascadeOptions = {}): Promise<CascadeResult> {
+    const call = this.#calls(options, "reason", "liftRestrictions");
+    const { tenant } = this.#options;
+    if (plan.tenant !== tenant) {
+      throw new TypeError(`the plan is for the tenant ${show(plan.tenant)}, but the client is for ${show(tenant)}`);
+    }
+    const lifts = flag(options.liftRestrictions, "liftRestrictions");
+    const body = { ...encode.cascade(plan), plan_id: plan.id, lift_restrictions: lifts };
+    const reply = await this.#cascade("change", { ...call("cascade/apply", body), reason: options.reason });
+    const summary = reply.get("summary");
+    const [snapToken, requestId] = [summary.get("snap_token").string(), summary.get("request_id").string()];
+    return { snapToken, requestId, ...decode.cascadeEffects(reply) };
+  }
+
   /** Yields each commit once and in order. Reconnects without end once it has a snap token to resume from. */
   async *watch(options: WatchOptions & WatchFilter<S> = {}): AsyncGenerator<Commit<S>, void> {
     yield* commits(this.#connection, {
@@ -417,6 +453,14 @@ export class Client<S extends Schema = Schema> {
   #dataChange(method: "add" | "apply", body: object, options: ChangeOptions): Promise<decode.Reply> {
     const call = this.#calls(options, "reason")(`changes/${method}`, body);
     return this.#connection.send("change", { ...call, reason: options.reason, isBackground: this.#isBackground });
+  }
+
+  #cascade(kind: "read" | "change", call: Call): Promise<decode.Reply> {
+    const timeoutMs = Math.max(call.timeoutMs, MIN_CASCADE_TIMEOUT_MS);
+    const joinedLists = ["shared", "restrictions"];
+    return this.#connection.send(kind, { ...call, timeoutMs, joinedLists }).catch((error) => {
+      throw isMissingRoute(error) ? nodeTooOld("run a cascade", error, "0.8.0") : error;
+    });
   }
 
   /** Validates the options, and returns a function that makes calls below the tenant's path. */

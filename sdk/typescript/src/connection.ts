@@ -27,6 +27,8 @@ export interface Call {
   maxStaleness?: string | undefined;
   /** The snap token in the body, if the call asks for the state of one. */
   snapToken?: string | undefined;
+  /** If the node sends a stream that ends with a summary: the fields whose lists the reply joins. */
+  joinedLists?: readonly string[];
 }
 
 /** The addresses, credentials and retry budgets that the clients from `using` share. */
@@ -53,7 +55,10 @@ export class Connection {
     const once = async (leftMs: number) => {
       const attempt = new Attempt(this.#addresses, call.signal);
       const headers = leftMs <= MAX_TIMEOUT_MS ? { "grpc-timeout": `${leftMs}m` } : {};
-      const read = async () => Reply.parse(await attempt.io((await this.#open(call, attempt, headers)).text()));
+      const read = async () => {
+        const text = await attempt.io((await this.#open(call, attempt, headers)).text());
+        return call.joinedLists ? joined(text, call.joinedLists, attempt.address) : Reply.parse(text);
+      };
       try {
         return await attempt.within(leftMs, read, call.timeoutMs);
       } catch (error) {
@@ -96,9 +101,7 @@ export class Connection {
         partial = lines.pop() ?? "";
         for (const line of lines.map(Reply.parse)) {
           call.signal?.throwIfAborted();
-          const error = line.optional("error");
-          if (error) throw nodeError(error.value) ?? error.refuse("a status");
-          yield line.get("result");
+          yield messageOf(line);
         }
       }
     } catch (error) {
@@ -225,6 +228,23 @@ class Attempt {
   recordError(error: unknown): void {
     this.addresses.recordError(this.address, error, performance.now());
   }
+}
+
+/** Returns the message in a line of a stream, or throws the line's error. */
+function messageOf(line: Reply): Reply {
+  const error = line.optional("error");
+  if (error) throw nodeError(error.value) ?? error.refuse("a status");
+  return line.get("result");
+}
+
+/** Returns one reply with the summary of a whole stream, and with the items of all its messages. */
+function joined(text: string, lists: readonly string[], address: string): Reply {
+  // What follows the last line end is a part of a message that was cut off.
+  const messages = text.split("\n").slice(0, -1).map(Reply.parse).map(messageOf);
+  const summary = messages.at(-1)?.optional("summary");
+  if (!summary) throw new Unavailable(`${address} ended its answer without a summary`, "UNAVAILABLE");
+  const items = (key: string) => messages.flatMap((each) => each.get(key).list()).map((item) => item.value);
+  return new Reply({ ...Object.fromEntries(lists.map((key) => [key, items(key)])), summary: summary.value });
 }
 
 /** Returns the option that turns off the runtime's cache. workerd throws on it before the compatibility date 2024-11-11. */

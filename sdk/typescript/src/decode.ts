@@ -7,6 +7,7 @@ import { isPlainObject, show } from "./arguments.js";
 import { CallFailed } from "./errors.js";
 import {
   type Attribute,
+  type CascadeEffects,
   type Condition,
   Everyone,
   type Expansion,
@@ -173,6 +174,31 @@ export function condition(reply: Reply): Condition {
     default:
       return reply.get("operator").refuse("a known operator");
   }
+}
+
+export function cascadeEffects(reply: Reply): CascadeEffects {
+  const summary = reply.get("summary");
+  const [types, shared, restrictions] = [summary.get("types"), reply.get("shared"), reply.get("restrictions")];
+  return {
+    deleted: summary.get("deleted").integer(),
+    types: types.list().map((each) => ({
+      entityType: each.get("entity_type").string(),
+      entities: each.get("entities").integer(),
+      relationships: each.get("relationships").integer(),
+      attributes: each.get("attributes").integer(),
+      references: each.get("references").integer(),
+    })),
+    shared: shared.list().map((each) => ({
+      entity: each.get("entity").string(),
+      belongsTo: each.get("belongs_to").string(),
+    })),
+    restrictions: restrictions.list().map((each) => ({
+      row: each.get("row").string(),
+      permission: each.get("permission").string(),
+      operand: each.get("operand").string(),
+    })),
+    warnings: summary.get("warnings").strings(),
+  };
 }
 
 export function tenant(reply: Reply): Tenant {

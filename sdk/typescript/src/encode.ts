@@ -78,6 +78,11 @@ export function change(value: unknown, schema: Schema | undefined) {
   };
 }
 
+/** Returns the fields of a `CascadeRequest` that say what to remove. */
+export function cascade({ entities, belongsTo }: { entities: unknown; belongsTo: unknown }) {
+  return { entities: listed(entities).map(entity), belongs_to: listed(belongsTo).map(relationReference) };
+}
+
 export function tupleFilter(match: unknown) {
   const parts = withKeys(match, ["entity", "relation", "subject"]);
   return {
@@ -141,6 +146,12 @@ function dataFilters(selection: unknown): object[] {
 function exactFilter(tuple: ReturnType<typeof relationship>["tuple"]): object {
   if (tuple.entity.id !== OBJECT_ID && tuple.subject.id !== OBJECT_ID) return { tuple };
   return { tuple_filter: { ...tuple, entity: withIds(tuple.entity), subject: withIds(tuple.subject) } };
+}
+
+function relationReference(text: unknown): { type: string; relation: string } {
+  const [, type, relation] = (typeof text === "string" && /^([A-Za-z_]\w*)#([A-Za-z_]\w*)$/.exec(text)) || [];
+  if (type && relation) return { type, relation };
+  throw new InvalidReference(`expected type#relation, such as project#organization, got ${show(text)}`);
 }
 
 function side(part: unknown, parse: typeof subject): object {

@@ -114,8 +114,8 @@ export function isMissingRoute(error: unknown): boolean {
 }
 
 /** Returns the error for a node that lacks a feature, such as "count relationships". */
-export function nodeTooOld(feature: string, cause?: unknown): CallFailed {
-  const message = `the node cannot ${feature}; upgrade all nodes to a version after 0.4.0`;
+export function nodeTooOld(feature: string, cause?: unknown, release = "0.4.0"): CallFailed {
+  const message = `the node cannot ${feature}; upgrade all nodes to a version after ${release}`;
   return new CallFailed(message, "UNIMPLEMENTED", cause ? { cause } : {});
 }
 

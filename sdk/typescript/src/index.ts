@@ -11,5 +11,14 @@ export {
   Unavailable,
 } from "./errors.js";
 export type * from "./options.js";
-export type { AttributeKind, ColumnName, Entity, EntityType, Permission, Relation, Schema } from "./schema.js";
+export type {
+  AttributeKind,
+  ColumnName,
+  Entity,
+  EntityType,
+  Permission,
+  Relation,
+  RelationReference,
+  Schema,
+} from "./schema.js";
 export * from "./values.js";

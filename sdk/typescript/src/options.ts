@@ -1,6 +1,6 @@
 // Declares the options of the client and its methods.
 
-import type { EntityType, Relation, Schema } from "./schema.js";
+import type { EntityType, Relation, RelationReference, Schema } from "./schema.js";
 import type { Fact, OneOrMany } from "./values.js";
 
 export interface Scope {
@@ -57,6 +57,16 @@ export interface ChangeOptions extends CallOptions {
 export interface ApplyOptions extends ChangeOptions {
   /** If the commit has not begun by this time of the node's clock, nothing is written: DEADLINE_EXCEEDED. */
   notAfter?: Date | undefined;
+}
+
+export interface PlanCascadeOptions<S extends Schema = Schema> extends CallOptions {
+  /** The relations that mean "belongs to", such as `project#organization`. No other is followed. */
+  belongsTo: OneOrMany<RelationReference<S>>;
+}
+
+export interface ApplyCascadeOptions extends ChangeOptions {
+  /** Accepts that remaining entities lose the plan's `restrictions`. */
+  liftRestrictions?: boolean | undefined;
 }
 
 export interface ReadOptions extends CallOptions {

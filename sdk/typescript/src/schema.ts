@@ -37,6 +37,10 @@ export type TypeOf<S extends Schema, E> = (E extends `${infer T}:${string}` ? T 
 
 export type Relation<S extends Schema, T extends keyof S> = keyof S[T]["relations"] & string;
 
+/** The text `type#relation`. */
+export type RelationReference<S extends Schema = Schema> = string &
+  IfTyped<S, { [T in EntityType<S>]: `${T}#${Relation<S, T>}` }[EntityType<S>], string>;
+
 export type AttributeName<S extends Schema, T extends keyof S> = keyof S[T]["attributes"] & string;
 
 export type Target<S extends Schema, T extends keyof S, R extends Relation<S, T>> = S[T]["relations"][R][number];

@@ -153,6 +153,59 @@ export interface ChangeResult {
   deleted: number;
 }
 
+/** What the entities of one type lose in a cascade. */
+export interface CascadeCount {
+  entityType: string;
+  /** How many are removed. `relationships` and `attributes` count their rows. */
+  entities: number;
+  relationships: number;
+  attributes: number;
+  /** How many relationships of remaining entities are deleted, because their subject is removed. */
+  references: number;
+}
+
+/** An entity that stays in a cascade, because it also belongs to the remaining entity `belongsTo`. */
+export interface SharedEntity {
+  entity: string;
+  belongsTo: string;
+}
+
+/** A relationship or attribute whose deletion can allow more than is allowed now. */
+export interface LostRestriction {
+  /** The relationship, or the attribute without its value. */
+  row: string;
+  /** One permission that the row restricts, such as `project.download`. */
+  permission: string;
+  /** The operand of that permission by which the row restricts it. */
+  operand: string;
+}
+
+/** What a cascade would do, or did. */
+export interface CascadeEffects {
+  /** The number of relationships and attributes in all. */
+  deleted: number;
+  types: CascadeCount[];
+  shared: SharedEntity[];
+  restrictions: LostRestriction[];
+  /** Why the request may not mean what you want. */
+  warnings: string[];
+}
+
+/** What a cascade would do, and the request that `applyCascade` repeats. It may be stored as JSON. */
+export interface CascadePlan extends CascadeEffects {
+  id: string;
+  tenant: string;
+  entities: string[];
+  belongsTo: string[];
+}
+
+/** What a cascade did. That differs from its plan if there were writes in between. */
+export interface CascadeResult extends CascadeEffects {
+  snapToken: string;
+  /** The id under which the history has the cascade, and by which it can be undone. */
+  requestId: string;
+}
+
 /** Why a check is allowed or denied. Test `allowed`: the object itself is always truthy. */
 export interface Explanation<S extends Schema = Schema> {
   allowed: boolean;

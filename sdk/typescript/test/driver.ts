@@ -19,6 +19,7 @@ const ERRORS = [
 ];
 
 let client: rw.Client;
+let plan: rw.CascadePlan;
 let commits: AsyncGenerator<rw.Commit, void> | undefined;
 
 const operations: Record<string, (request: Json) => unknown> = {
@@ -73,6 +74,14 @@ const operations: Record<string, (request: Json) => unknown> = {
     const preconditions = { mustExist: part("must_exist"), mustNotExist: part("must_not_exist") };
     const change = { ...preconditions, delete: part("delete"), write: part("write") };
     return client.apply(change, applyOptions(r)).then(plainChange);
+  },
+  async plan_cascade(r) {
+    plan = JSON.parse(JSON.stringify(await client.planCascade(r.entities, { belongsTo: r.belongs_to })));
+    return plainEffects(plan);
+  },
+  async apply_cascade(r) {
+    const result = await client.applyCascade(plan, { liftRestrictions: r.lift_restrictions, reason: r.reason });
+    return { ...plainEffects(result), snap_token: result.snapToken, request_id: result.requestId };
   },
   async watch({ snap_token, entity_types, ...others }) {
     await commits?.return();
@@ -153,6 +162,14 @@ function plainSubject(found: rw.Subject): unknown {
 
 function plainChange({ snapToken, deleted }: rw.ChangeResult): object {
   return { snap_token: snapToken, deleted };
+}
+
+function plainEffects(found: rw.CascadeEffects): object {
+  return {
+    ...found,
+    types: found.types.map((each) => ({ ...each, entity_type: each.entityType })),
+    shared: found.shared.map((each) => ({ ...each, belongs_to: each.belongsTo })),
+  };
 }
 
 function plainError(error: Error): object {

@@ -79,6 +79,15 @@ test("an unknown or inexact value in a response is named in the error", async ()
   await assert.rejects(all(feed.watch({ snapToken: "s" })), /MOVE/);
 });
 
+test("an error in the stream of a cascade is thrown", async () => {
+  const lines = [
+    { result: { shared: [], restrictions: [], summary: null } },
+    { error: { code: 13, message: "broken" } },
+  ];
+  const client = scripted(() => new Response(lines.map((line) => `${JSON.stringify(line)}\n`).join("")));
+  await assert.rejects(client.planCascade("team:a", { belongsTo: [] }), { name: "Unavailable", message: "broken" });
+});
+
 test("a proxy's status is an error whatever its body says", async () => {
   const names = {
     202: "CallFailed",

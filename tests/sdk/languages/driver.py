@@ -16,6 +16,7 @@ client's call; an empty one is passed on. Lines may have megabytes. The runner t
 
 import json
 import sys
+from dataclasses import asdict
 from datetime import UTC, datetime
 
 import ringward_client as rw
@@ -27,7 +28,7 @@ ERRORS = (rw.Denied, rw.TooMany, rw.InvalidReference, rw.PreconditionFailed, rw.
 
 
 class Driver:
-    client = commits = None
+    client = commits = plan = None
 
     def connect(self, address, tenant, timeout, token="", tokens=None):
         """End any watch, and replace the client. address: a URL for a client on REST. timeout: in seconds.
@@ -129,6 +130,15 @@ class Driver:
         """parts: must_exist, must_not_exist, delete and write."""
         values = {name: [*map(value_of, items)] for name, items in parts.items()}
         return plain_change(self.client.apply(**values, reason=reason, not_after=time_of(not_after)))
+
+    def plan_cascade(self, entities, belongs_to):
+        """Keep the plan for ``apply_cascade``, also across ``connect``."""
+        self.plan = self.client.plan_cascade(entities, belongs_to=belongs_to)
+        return asdict(self.plan)
+
+    def apply_cascade(self, **options):
+        """options: lift_restrictions and reason."""
+        return asdict(self.client.apply_cascade(self.plan, **options))
 
     def watch(self, snap_token="", **options):
         """Make the iterator; it need not connect before ``next_commit``.

@@ -5,14 +5,17 @@ unavailable   the proxy finds no node
 busy          the node refuses the call, and says when to retry
 lose-reply    the node gets the call, and the client no reply
 hang          nothing happens
+slow          the call is passed on after 0.2 s
 empty         the reply is a message without fields
 cut           a stream breaks after its first message, not counting one that only announces its start
+end-early     a stream ends without an error after its first message
 forbidden     the proxy does not admit the method
 no-method     the node is of 0.4.0, and lacks the method
 old           the node is of 0.4.0, and ignores the later fields of a read or a watch
 """
 
 import json
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
@@ -47,7 +50,11 @@ class Faults:
 
     def take(self, headers):
         self.calls, self.headers = self.calls + 1, {name.lower(): value for name, value in headers}
-        return self.planned.pop(0) if self.planned else "pass"
+        fault = self.planned.pop(0) if self.planned else "pass"
+        if fault == "slow":
+            time.sleep(0.2)
+            return "pass"
+        return fault
 
 
 @contextmanager
@@ -118,6 +125,8 @@ class _GrpcHandler(grpc.GenericRpcHandler):
             for reply in replies:
                 if fault != "lose-reply":
                     yield reply
+                if fault == "end-early":
+                    return
                 is_start = details.method == _FEED and FeedResponse.FromString(reply).HasField("start")
                 if fault != "pass" and not (fault == "cut" and is_start):
                     context.abort(grpc.StatusCode.UNAVAILABLE, "connection reset")
@@ -164,6 +173,8 @@ class _RestHandler(BaseHTTPRequestHandler):
                 self._begin(response.status)
                 for line in response:
                     self.wfile.write(line)
+                    if fault == "end-early":
+                        return
                     if fault == "cut" and not json.loads(line).get("result", {}).get("start"):
                         self.wfile.write(line[: len(line) // 2])
                         return

@@ -307,6 +307,93 @@ scenarios:
     - {apply: {delete: [*bob_owns], not_after: 1000}, fails: *late}
     - {delete: {selections: [*bob_owns], not_after: 4000000000}, gives: {deleted: 1}}
 
+  a cascade:
+    - &customers
+      write_schema:
+        schema: |
+          entity user {}
+          entity organization { attribute is_frozen boolean  permission frozen = is_frozen }
+          entity project {
+            relation organization @organization
+            relation editor @user
+            permission edit = editor not organization.frozen
+          }
+    - write: {facts: [&rocket {entity: "project:rocket", relation: organization, subject: "organization:acme"}]}
+    - plan_cascade: &acme {entities: ["organization:acme"], belongs_to: ["project#organization"]}
+      gives: {deleted: 1, shared: [], restrictions: [], warnings: []}
+    - write: {facts: [{<<: *rocket, relation: editor, subject: "user:ann"}]}
+    - {apply_cascade: {reason: "Kündigung: 100%"}, gives: {deleted: 2, request_id: $any}, save: $removed, calls: 1}
+    - {last_reason: {}, gives: "Kündigung: 100%"}
+    - {relationships: {snap_token: $removed}, gives: []}
+    - {plan_cascade: *acme, gives: {deleted: 0, warnings: ["Nothing is stored of organization:acme."]}}
+
+  a cascade that lifts restrictions:
+    - *customers
+    - write:
+        facts:
+          - &frozen {entity: "organization:acme", attribute: is_frozen, value: true, kind: boolean}
+          - *rocket
+          - {<<: *rocket, relation: editor, subject: "user:ann"}
+          - {<<: *rocket, entity: "project:joint"}
+          - {<<: *rocket, entity: "project:joint", subject: "organization:beta"}
+    - plan_cascade: *acme
+      gives: &effects
+        deleted: 4
+        types:
+          - {entity_type: organization, entities: 1, relationships: 0, attributes: 1, references: 0}
+          - {entity_type: project, entities: 1, relationships: 2, attributes: 0, references: 1}
+        shared: [{entity: "project:joint", belongs_to: "organization:beta"}]
+        restrictions: [{row: "project:joint#organization@organization:acme", permission: project.edit, operand: organization.frozen}]
+    - {apply_cascade: {}, fails: PreconditionFailed, says: would lose restrictions, calls: 1}
+    - write: {facts: [&second_owner {<<: *rocket, subject: "organization:beta"}]}
+    - {apply_cascade: &lift {lift_restrictions: true}, fails: PreconditionFailed, says: outdated, calls: 1}
+    - delete: {selections: [*second_owner]}
+    - {apply_cascade: *lift, gives: *effects}
+
+  a cascade joins the messages of one attempt:
+    - *customers
+    - write: {facts: [*frozen]}
+    - each: [acme, beta]
+      write: {facts: {repeat: 301, of: {<<: *rocket, entity: "project:$n", subject: "organization:$each"}}}
+    - plan_cascade: *acme
+      faults: [cut, end-early, busy]
+      gives: &long_lists {shared: {repeat: 301, of: {entity: $any}}, restrictions: {repeat: 301, of: {row: $any}}}
+      calls: 4
+    - {apply_cascade: *lift, faults: [busy], gives: *long_lists, calls: 2}
+
+  a cascade with an unknown outcome is not repeated:
+    - *customers
+    - write: {facts: [*rocket, *second_owner]}
+    - {plan_cascade: *acme, gives: {deleted: 1}}
+    - {apply_cascade: {}, faults: [end-early], fails: Unavailable, says: without a summary, calls: 1}
+    - {plan_cascade: *acme, gives: {deleted: 0}}
+    - {each: [unavailable, lose-reply, empty], apply_cascade: {}, faults: [$each], fails: Unavailable, calls: 1}
+
+  a cascade outlasts the timeout of checks:
+    - *customers
+    - using: {timeout: 0.05}
+    - {plan_cascade: *acme, faults: [slow], calls: 1}
+    - {apply_cascade: {}, faults: [slow], calls: 1}
+
+  refused cascades:
+    - *customers
+    - each: [organization, "organization:*", "organization:acme#admin"]
+      plan_cascade: {<<: *acme, entities: [$each]}
+      fails: InvalidReference
+      says: $each
+      calls: 0
+    - each: [document, "document#", "#project", "document:1#project", "document#project@project"]
+      plan_cascade: {<<: *acme, belongs_to: [$each]}
+      fails: InvalidReference
+      says: $each
+      calls: 0
+    - {plan_cascade: {<<: *acme, belongs_to: ["project#owner"]}, fails: CallFailed, says: owner, calls: 1}
+    - {plan_cascade: *acme, faults: [no-method], fails: {code: UNIMPLEMENTED}, says: 0.8.0, calls: 1}
+    - plan_cascade: *acme
+    - {apply_cascade: {}, faults: [no-method], fails: {code: UNIMPLEMENTED}, says: 0.8.0, calls: 1}
+    - using: {tenant: other}
+    - {apply_cascade: {}, fails: Other, says: $tenant, calls: 0}
+
   schemas and tenants:
     - create_tenant: {tenant: "$tenant.a+b@c", name: Café}
     - {create_tenant: {tenant: "$tenant.a+b@c", name: again}, fails: CallFailed}

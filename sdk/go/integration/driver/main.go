@@ -40,12 +40,16 @@ type request struct {
 	IDPrefix      *string  `json:"id_prefix"`
 	MaxStaleness  *float64 `json:"max_staleness"`
 	NotAfter      *int64   `json:"not_after"`
+
+	BelongsTo        []string `json:"belongs_to"`
+	LiftRestrictions bool     `json:"lift_restrictions"`
 }
 
 type driver struct {
 	client     *ringward.Client
 	nextCommit func() (ringward.Event, error, bool)
 	stopWatch  func()
+	plan       ringward.CascadePlan
 }
 
 func main() {
@@ -78,6 +82,17 @@ func (d *driver) handle(ctx context.Context, r request) (any, error) {
 	case "using":
 		d.client = d.client.Using(r.settings()...)
 		return nil, nil
+	case "plan_cascade":
+		plan, err := d.client.PlanCascade(ctx, ringward.Cascade{Entities: mapped(r.Entities, entityOf), BelongsTo: r.BelongsTo})
+		if err == nil {
+			d.plan = plan
+		}
+		return plainEffects(plan.CascadeEffects), err
+	case "apply_cascade":
+		result, err := d.client.ApplyCascade(ctx, d.plan, ringward.CascadeOptions{LiftRestrictions: r.LiftRestrictions, Reason: r.Reason})
+		plain := plainEffects(result.CascadeEffects)
+		plain["snap_token"], plain["request_id"] = result.SnapToken, result.RequestID
+		return plain, err
 	case "watch":
 		d.stopWatch()
 		d.nextCommit, d.stopWatch = iter.Pull2(d.client.WatchWith(ctx, r.SnapToken, r.watchOptions()...))

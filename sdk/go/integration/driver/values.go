@@ -155,6 +155,24 @@ func plainResult(result ringward.Result, err error) (any, error) {
 	return object{"snap_token": result.SnapToken, "deleted": result.Deleted}, err
 }
 
+func plainEffects(e ringward.CascadeEffects) object {
+	return object{
+		"deleted": e.Deleted, "warnings": e.Warnings,
+		"types": mapped(e.Types, func(c ringward.CascadeCount) object {
+			return object{
+				"entity_type": c.EntityType, "entities": c.Entities,
+				"relationships": c.Relationships, "attributes": c.Attributes, "references": c.References,
+			}
+		}),
+		"shared": mapped(e.Shared, func(s ringward.SharedEntity) object {
+			return object{"entity": s.Entity.String(), "belongs_to": s.BelongsTo.String()}
+		}),
+		"restrictions": mapped(e.Restrictions, func(r ringward.LostRestriction) object {
+			return object{"row": r.Row, "permission": r.Permission, "operand": r.Operand}
+		}),
+	}
+}
+
 var errorKinds = map[string]error{
 	"Denied":             ringward.ErrDenied,
 	"TooMany":            ringward.ErrTooMany,

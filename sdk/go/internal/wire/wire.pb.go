@@ -180,7 +180,7 @@ func (x Condition_Operator) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Condition_Operator.Descriptor instead.
 func (Condition_Operator) EnumDescriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{61, 0}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{65, 0}
 }
 
 type FeedChange_Operation int32
@@ -232,7 +232,7 @@ func (x FeedChange_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FeedChange_Operation.Descriptor instead.
 func (FeedChange_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{69, 0}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{73, 0}
 }
 
 type Attribute struct {
@@ -3747,6 +3747,302 @@ func (x *BackupListSchemasResponse) GetContinuousToken() string {
 	return ""
 }
 
+type CascadeCount struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	EntityType    string                 `protobuf:"bytes,1,opt,name=entity_type,proto3" json:"entity_type,omitempty"`
+	Entities      uint32                 `protobuf:"varint,2,opt,name=entities,proto3" json:"entities,omitempty"`
+	Relationships uint32                 `protobuf:"varint,3,opt,name=relationships,proto3" json:"relationships,omitempty"`
+	Attributes    uint32                 `protobuf:"varint,4,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	References    uint32                 `protobuf:"varint,5,opt,name=references,proto3" json:"references,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CascadeCount) Reset() {
+	*x = CascadeCount{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CascadeCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CascadeCount) ProtoMessage() {}
+
+func (x *CascadeCount) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CascadeCount.ProtoReflect.Descriptor instead.
+func (*CascadeCount) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *CascadeCount) GetEntityType() string {
+	if x != nil {
+		return x.EntityType
+	}
+	return ""
+}
+
+func (x *CascadeCount) GetEntities() uint32 {
+	if x != nil {
+		return x.Entities
+	}
+	return 0
+}
+
+func (x *CascadeCount) GetRelationships() uint32 {
+	if x != nil {
+		return x.Relationships
+	}
+	return 0
+}
+
+func (x *CascadeCount) GetAttributes() uint32 {
+	if x != nil {
+		return x.Attributes
+	}
+	return 0
+}
+
+func (x *CascadeCount) GetReferences() uint32 {
+	if x != nil {
+		return x.References
+	}
+	return 0
+}
+
+type CascadeRequest struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	TenantId         string                 `protobuf:"bytes,1,opt,name=tenant_id,proto3" json:"tenant_id,omitempty"`
+	Entities         []*Entity              `protobuf:"bytes,2,rep,name=entities,proto3" json:"entities,omitempty"`
+	BelongsTo        []*RelationReference   `protobuf:"bytes,3,rep,name=belongs_to,proto3" json:"belongs_to,omitempty"`
+	PlanId           string                 `protobuf:"bytes,4,opt,name=plan_id,proto3" json:"plan_id,omitempty"`
+	LiftRestrictions bool                   `protobuf:"varint,5,opt,name=lift_restrictions,proto3" json:"lift_restrictions,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *CascadeRequest) Reset() {
+	*x = CascadeRequest{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CascadeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CascadeRequest) ProtoMessage() {}
+
+func (x *CascadeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CascadeRequest.ProtoReflect.Descriptor instead.
+func (*CascadeRequest) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *CascadeRequest) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *CascadeRequest) GetEntities() []*Entity {
+	if x != nil {
+		return x.Entities
+	}
+	return nil
+}
+
+func (x *CascadeRequest) GetBelongsTo() []*RelationReference {
+	if x != nil {
+		return x.BelongsTo
+	}
+	return nil
+}
+
+func (x *CascadeRequest) GetPlanId() string {
+	if x != nil {
+		return x.PlanId
+	}
+	return ""
+}
+
+func (x *CascadeRequest) GetLiftRestrictions() bool {
+	if x != nil {
+		return x.LiftRestrictions
+	}
+	return false
+}
+
+type CascadeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shared        []*SharedEntity        `protobuf:"bytes,1,rep,name=shared,proto3" json:"shared,omitempty"`
+	Restrictions  []*LostRestriction     `protobuf:"bytes,2,rep,name=restrictions,proto3" json:"restrictions,omitempty"`
+	Summary       *CascadeSummary        `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CascadeResponse) Reset() {
+	*x = CascadeResponse{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CascadeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CascadeResponse) ProtoMessage() {}
+
+func (x *CascadeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CascadeResponse.ProtoReflect.Descriptor instead.
+func (*CascadeResponse) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *CascadeResponse) GetShared() []*SharedEntity {
+	if x != nil {
+		return x.Shared
+	}
+	return nil
+}
+
+func (x *CascadeResponse) GetRestrictions() []*LostRestriction {
+	if x != nil {
+		return x.Restrictions
+	}
+	return nil
+}
+
+func (x *CascadeResponse) GetSummary() *CascadeSummary {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
+type CascadeSummary struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Types         []*CascadeCount        `protobuf:"bytes,1,rep,name=types,proto3" json:"types,omitempty"`
+	Deleted       uint32                 `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	PlanId        string                 `protobuf:"bytes,4,opt,name=plan_id,proto3" json:"plan_id,omitempty"`
+	SnapToken     string                 `protobuf:"bytes,5,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
+	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CascadeSummary) Reset() {
+	*x = CascadeSummary{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CascadeSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CascadeSummary) ProtoMessage() {}
+
+func (x *CascadeSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CascadeSummary.ProtoReflect.Descriptor instead.
+func (*CascadeSummary) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *CascadeSummary) GetTypes() []*CascadeCount {
+	if x != nil {
+		return x.Types
+	}
+	return nil
+}
+
+func (x *CascadeSummary) GetDeleted() uint32 {
+	if x != nil {
+		return x.Deleted
+	}
+	return 0
+}
+
+func (x *CascadeSummary) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *CascadeSummary) GetPlanId() string {
+	if x != nil {
+		return x.PlanId
+	}
+	return ""
+}
+
+func (x *CascadeSummary) GetSnapToken() string {
+	if x != nil {
+		return x.SnapToken
+	}
+	return ""
+}
+
+func (x *CascadeSummary) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
 type Condition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Operator      Condition_Operator     `protobuf:"varint,1,opt,name=operator,proto3,enum=ringward.goclient.Condition_Operator" json:"operator,omitempty"`
@@ -3759,7 +4055,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3771,7 +4067,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3784,7 +4080,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{61}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Condition) GetOperator() Condition_Operator {
@@ -3828,7 +4124,7 @@ type CountRelationshipsRequest struct {
 
 func (x *CountRelationshipsRequest) Reset() {
 	*x = CountRelationshipsRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3840,7 +4136,7 @@ func (x *CountRelationshipsRequest) String() string {
 func (*CountRelationshipsRequest) ProtoMessage() {}
 
 func (x *CountRelationshipsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3853,7 +4149,7 @@ func (x *CountRelationshipsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRelationshipsRequest.ProtoReflect.Descriptor instead.
 func (*CountRelationshipsRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{62}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CountRelationshipsRequest) GetTenantId() string {
@@ -3901,7 +4197,7 @@ type CountRelationshipsResponse struct {
 
 func (x *CountRelationshipsResponse) Reset() {
 	*x = CountRelationshipsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3913,7 +4209,7 @@ func (x *CountRelationshipsResponse) String() string {
 func (*CountRelationshipsResponse) ProtoMessage() {}
 
 func (x *CountRelationshipsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3926,7 +4222,7 @@ func (x *CountRelationshipsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRelationshipsResponse.ProtoReflect.Descriptor instead.
 func (*CountRelationshipsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{63}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CountRelationshipsResponse) GetCount() uint64 {
@@ -3957,7 +4253,7 @@ type DataFilter struct {
 
 func (x *DataFilter) Reset() {
 	*x = DataFilter{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3969,7 +4265,7 @@ func (x *DataFilter) String() string {
 func (*DataFilter) ProtoMessage() {}
 
 func (x *DataFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3982,7 +4278,7 @@ func (x *DataFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataFilter.ProtoReflect.Descriptor instead.
 func (*DataFilter) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{64}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DataFilter) GetKind() isDataFilter_Kind {
@@ -4050,7 +4346,7 @@ type DecideResponse struct {
 
 func (x *DecideResponse) Reset() {
 	*x = DecideResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4062,7 +4358,7 @@ func (x *DecideResponse) String() string {
 func (*DecideResponse) ProtoMessage() {}
 
 func (x *DecideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4075,7 +4371,7 @@ func (x *DecideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideResponse.ProtoReflect.Descriptor instead.
 func (*DecideResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{65}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DecideResponse) GetResults() []*ItemResult {
@@ -4098,7 +4394,7 @@ type Evidence struct {
 
 func (x *Evidence) Reset() {
 	*x = Evidence{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4110,7 +4406,7 @@ func (x *Evidence) String() string {
 func (*Evidence) ProtoMessage() {}
 
 func (x *Evidence) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4123,7 +4419,7 @@ func (x *Evidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
 func (*Evidence) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{66}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Evidence) GetFact() isEvidence_Fact {
@@ -4181,7 +4477,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4193,7 +4489,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4206,7 +4502,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{67}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ExplainRequest) GetTenantId() string {
@@ -4263,7 +4559,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4275,7 +4571,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4288,7 +4584,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{68}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ExplainResponse) GetCan() CheckResult {
@@ -4335,7 +4631,7 @@ type FeedChange struct {
 
 func (x *FeedChange) Reset() {
 	*x = FeedChange{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4347,7 +4643,7 @@ func (x *FeedChange) String() string {
 func (*FeedChange) ProtoMessage() {}
 
 func (x *FeedChange) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4360,7 +4656,7 @@ func (x *FeedChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedChange.ProtoReflect.Descriptor instead.
 func (*FeedChange) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{69}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FeedChange) GetOperation() FeedChange_Operation {
@@ -4436,7 +4732,7 @@ type FeedCommit struct {
 
 func (x *FeedCommit) Reset() {
 	*x = FeedCommit{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4448,7 +4744,7 @@ func (x *FeedCommit) String() string {
 func (*FeedCommit) ProtoMessage() {}
 
 func (x *FeedCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4461,7 +4757,7 @@ func (x *FeedCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedCommit.ProtoReflect.Descriptor instead.
 func (*FeedCommit) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{70}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FeedCommit) GetSnapToken() string {
@@ -4499,7 +4795,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4511,7 +4807,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4524,7 +4820,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{71}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FeedRequest) GetTenantId() string {
@@ -4580,7 +4876,7 @@ type FeedResponse struct {
 
 func (x *FeedResponse) Reset() {
 	*x = FeedResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4592,7 +4888,7 @@ func (x *FeedResponse) String() string {
 func (*FeedResponse) ProtoMessage() {}
 
 func (x *FeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4605,7 +4901,7 @@ func (x *FeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedResponse.ProtoReflect.Descriptor instead.
 func (*FeedResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{72}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FeedResponse) GetChanges() *FeedCommit {
@@ -4638,7 +4934,7 @@ type FeedStart struct {
 
 func (x *FeedStart) Reset() {
 	*x = FeedStart{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4650,7 +4946,7 @@ func (x *FeedStart) String() string {
 func (*FeedStart) ProtoMessage() {}
 
 func (x *FeedStart) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4663,7 +4959,7 @@ func (x *FeedStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedStart.ProtoReflect.Descriptor instead.
 func (*FeedStart) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{73}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FeedStart) GetWarnings() []string {
@@ -4688,7 +4984,7 @@ type FilterRequest struct {
 
 func (x *FilterRequest) Reset() {
 	*x = FilterRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4700,7 +4996,7 @@ func (x *FilterRequest) String() string {
 func (*FilterRequest) ProtoMessage() {}
 
 func (x *FilterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4713,7 +5009,7 @@ func (x *FilterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilterRequest.ProtoReflect.Descriptor instead.
 func (*FilterRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{74}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *FilterRequest) GetTenantId() string {
@@ -4776,7 +5072,7 @@ type FilterResponse struct {
 
 func (x *FilterResponse) Reset() {
 	*x = FilterResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4788,7 +5084,7 @@ func (x *FilterResponse) String() string {
 func (*FilterResponse) ProtoMessage() {}
 
 func (x *FilterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4801,7 +5097,7 @@ func (x *FilterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilterResponse.ProtoReflect.Descriptor instead.
 func (*FilterResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{75}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *FilterResponse) GetCondition() *Condition {
@@ -4836,7 +5132,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4848,7 +5144,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4861,7 +5157,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{76}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ItemError) GetCode() int32 {
@@ -4895,7 +5191,7 @@ type ItemResult struct {
 
 func (x *ItemResult) Reset() {
 	*x = ItemResult{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4907,7 +5203,7 @@ func (x *ItemResult) String() string {
 func (*ItemResult) ProtoMessage() {}
 
 func (x *ItemResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4920,7 +5216,7 @@ func (x *ItemResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemResult.ProtoReflect.Descriptor instead.
 func (*ItemResult) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{77}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ItemResult) GetCan() CheckResult {
@@ -4950,7 +5246,7 @@ type LookupSubjectsResponse struct {
 
 func (x *LookupSubjectsResponse) Reset() {
 	*x = LookupSubjectsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4962,7 +5258,7 @@ func (x *LookupSubjectsResponse) String() string {
 func (*LookupSubjectsResponse) ProtoMessage() {}
 
 func (x *LookupSubjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4975,7 +5271,7 @@ func (x *LookupSubjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupSubjectsResponse.ProtoReflect.Descriptor instead.
 func (*LookupSubjectsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{78}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LookupSubjectsResponse) GetEveryone() bool {
@@ -5013,6 +5309,66 @@ func (x *LookupSubjectsResponse) GetHasWildcard() bool {
 	return false
 }
 
+type LostRestriction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Row           string                 `protobuf:"bytes,1,opt,name=row,proto3" json:"row,omitempty"`
+	Permission    string                 `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
+	Operand       string                 `protobuf:"bytes,3,opt,name=operand,proto3" json:"operand,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostRestriction) Reset() {
+	*x = LostRestriction{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostRestriction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostRestriction) ProtoMessage() {}
+
+func (x *LostRestriction) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostRestriction.ProtoReflect.Descriptor instead.
+func (*LostRestriction) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *LostRestriction) GetRow() string {
+	if x != nil {
+		return x.Row
+	}
+	return ""
+}
+
+func (x *LostRestriction) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *LostRestriction) GetOperand() string {
+	if x != nil {
+		return x.Operand
+	}
+	return ""
+}
+
 type Precondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -5026,7 +5382,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5038,7 +5394,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5051,7 +5407,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{79}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Precondition) GetKind() isPrecondition_Kind {
@@ -5110,7 +5466,7 @@ type ReadRelationshipsRequest struct {
 
 func (x *ReadRelationshipsRequest) Reset() {
 	*x = ReadRelationshipsRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5122,7 +5478,7 @@ func (x *ReadRelationshipsRequest) String() string {
 func (*ReadRelationshipsRequest) ProtoMessage() {}
 
 func (x *ReadRelationshipsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5135,7 +5491,7 @@ func (x *ReadRelationshipsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRelationshipsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRelationshipsRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{80}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReadRelationshipsRequest) GetTenantId() string {
@@ -5199,7 +5555,7 @@ type ReadRelationshipsResponse struct {
 
 func (x *ReadRelationshipsResponse) Reset() {
 	*x = ReadRelationshipsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5211,7 +5567,7 @@ func (x *ReadRelationshipsResponse) String() string {
 func (*ReadRelationshipsResponse) ProtoMessage() {}
 
 func (x *ReadRelationshipsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5224,7 +5580,7 @@ func (x *ReadRelationshipsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRelationshipsResponse.ProtoReflect.Descriptor instead.
 func (*ReadRelationshipsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{81}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReadRelationshipsResponse) GetRelationships() []*Relationship {
@@ -5267,7 +5623,7 @@ type Relationship struct {
 
 func (x *Relationship) Reset() {
 	*x = Relationship{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5279,7 +5635,7 @@ func (x *Relationship) String() string {
 func (*Relationship) ProtoMessage() {}
 
 func (x *Relationship) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5292,7 +5648,7 @@ func (x *Relationship) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Relationship.ProtoReflect.Descriptor instead.
 func (*Relationship) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{82}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Relationship) GetTuple() *Tuple {
@@ -5334,7 +5690,7 @@ type RelationshipWrite struct {
 
 func (x *RelationshipWrite) Reset() {
 	*x = RelationshipWrite{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5702,7 @@ func (x *RelationshipWrite) String() string {
 func (*RelationshipWrite) ProtoMessage() {}
 
 func (x *RelationshipWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5715,7 @@ func (x *RelationshipWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelationshipWrite.ProtoReflect.Descriptor instead.
 func (*RelationshipWrite) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{83}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RelationshipWrite) GetTuple() *Tuple {
@@ -5394,7 +5750,7 @@ type SchemaVersion struct {
 
 func (x *SchemaVersion) Reset() {
 	*x = SchemaVersion{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5406,7 +5762,7 @@ func (x *SchemaVersion) String() string {
 func (*SchemaVersion) ProtoMessage() {}
 
 func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5419,7 +5775,7 @@ func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaVersion.ProtoReflect.Descriptor instead.
 func (*SchemaVersion) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{84}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SchemaVersion) GetVersion() string {
@@ -5441,6 +5797,58 @@ func (x *SchemaVersion) GetCreatedAt() *timestamppb.Timestamp {
 		return x.CreatedAt
 	}
 	return nil
+}
+
+type SharedEntity struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Entity        string                 `protobuf:"bytes,1,opt,name=entity,proto3" json:"entity,omitempty"`
+	BelongsTo     string                 `protobuf:"bytes,2,opt,name=belongs_to,proto3" json:"belongs_to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SharedEntity) Reset() {
+	*x = SharedEntity{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SharedEntity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SharedEntity) ProtoMessage() {}
+
+func (x *SharedEntity) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SharedEntity.ProtoReflect.Descriptor instead.
+func (*SharedEntity) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *SharedEntity) GetEntity() string {
+	if x != nil {
+		return x.Entity
+	}
+	return ""
+}
+
+func (x *SharedEntity) GetBelongsTo() string {
+	if x != nil {
+		return x.BelongsTo
+	}
+	return ""
 }
 
 var File_ringward_goclient_wire_proto protoreflect.FileDescriptor
@@ -5718,7 +6126,38 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\breadable\x18\x05 \x01(\b\"{\n" +
 	"\x19BackupListSchemasResponse\x122\n" +
 	"\bversions\x18\x01 \x03(\v2 .ringward.goclient.SchemaVersion\x12*\n" +
-	"\x10continuous_token\x18\x02 \x01(\tR\x10continuous_token\"\x98\x02\n" +
+	"\x10continuous_token\x18\x02 \x01(\tR\x10continuous_token\"\x81\x01\n" +
+	"\fCascadeCount\x12 \n" +
+	"\ventity_type\x18\x01 \x01(\tR\ventity_type\x12\x10\n" +
+	"\bentities\x18\x02 \x01(\r\x12\x15\n" +
+	"\rrelationships\x18\x03 \x01(\r\x12\x12\n" +
+	"\n" +
+	"attributes\x18\x04 \x01(\r\x12\x12\n" +
+	"\n" +
+	"references\x18\x05 \x01(\r\"\xe9\x01\n" +
+	"\x0eCascadeRequest\x12\x1c\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12+\n" +
+	"\bentities\x18\x02 \x03(\v2\x19.ringward.goclient.Entity\x12D\n" +
+	"\n" +
+	"belongs_to\x18\x03 \x03(\v2$.ringward.goclient.RelationReferenceR\n" +
+	"belongs_to\x12\x18\n" +
+	"\aplan_id\x18\x04 \x01(\tR\aplan_id\x12,\n" +
+	"\x11lift_restrictions\x18\x05 \x01(\bR\x11lift_restrictions\"\xb0\x01\n" +
+	"\x0fCascadeResponse\x12/\n" +
+	"\x06shared\x18\x01 \x03(\v2\x1f.ringward.goclient.SharedEntity\x128\n" +
+	"\frestrictions\x18\x02 \x03(\v2\".ringward.goclient.LostRestriction\x122\n" +
+	"\asummary\x18\x03 \x01(\v2!.ringward.goclient.CascadeSummary\"\xbd\x01\n" +
+	"\x0eCascadeSummary\x12.\n" +
+	"\x05types\x18\x01 \x03(\v2\x1f.ringward.goclient.CascadeCount\x12\x0f\n" +
+	"\adeleted\x18\x02 \x01(\r\x12\x10\n" +
+	"\bwarnings\x18\x03 \x03(\t\x12\x18\n" +
+	"\aplan_id\x18\x04 \x01(\tR\aplan_id\x12\x1e\n" +
+	"\n" +
+	"snap_token\x18\x05 \x01(\tR\n" +
+	"snap_token\x12\x1e\n" +
+	"\n" +
+	"request_id\x18\x06 \x01(\tR\n" +
+	"request_id\"\x98\x02\n" +
 	"\tCondition\x127\n" +
 	"\boperator\x18\x01 \x01(\x0e2%.ringward.goclient.Condition.Operator\x12.\n" +
 	"\boperands\x18\x02 \x03(\v2\x1c.ringward.goclient.Condition\x12\x0e\n" +
@@ -5835,7 +6274,12 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\vsubject_ids\x18\x02 \x03(\tR\vsubject_ids\x12\"\n" +
 	"\fexcluded_ids\x18\x03 \x03(\tR\fexcluded_ids\x12*\n" +
 	"\x10continuous_token\x18\x04 \x01(\tR\x10continuous_token\x12\"\n" +
-	"\fhas_wildcard\x18\x05 \x01(\bR\fhas_wildcard\"\xa0\x01\n" +
+	"\fhas_wildcard\x18\x05 \x01(\bR\fhas_wildcard\"C\n" +
+	"\x0fLostRestriction\x12\v\n" +
+	"\x03row\x18\x01 \x01(\t\x12\x12\n" +
+	"\n" +
+	"permission\x18\x02 \x01(\t\x12\x0f\n" +
+	"\aoperand\x18\x03 \x01(\t\"\xa0\x01\n" +
 	"\fPrecondition\x12?\n" +
 	"\n" +
 	"must_exist\x18\x01 \x01(\v2\x1d.ringward.goclient.DataFilterH\x00R\n" +
@@ -5873,7 +6317,12 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\x06schema\x18\x02 \x01(\t\x12:\n" +
 	"\n" +
 	"created_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"created_at*^\n" +
+	"created_at\">\n" +
+	"\fSharedEntity\x12\x0e\n" +
+	"\x06entity\x18\x01 \x01(\t\x12\x1e\n" +
+	"\n" +
+	"belongs_to\x18\x02 \x01(\tR\n" +
+	"belongs_to*^\n" +
 	"\vCheckResult\x12\x1c\n" +
 	"\x18CHECK_RESULT_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14CHECK_RESULT_ALLOWED\x10\x01\x12\x17\n" +
@@ -5892,7 +6341,7 @@ func file_ringward_goclient_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_ringward_goclient_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_ringward_goclient_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
+var file_ringward_goclient_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
 var file_ringward_goclient_wire_proto_goTypes = []any{
 	(CheckResult)(0),                                   // 0: ringward.goclient.CheckResult
 	(ExpandTreeNode_Operation)(0),                      // 1: ringward.goclient.ExpandTreeNode.Operation
@@ -5959,46 +6408,52 @@ var file_ringward_goclient_wire_proto_goTypes = []any{
 	(*ApplyResponse)(nil),                              // 62: ringward.goclient.ApplyResponse
 	(*BackupListSchemasRequest)(nil),                   // 63: ringward.goclient.BackupListSchemasRequest
 	(*BackupListSchemasResponse)(nil),                  // 64: ringward.goclient.BackupListSchemasResponse
-	(*Condition)(nil),                                  // 65: ringward.goclient.Condition
-	(*CountRelationshipsRequest)(nil),                  // 66: ringward.goclient.CountRelationshipsRequest
-	(*CountRelationshipsResponse)(nil),                 // 67: ringward.goclient.CountRelationshipsResponse
-	(*DataFilter)(nil),                                 // 68: ringward.goclient.DataFilter
-	(*DecideResponse)(nil),                             // 69: ringward.goclient.DecideResponse
-	(*Evidence)(nil),                                   // 70: ringward.goclient.Evidence
-	(*ExplainRequest)(nil),                             // 71: ringward.goclient.ExplainRequest
-	(*ExplainResponse)(nil),                            // 72: ringward.goclient.ExplainResponse
-	(*FeedChange)(nil),                                 // 73: ringward.goclient.FeedChange
-	(*FeedCommit)(nil),                                 // 74: ringward.goclient.FeedCommit
-	(*FeedRequest)(nil),                                // 75: ringward.goclient.FeedRequest
-	(*FeedResponse)(nil),                               // 76: ringward.goclient.FeedResponse
-	(*FeedStart)(nil),                                  // 77: ringward.goclient.FeedStart
-	(*FilterRequest)(nil),                              // 78: ringward.goclient.FilterRequest
-	(*FilterResponse)(nil),                             // 79: ringward.goclient.FilterResponse
-	(*ItemError)(nil),                                  // 80: ringward.goclient.ItemError
-	(*ItemResult)(nil),                                 // 81: ringward.goclient.ItemResult
-	(*LookupSubjectsResponse)(nil),                     // 82: ringward.goclient.LookupSubjectsResponse
-	(*Precondition)(nil),                               // 83: ringward.goclient.Precondition
-	(*ReadRelationshipsRequest)(nil),                   // 84: ringward.goclient.ReadRelationshipsRequest
-	(*ReadRelationshipsResponse)(nil),                  // 85: ringward.goclient.ReadRelationshipsResponse
-	(*Relationship)(nil),                               // 86: ringward.goclient.Relationship
-	(*RelationshipWrite)(nil),                          // 87: ringward.goclient.RelationshipWrite
-	(*SchemaVersion)(nil),                              // 88: ringward.goclient.SchemaVersion
-	nil,                                                // 89: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
-	nil,                                                // 90: ringward.goclient.Values.ValuesEntry
-	(*anypb.Any)(nil),                                  // 91: google.protobuf.Any
-	(*structpb.Struct)(nil),                            // 92: google.protobuf.Struct
-	(*timestamppb.Timestamp)(nil),                      // 93: google.protobuf.Timestamp
+	(*CascadeCount)(nil),                               // 65: ringward.goclient.CascadeCount
+	(*CascadeRequest)(nil),                             // 66: ringward.goclient.CascadeRequest
+	(*CascadeResponse)(nil),                            // 67: ringward.goclient.CascadeResponse
+	(*CascadeSummary)(nil),                             // 68: ringward.goclient.CascadeSummary
+	(*Condition)(nil),                                  // 69: ringward.goclient.Condition
+	(*CountRelationshipsRequest)(nil),                  // 70: ringward.goclient.CountRelationshipsRequest
+	(*CountRelationshipsResponse)(nil),                 // 71: ringward.goclient.CountRelationshipsResponse
+	(*DataFilter)(nil),                                 // 72: ringward.goclient.DataFilter
+	(*DecideResponse)(nil),                             // 73: ringward.goclient.DecideResponse
+	(*Evidence)(nil),                                   // 74: ringward.goclient.Evidence
+	(*ExplainRequest)(nil),                             // 75: ringward.goclient.ExplainRequest
+	(*ExplainResponse)(nil),                            // 76: ringward.goclient.ExplainResponse
+	(*FeedChange)(nil),                                 // 77: ringward.goclient.FeedChange
+	(*FeedCommit)(nil),                                 // 78: ringward.goclient.FeedCommit
+	(*FeedRequest)(nil),                                // 79: ringward.goclient.FeedRequest
+	(*FeedResponse)(nil),                               // 80: ringward.goclient.FeedResponse
+	(*FeedStart)(nil),                                  // 81: ringward.goclient.FeedStart
+	(*FilterRequest)(nil),                              // 82: ringward.goclient.FilterRequest
+	(*FilterResponse)(nil),                             // 83: ringward.goclient.FilterResponse
+	(*ItemError)(nil),                                  // 84: ringward.goclient.ItemError
+	(*ItemResult)(nil),                                 // 85: ringward.goclient.ItemResult
+	(*LookupSubjectsResponse)(nil),                     // 86: ringward.goclient.LookupSubjectsResponse
+	(*LostRestriction)(nil),                            // 87: ringward.goclient.LostRestriction
+	(*Precondition)(nil),                               // 88: ringward.goclient.Precondition
+	(*ReadRelationshipsRequest)(nil),                   // 89: ringward.goclient.ReadRelationshipsRequest
+	(*ReadRelationshipsResponse)(nil),                  // 90: ringward.goclient.ReadRelationshipsResponse
+	(*Relationship)(nil),                               // 91: ringward.goclient.Relationship
+	(*RelationshipWrite)(nil),                          // 92: ringward.goclient.RelationshipWrite
+	(*SchemaVersion)(nil),                              // 93: ringward.goclient.SchemaVersion
+	(*SharedEntity)(nil),                               // 94: ringward.goclient.SharedEntity
+	nil,                                                // 95: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
+	nil,                                                // 96: ringward.goclient.Values.ValuesEntry
+	(*anypb.Any)(nil),                                  // 97: google.protobuf.Any
+	(*structpb.Struct)(nil),                            // 98: google.protobuf.Struct
+	(*timestamppb.Timestamp)(nil),                      // 99: google.protobuf.Timestamp
 }
 var file_ringward_goclient_wire_proto_depIdxs = []int32{
 	17,  // 0: ringward.goclient.Attribute.entity:type_name -> ringward.goclient.Entity
-	91,  // 1: ringward.goclient.Attribute.value:type_name -> google.protobuf.Any
+	97,  // 1: ringward.goclient.Attribute.value:type_name -> google.protobuf.Any
 	18,  // 2: ringward.goclient.AttributeFilter.entity:type_name -> ringward.goclient.EntityFilter
 	7,   // 3: ringward.goclient.AttributeReadRequest.metadata:type_name -> ringward.goclient.AttributeReadRequestMetadata
 	5,   // 4: ringward.goclient.AttributeReadRequest.filter:type_name -> ringward.goclient.AttributeFilter
 	4,   // 5: ringward.goclient.AttributeReadResponse.attributes:type_name -> ringward.goclient.Attribute
 	57,  // 6: ringward.goclient.Context.tuples:type_name -> ringward.goclient.Tuple
 	4,   // 7: ringward.goclient.Context.attributes:type_name -> ringward.goclient.Attribute
-	92,  // 8: ringward.goclient.Context.data:type_name -> google.protobuf.Struct
+	98,  // 8: ringward.goclient.Context.data:type_name -> google.protobuf.Struct
 	13,  // 9: ringward.goclient.DataWriteRequest.metadata:type_name -> ringward.goclient.DataWriteRequestMetadata
 	57,  // 10: ringward.goclient.DataWriteRequest.tuples:type_name -> ringward.goclient.Tuple
 	4,   // 11: ringward.goclient.DataWriteRequest.attributes:type_name -> ringward.goclient.Attribute
@@ -6007,7 +6462,7 @@ var file_ringward_goclient_wire_proto_depIdxs = []int32{
 	20,  // 14: ringward.goclient.Expand.leaf:type_name -> ringward.goclient.ExpandLeaf
 	49,  // 15: ringward.goclient.ExpandLeaf.subjects:type_name -> ringward.goclient.Subjects
 	59,  // 16: ringward.goclient.ExpandLeaf.values:type_name -> ringward.goclient.Values
-	91,  // 17: ringward.goclient.ExpandLeaf.value:type_name -> google.protobuf.Any
+	97,  // 17: ringward.goclient.ExpandLeaf.value:type_name -> google.protobuf.Any
 	1,   // 18: ringward.goclient.ExpandTreeNode.operation:type_name -> ringward.goclient.ExpandTreeNode.Operation
 	19,  // 19: ringward.goclient.ExpandTreeNode.children:type_name -> ringward.goclient.Expand
 	28,  // 20: ringward.goclient.PermissionBulkCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
@@ -6037,71 +6492,77 @@ var file_ringward_goclient_wire_proto_depIdxs = []int32{
 	17,  // 44: ringward.goclient.PermissionSubjectPermissionRequest.entity:type_name -> ringward.goclient.Entity
 	47,  // 45: ringward.goclient.PermissionSubjectPermissionRequest.subject:type_name -> ringward.goclient.Subject
 	11,  // 46: ringward.goclient.PermissionSubjectPermissionRequest.context:type_name -> ringward.goclient.Context
-	89,  // 47: ringward.goclient.PermissionSubjectPermissionResponse.results:type_name -> ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
+	95,  // 47: ringward.goclient.PermissionSubjectPermissionResponse.results:type_name -> ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
 	47,  // 48: ringward.goclient.Subjects.subjects:type_name -> ringward.goclient.Subject
-	93,  // 49: ringward.goclient.Tenant.created_at:type_name -> google.protobuf.Timestamp
+	99,  // 49: ringward.goclient.Tenant.created_at:type_name -> google.protobuf.Timestamp
 	50,  // 50: ringward.goclient.TenantCreateResponse.tenant:type_name -> ringward.goclient.Tenant
 	50,  // 51: ringward.goclient.TenantListResponse.tenants:type_name -> ringward.goclient.Tenant
 	17,  // 52: ringward.goclient.Tuple.entity:type_name -> ringward.goclient.Entity
 	47,  // 53: ringward.goclient.Tuple.subject:type_name -> ringward.goclient.Subject
 	18,  // 54: ringward.goclient.TupleFilter.entity:type_name -> ringward.goclient.EntityFilter
 	48,  // 55: ringward.goclient.TupleFilter.subject:type_name -> ringward.goclient.SubjectFilter
-	90,  // 56: ringward.goclient.Values.values:type_name -> ringward.goclient.Values.ValuesEntry
-	87,  // 57: ringward.goclient.AddRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	96,  // 56: ringward.goclient.Values.values:type_name -> ringward.goclient.Values.ValuesEntry
+	92,  // 57: ringward.goclient.AddRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
 	4,   // 58: ringward.goclient.AddRequest.attributes:type_name -> ringward.goclient.Attribute
-	83,  // 59: ringward.goclient.ApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
-	68,  // 60: ringward.goclient.ApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
-	87,  // 61: ringward.goclient.ApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	88,  // 59: ringward.goclient.ApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
+	72,  // 60: ringward.goclient.ApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
+	92,  // 61: ringward.goclient.ApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
 	4,   // 62: ringward.goclient.ApplyRequest.attributes:type_name -> ringward.goclient.Attribute
-	93,  // 63: ringward.goclient.ApplyRequest.not_after:type_name -> google.protobuf.Timestamp
-	88,  // 64: ringward.goclient.BackupListSchemasResponse.versions:type_name -> ringward.goclient.SchemaVersion
-	2,   // 65: ringward.goclient.Condition.operator:type_name -> ringward.goclient.Condition.Operator
-	65,  // 66: ringward.goclient.Condition.operands:type_name -> ringward.goclient.Condition
-	58,  // 67: ringward.goclient.CountRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
-	58,  // 68: ringward.goclient.DataFilter.tuple_filter:type_name -> ringward.goclient.TupleFilter
-	5,   // 69: ringward.goclient.DataFilter.attribute_filter:type_name -> ringward.goclient.AttributeFilter
-	57,  // 70: ringward.goclient.DataFilter.tuple:type_name -> ringward.goclient.Tuple
-	81,  // 71: ringward.goclient.DecideResponse.results:type_name -> ringward.goclient.ItemResult
-	57,  // 72: ringward.goclient.Evidence.tuple:type_name -> ringward.goclient.Tuple
-	4,   // 73: ringward.goclient.Evidence.attribute:type_name -> ringward.goclient.Attribute
-	28,  // 74: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	17,  // 75: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
-	47,  // 76: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 77: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
-	0,   // 78: ringward.goclient.ExplainResponse.can:type_name -> ringward.goclient.CheckResult
-	70,  // 79: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
-	3,   // 80: ringward.goclient.FeedChange.operation:type_name -> ringward.goclient.FeedChange.Operation
-	57,  // 81: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
-	4,   // 82: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
-	93,  // 83: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
-	93,  // 84: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
-	73,  // 85: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
-	74,  // 86: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
-	77,  // 87: ringward.goclient.FeedResponse.start:type_name -> ringward.goclient.FeedStart
-	35,  // 88: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
-	47,  // 89: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 90: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
-	65,  // 91: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
-	0,   // 92: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
-	80,  // 93: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
-	68,  // 94: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
-	68,  // 95: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
-	58,  // 96: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
-	86,  // 97: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
-	57,  // 98: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
-	93,  // 99: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
-	93,  // 100: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
-	57,  // 101: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
-	93,  // 102: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
-	93,  // 103: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
-	93,  // 104: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
-	0,   // 105: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
-	91,  // 106: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
-	107, // [107:107] is the sub-list for method output_type
-	107, // [107:107] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	99,  // 63: ringward.goclient.ApplyRequest.not_after:type_name -> google.protobuf.Timestamp
+	93,  // 64: ringward.goclient.BackupListSchemasResponse.versions:type_name -> ringward.goclient.SchemaVersion
+	17,  // 65: ringward.goclient.CascadeRequest.entities:type_name -> ringward.goclient.Entity
+	42,  // 66: ringward.goclient.CascadeRequest.belongs_to:type_name -> ringward.goclient.RelationReference
+	94,  // 67: ringward.goclient.CascadeResponse.shared:type_name -> ringward.goclient.SharedEntity
+	87,  // 68: ringward.goclient.CascadeResponse.restrictions:type_name -> ringward.goclient.LostRestriction
+	68,  // 69: ringward.goclient.CascadeResponse.summary:type_name -> ringward.goclient.CascadeSummary
+	65,  // 70: ringward.goclient.CascadeSummary.types:type_name -> ringward.goclient.CascadeCount
+	2,   // 71: ringward.goclient.Condition.operator:type_name -> ringward.goclient.Condition.Operator
+	69,  // 72: ringward.goclient.Condition.operands:type_name -> ringward.goclient.Condition
+	58,  // 73: ringward.goclient.CountRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	58,  // 74: ringward.goclient.DataFilter.tuple_filter:type_name -> ringward.goclient.TupleFilter
+	5,   // 75: ringward.goclient.DataFilter.attribute_filter:type_name -> ringward.goclient.AttributeFilter
+	57,  // 76: ringward.goclient.DataFilter.tuple:type_name -> ringward.goclient.Tuple
+	85,  // 77: ringward.goclient.DecideResponse.results:type_name -> ringward.goclient.ItemResult
+	57,  // 78: ringward.goclient.Evidence.tuple:type_name -> ringward.goclient.Tuple
+	4,   // 79: ringward.goclient.Evidence.attribute:type_name -> ringward.goclient.Attribute
+	28,  // 80: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	17,  // 81: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
+	47,  // 82: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 83: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
+	0,   // 84: ringward.goclient.ExplainResponse.can:type_name -> ringward.goclient.CheckResult
+	74,  // 85: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
+	3,   // 86: ringward.goclient.FeedChange.operation:type_name -> ringward.goclient.FeedChange.Operation
+	57,  // 87: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
+	4,   // 88: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
+	99,  // 89: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
+	99,  // 90: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
+	77,  // 91: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
+	78,  // 92: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
+	81,  // 93: ringward.goclient.FeedResponse.start:type_name -> ringward.goclient.FeedStart
+	35,  // 94: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
+	47,  // 95: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 96: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
+	69,  // 97: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
+	0,   // 98: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
+	84,  // 99: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
+	72,  // 100: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
+	72,  // 101: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
+	58,  // 102: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	91,  // 103: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
+	57,  // 104: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
+	99,  // 105: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
+	99,  // 106: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
+	57,  // 107: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
+	99,  // 108: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
+	99,  // 109: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
+	99,  // 110: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
+	0,   // 111: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
+	97,  // 112: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
+	113, // [113:113] is the sub-list for method output_type
+	113, // [113:113] is the sub-list for method input_type
+	113, // [113:113] is the sub-list for extension type_name
+	113, // [113:113] is the sub-list for extension extendee
+	0,   // [0:113] is the sub-list for field type_name
 }
 
 func init() { file_ringward_goclient_wire_proto_init() }
@@ -6119,20 +6580,20 @@ func file_ringward_goclient_wire_proto_init() {
 		(*ExpandLeaf_Value)(nil),
 	}
 	file_ringward_goclient_wire_proto_msgTypes[58].OneofWrappers = []any{}
-	file_ringward_goclient_wire_proto_msgTypes[64].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[68].OneofWrappers = []any{
 		(*DataFilter_TupleFilter)(nil),
 		(*DataFilter_AttributeFilter)(nil),
 		(*DataFilter_Tuple)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[66].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[70].OneofWrappers = []any{
 		(*Evidence_Tuple)(nil),
 		(*Evidence_Attribute)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[69].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[73].OneofWrappers = []any{
 		(*FeedChange_Tuple)(nil),
 		(*FeedChange_Attribute)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[79].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[84].OneofWrappers = []any{
 		(*Precondition_MustExist)(nil),
 		(*Precondition_MustNotExist)(nil),
 	}
@@ -6142,7 +6603,7 @@ func file_ringward_goclient_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringward_goclient_wire_proto_rawDesc), len(file_ringward_goclient_wire_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   87,
+			NumMessages:   93,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -138,6 +138,9 @@ authz.count({ entity: doc, idPrefix: id });
 authz.watch({ entityTypes: ["documnet"] });
 // @ts-expect-error: a permission is not stored
 authz.watch({ relations: ["review"] });
+authz.planCascade(`folder:${id}`, { belongsTo: ["document#folder"] }).then((plan) => authz.applyCascade(plan));
+// @ts-expect-error: a team's relation
+authz.planCascade(doc, { belongsTo: "document#member" });
 // @ts-expect-error: Add has no such field
 authz.add("class:1#a_b@user:a", { notAfter: new Date() });
 const prefixed = { entity: "document", idPrefix: id, subject: user } as const;
