@@ -23,11 +23,20 @@ from ringward.api.auth.roles import tenant_field_of
 from ringward.api.limits.background import BackgroundCalls
 from ringward.api.observation.traces import describe
 from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, RequestCache
-from ringward.api.streams import Responses, ResponseStream, send_all
+from ringward.api.streams import Responses, ResponseStream, StreamStalled, send_all
 from ringward.api.validation import check_fields
 from ringward.cluster.tenants import CommitWait
 from ringward.model.current_call import current_call
-from ringward.model.errors import AuthzError, Conflict, FailedPrecondition, InvalidRequest, NotFound, SnapshotExpired
+from ringward.model.errors import (
+    AuthzError,
+    Conflict,
+    FailedPrecondition,
+    InvalidRequest,
+    NotFound,
+    OutcomeUnknown,
+    SnapshotExpired,
+    Unauthenticated,
+)
 from ringward.proto.served import SERVICE_FILES
 from ringward.telemetry.spans import current_span
 
@@ -211,7 +220,13 @@ class StreamEndpoint:
         """
         argument = _accept(await parsed_off_loop(request, self._reader.of_message, request.ByteSize()))
         async with self._on_error, aclosing(self.handler(argument)) as responses:
-            await send_all(responses, stream)
+            try:
+                await send_all(responses, stream)
+            except (Unauthenticated, StreamStalled) as error:
+                # Both arise only while a response is sent, and a write commits before its first response.
+                if not self.rpc.writes:
+                    raise
+                raise OutcomeUnknown(f"the change was committed, but its answer was cut off: {error}") from error
 
 
 def _accept(request: ParsedRequest) -> Any:

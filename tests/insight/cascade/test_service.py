@@ -1,11 +1,14 @@
 """The Cascade and Restrictions services, on a running node."""
 
 import time
+from unittest.mock import Mock
 
 import grpc
 import pytest
 
 from ringward.insight.cascade import search
+from ringward.model.caller import Caller
+from ringward.model.errors import Unauthenticated
 from ringward.proto.ringward.v1 import changes_pb2, relationships_pb2
 from tests.insight.nodes import refusal
 from tests.insight.undo_calls import as_call, undo
@@ -165,6 +168,15 @@ async def test_an_outdated_plan_is_refused(any_node, change):
     entity = "organization:beta" if change == "entity" else "organization:acme"
     code, text = await refusal(cascade_call(client, "Apply", entity, **fields))
     assert (code, "is outdated" in text, await stored(client)) == (REFUSED, True, before)
+
+
+async def test_a_key_that_expires_during_the_commit_is_not_told_that_nothing_happened(memory_node, monkeypatch):
+    client = await filled(memory_node)
+    plan = await cascade_call(client, "Plan")
+    monkeypatch.setattr(Caller, "require_valid", Mock(side_effect=Unauthenticated("the token has expired")))
+    code, text = await refusal(cascade_call(client, "Apply", plan_id=plan.summary.plan_id))
+    monkeypatch.undo()
+    assert (code, "was committed" in text, await stored(client)) == (grpc.StatusCode.DEADLINE_EXCEEDED, True, len(BETA))
 
 
 async def test_folders_that_contain_each_other_go_unless_one_has_another_owner(memory_node):

@@ -39,6 +39,7 @@ _ITEMS_PER_MESSAGE = 300  # of up to 2.5 kB each
 class _PreparedCascade(NamedTuple):
     """A valid request, and the head and schema under which it was validated."""
 
+    tenant: str
     scope: CascadeScope
     snapshot: Snapshot
     schema_version: str
@@ -114,7 +115,7 @@ class CascadeService:
             head = await self._storage.head(tenant)
         version = latest_version(tenant, head)
         plan = await self._invoker.resolver.plan(tenant, version)
-        return _PreparedCascade(_scope_of(request, plan.schema), head.snapshot, version, plan)
+        return _PreparedCascade(tenant, _scope_of(request, plan.schema), head.snapshot, version, plan)
 
 
 def restriction_to_proto(ban: FoundBan) -> pb.LostRestriction:
@@ -143,7 +144,8 @@ def _scope_of(request: pb.CascadeRequest, schema: CompiledSchema) -> CascadeScop
 async def _plan_id(prepared: _PreparedCascade, found: FoundCascade) -> str:
     """Return a digest of the request, the schema version and the lost restrictions."""
     scope = prepared.scope
-    digest = blake2b(repr((prepared.schema_version, scope.roots, sorted(scope.belongs_to))).encode(), digest_size=8)
+    request = (prepared.tenant, prepared.schema_version, scope.roots, sorted(scope.belongs_to))
+    digest = blake2b(repr(request).encode(), digest_size=8)
     # A sum, so that the order in which the restrictions were found does not count.
     total = 0
     async for bans in in_slices(found.restrictions, _ITEMS_PER_MESSAGE):
