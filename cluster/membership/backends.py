@@ -17,7 +17,9 @@ URL_FORMS = (
 """What a URL may look like; options, where a backend has some, follow after a question mark."""
 
 
-def membership_of(url: str, peer_tls: PeerTls | None = None, *, peer_port: int | None = None) -> Membership:
+def membership_of(
+    url: str, peer_tls: PeerTls | None = None, *, peer_port: int | None = None, port_offset: int = 0
+) -> Membership:
     """Return the backend that a URL (``--distributed-address``) names, not connected yet.
 
     Each driver is imported only when it is needed.
@@ -25,6 +27,7 @@ def membership_of(url: str, peer_tls: PeerTls | None = None, *, peer_port: int |
     Args:
         peer_tls: Given if peer ports are encrypted.
         peer_port: The port of members for which the URL has none.
+        port_offset: Added to the ports of the node's serf agent, if the machine has several nodes.
 
     Raises:
         Misconfigured: If the URL is invalid. The message shows it without its secrets.
@@ -47,7 +50,7 @@ def membership_of(url: str, peer_tls: PeerTls | None = None, *, peer_port: int |
         case "serf":
             from ringward.cluster.membership.serf import SerfMembership
 
-            return SerfMembership.of(url)
+            return SerfMembership.of(url, port_offset)
         case "static":
             from ringward.cluster.membership.static import StaticMembership
 

@@ -15,6 +15,7 @@ from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from itertools import count
+from pathlib import Path
 
 import structlog
 
@@ -24,6 +25,7 @@ from ringward.cluster.membership.serf_rpc import SerfMember, SerfRpc, connected
 from ringward.cluster.service_url import ServiceUrl, joined_address
 from ringward.model.backoff import Backoff
 from ringward.model.errors import Unavailable
+from ringward.text.secret_files import read_secret
 
 log = structlog.get_logger(__name__)
 
@@ -39,7 +41,7 @@ _GOSSIP_PORT = 7946
 _RPC_PORT = 7373
 _CLUSTER_NAME = re.compile(r"[A-Za-z0-9._-]{1,64}")
 _OPTIONS = ("cluster", "auth", "agent")
-_OPTIONS_OF_OWN_AGENT = ("bind", "advertise", "join", "key", "snapshot", "binary", "profile")
+_OPTIONS_OF_OWN_AGENT = ("bind", "advertise", "join", "key", "key_file", "snapshot", "binary", "profile")
 
 CLUSTER_TAG = "ringward"
 """The tag that marks an agent as one of a Ringward node; its value is the name of the cluster."""
@@ -93,12 +95,12 @@ class SerfMembership:
         return f"<SerfMembership {self._settings.shown}>"
 
     @classmethod
-    def of(cls, text: str) -> SerfMembership:
+    def of(cls, text: str, port_offset: int = 0) -> SerfMembership:
         """Create the backend from a URL.
 
         Raises Misconfigured if the URL is invalid.
         """
-        return cls(serf_settings(ServiceUrl.parse(text)))
+        return cls(serf_settings(ServiceUrl.parse(text), port_offset))
 
     async def announce(self, me: Member) -> None:
         """Keep the node's tags on its agent until cancelled.
@@ -245,16 +247,20 @@ class SerfMembership:
             raise Unavailable(f"membership backend {self._settings.shown}: {error}") from error
 
 
-def serf_settings(url: ServiceUrl) -> SerfSettings:
+def serf_settings(url: ServiceUrl, port_offset: int = 0) -> SerfSettings:
     """Return the settings in a URL.
 
     Raises Misconfigured if they are invalid, or if an option needs ``agent=start``.
+
+    Args:
+        port_offset: Added to the ports of the node's own agent, but not to those that it joins.
     """
     if url.path or url.user or url.password:
         raise url.refusal("expected serf://host:port; a key is given as auth=")
     starts_agent = url.choice("agent", "running", "start") == "start"
     url.allow_only(*_OPTIONS, *(_OPTIONS_OF_OWN_AGENT if starts_agent else ()))
     host, port = url.address(url.authority, port=_RPC_PORT)
+    port += port_offset
     cluster = url.options.get("cluster", "ringward")
     if not _CLUSTER_NAME.fullmatch(cluster):
         raise url.refusal(f"cluster is {cluster!r}; expected up to 64 letters, digits, dots, dashes and underscores")
@@ -264,7 +270,7 @@ def serf_settings(url: ServiceUrl) -> SerfSettings:
         port=port,
         cluster=cluster,
         auth=url.options.get("auth", ""),
-        agent=_agent_settings(url, joined_address(host, port)) if starts_agent else None,
+        agent=_agent_settings(url, joined_address(host, port), port_offset) if starts_agent else None,
         join=tuple(_gossip_address(url, part) for part in url.options.get("join", "").split(",") if part),
     )
 
@@ -281,12 +287,12 @@ def member_from_tags(tags: Mapping[str, str]) -> Member:
     return member_from_texts(ours.pop("address", ""), ours)
 
 
-def _agent_settings(url: ServiceUrl, rpc: str) -> AgentSettings:
+def _agent_settings(url: ServiceUrl, rpc: str, port_offset: int) -> AgentSettings:
     advertise = url.options.get("advertise", "")
     return AgentSettings(
         binary=url.options.get("binary", "serf"),
-        bind=_gossip_address(url, url.options.get("bind", "0.0.0.0")),  # noqa: S104 - serf's own default
-        advertise=advertise and _gossip_address(url, advertise),
+        bind=_gossip_address(url, url.options.get("bind", "0.0.0.0"), port_offset),  # noqa: S104 - serf's own default
+        advertise=advertise and _gossip_address(url, advertise, port_offset),
         rpc=rpc,
         auth=url.options.get("auth", ""),
         encrypt=_encryption_key(url),
@@ -295,12 +301,20 @@ def _agent_settings(url: ServiceUrl, rpc: str) -> AgentSettings:
     )
 
 
-def _gossip_address(url: ServiceUrl, text: str) -> str:
-    return joined_address(*url.address(text, port=_GOSSIP_PORT))
+def _gossip_address(url: ServiceUrl, text: str, port_offset: int = 0) -> str:
+    host, port = url.address(text, port=_GOSSIP_PORT)
+    return joined_address(host, port + port_offset)
 
 
 def _encryption_key(url: ServiceUrl) -> str:
     key = url.options.get("key", "")
+    if "key_file" in url.options:
+        if key:
+            raise url.refusal("key and key_file are both given; remove one")
+        try:
+            key = read_secret(Path(url.options["key_file"]).expanduser())
+        except ValueError as error:
+            raise url.refusal(f"key_file: {error}") from error
     try:
         length_bytes = len(b64decode(key, validate=True))
     except ValueError:

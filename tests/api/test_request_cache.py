@@ -17,10 +17,10 @@ def test_a_request_is_kept_when_it_comes_again():
 
 
 def test_requests_that_come_once_evict_nothing(monkeypatch):
-    monkeypatch.setattr(request_cache, "MAX_CACHED_REQUESTS", 1)
+    monkeypatch.setattr(request_cache, "max_cached_requests", lambda: 1)
     assert parsed_of("aabcdefga") == "aabcdefg"
 
 
 def test_the_least_recently_used_is_evicted(monkeypatch):
-    monkeypatch.setattr(request_cache, "MAX_CACHED_REQUESTS", 2)
+    monkeypatch.setattr(request_cache, "max_cached_requests", lambda: 2)
     assert parsed_of("aabbaccab") == "aabbccb"

@@ -18,6 +18,7 @@ from ringward.config.setting import Setting, ValueKind
 from ringward.config.settings_table import SETTINGS, SETTINGS_BY_KEY
 from ringward.node.settings import DatabaseEngine, GarbageCollection, NodeSettings
 from ringward.storage.postgres.settings import PostgresSettings
+from ringward.text.memory_limit import MemoryLimit
 from tests.support.setting_values import other_text
 
 COLLECTION = "database.garbage_collection"
@@ -509,7 +510,6 @@ def test_values_are_trimmed() -> None:
 def test_index_size_is_limited_by_usable_memory_unless_set(
     monkeypatch: pytest.MonkeyPatch, usable_mib: int, size: str, expected_mib: int
 ) -> None:
-    for module in ("config.loading", "text.value_forms"):  # the cache's share counts too
-        monkeypatch.setattr(f"ringward.{module}.usable_memory_bytes", lambda: usable_mib << 20)
+    monkeypatch.setattr("ringward.config.loading.detected_memory_limit", lambda: MemoryLimit(usable_mib << 20, ""))
     configuration = load(environment={"RINGWARD_SERVICE_PERMISSION_INDEX_MAX_SIZE": size})
     assert node_settings(configuration).index_bytes == expected_mib << 20

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ringward.config import loading
-from ringward.text import value_forms
+from ringward.text.memory_limit import MemoryLimit
 
 MIB = 2**20
 CACHE, INDEX = "service.permission.cache.max_cost", "service.permission.index.max_size"
@@ -16,8 +16,7 @@ REQUESTS, CALLS = "server.max_request_memory", "server.max_concurrent_requests"
 @pytest.fixture
 def load(monkeypatch):
     def load(limit_mib, given):
-        for module in (loading, value_forms):
-            monkeypatch.setattr(module, "usable_memory_bytes", lambda: limit_mib * MIB)
+        monkeypatch.setattr(loading, "detected_memory_limit", lambda: MemoryLimit(limit_mib * MIB, "the cgroup"))
         flags = {key: [value] for key, value in given.items()}
         return loading.load_configuration(flags=flags, file=None, environment={})
 

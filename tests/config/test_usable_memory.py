@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ringward.text.value_forms import usable_memory_bytes
+from ringward.text.memory_limit import detected_memory_limit
 
 GIB = 2**30
 
@@ -32,10 +32,15 @@ def cgroups(folder: Path, limits: dict[str, str], own: str) -> tuple[Path, Path]
     ],
 )
 def test_the_tightest_limit_counts(tmp_path: Path, limits: dict[str, str], own: str, expected: int) -> None:
-    assert usable_memory_bytes(*cgroups(tmp_path, limits, own)) == expected
+    assert detected_memory_limit(*cgroups(tmp_path, limits, own)).size_bytes == expected
 
 
 def test_without_a_limit_machine_memory_is_used(tmp_path: Path) -> None:
-    unlimited = usable_memory_bytes(tmp_path, tmp_path / "nowhere")
-    assert unlimited > GIB // 4
-    assert usable_memory_bytes(*cgroups(tmp_path, {"memory.max": "max"}, "0::/")) == unlimited
+    unlimited = detected_memory_limit(tmp_path, tmp_path / "nowhere")
+    assert (unlimited.size_bytes > GIB // 4, unlimited.source) == (True, "the machine's memory")
+    assert detected_memory_limit(*cgroups(tmp_path, {"memory.max": "max"}, "0::/")) == unlimited
+
+
+def test_the_limit_names_its_file(tmp_path: Path) -> None:
+    limit = detected_memory_limit(*cgroups(tmp_path, {"a/memory.high": "1073741824"}, "0::/a/b"))
+    assert limit.source.endswith("/a/memory.high")

@@ -75,7 +75,7 @@ def ensure_confined(engine):
     assert (set(status["Uid"].split()), int(status["CapBnd"], 16)) == ({"10001"}, 0)
     mounts = {line.split()[1]: line.split()[3] for line in engine.in_node("cat", "/proc/mounts").splitlines()}
     assert [mounts[place][:2] for place in ("/", "/data", "/tmp")] == ["ro", "rw", "rw"]
-    code = "from ringward.text.value_forms import usable_memory_bytes as limit; print(limit())"
+    code = "from ringward.text.memory_limit import usable_memory_bytes as limit; print(limit())"
     assert int(engine.in_node("python", "-c", code)) == MEMORY_LIMIT  # from which the node derives its budgets
 
 

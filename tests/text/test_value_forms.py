@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ringward.text.memory_limit import usable_memory_bytes
 from ringward.text.value_forms import (
     parse_boolean,
     parse_duration,
@@ -16,7 +17,6 @@ from ringward.text.value_forms import (
     parse_size,
     print_duration,
     print_size,
-    usable_memory_bytes,
 )
 
 

@@ -11,13 +11,16 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from typing import Generic, TypeVar
 
-from ringward.text.value_forms import usable_memory_bytes
+from ringward.text.memory_limit import usable_memory_bytes
 
 T = TypeVar("T")
 
-# For each RPC. A parsed request usually takes 1 kB, so they get a hundredth of the memory at most.
-MAX_CACHED_REQUESTS = min(10_000, usable_memory_bytes() // 100_000)
 MAX_CACHED_REQUEST_BYTES = 512  # larger requests carry contexts, which rarely repeat
+
+
+def max_cached_requests() -> int:
+    """Return the limit for each RPC. A parsed request usually takes 1 kB, so they get a hundredth of the memory."""
+    return min(10_000, usable_memory_bytes() // 100_000)
 
 
 class RequestCache(Generic[T]):
@@ -25,6 +28,7 @@ class RequestCache(Generic[T]):
 
     def __init__(self, parse: Callable[..., T]) -> None:
         self._parse = parse
+        self._capacity = max_cached_requests()
         self._requests: OrderedDict[Hashable, T] = OrderedDict()
         self._seen: set[int] = set()  # the hashes of recent keys
 
@@ -37,9 +41,9 @@ class RequestCache(Generic[T]):
         request = self._parse(*arguments)
         if hash(key) in self._seen:
             self._requests[key] = request
-            if len(self._requests) > MAX_CACHED_REQUESTS:
+            if len(self._requests) > self._capacity:
                 self._requests.popitem(last=False)
-        elif len(self._seen) < 2 * MAX_CACHED_REQUESTS:
+        elif len(self._seen) < 2 * self._capacity:
             self._seen.add(hash(key))
         else:
             self._seen.clear()

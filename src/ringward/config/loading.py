@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 from pathlib import Path
+from typing import cast
 
 from ringward.api.settings import (
     AuthSettings,
@@ -31,7 +32,14 @@ from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.redis_server import RedisServer
 from ringward.config.checks import decision_rule, destination_of, profiler_port, sqlite_path
 from ringward.config.default_file import choose_file
-from ringward.config.memory_budget import derived_budgets, overcommit_warning
+from ringward.config.instances import instance_problems, max_connections, port_offset, values_of_instance
+from ringward.config.memory_budget import (
+    MIN_LIMIT_BYTES,
+    derived_budgets,
+    memory_problems,
+    memory_warnings,
+    share_of_instance,
+)
 from ringward.config.otel_variables import otel_settings
 from ringward.config.postgres_uri import PostgresUri, is_postgres_address
 from ringward.config.scopes import NODE, SettingScope
@@ -52,10 +60,10 @@ from ringward.node.settings import (
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.telemetry.sampling import Sampler
 from ringward.telemetry.settings import LogSettings, MeterSettings, TelemetrySettings, TraceSettings
-from ringward.text.value_forms import usable_memory_bytes
+from ringward.text.memory_limit import MemoryLimit, detected_memory_limit
+from ringward.text.secret_files import read_secret
 from ringward.version import installed_version
 
-_USUAL_CONNECTIONS = 20
 _USUAL_PROBE_PERIOD_S = 60.0
 _USUAL_CONNECT_TIMEOUT_S = 5.0
 _UNLIMITED_S = 10 * 365 * 86400.0  # what 0s means for a connection's lifetime; a timer cannot be infinite
@@ -90,10 +98,12 @@ class Configuration:
         problems: What keeps a node from starting, one line each. A setting with an invalid value has its default.
         warnings: What is probably not intended.
         file: The configuration file that was read, if any.
+        memory: What this node may use.
     """
 
     values: Mapping[str, Value]
     origins: Mapping[str, Origin]
+    memory: MemoryLimit
     problems: Sequence[str] = ()
     warnings: Sequence[str] = ()
     file: Path | None = None
@@ -164,16 +174,23 @@ def load_configuration(
     }
     problems = [problem for reading in readings.values() for problem in reading.problems]
     warnings = [warning for reading in readings.values() for warning in reading.warnings]
+    detected = detected_memory_limit()
+    # The other sizes can be shares of this limit, so it comes first. The loop below reports its problems.
+    memory = _memory_limit(readings if scope is NODE else {}, detected)
     values: dict[str, Value] = {}
     origins: dict[str, Origin] = {}
     for setting in SETTINGS:
+        memory_bytes = detected.size_bytes if setting.key == "server.memory_limit" else memory.size_bytes
         values[setting.key], origins[setting.key] = _resolve(
-            setting, readings if setting.key in scope.keys else {}, problems
+            setting, readings if setting.key in scope.keys else {}, problems, memory_bytes
         )
     # Implied values have the lowest priority, so they are applied once it is known which settings are given.
     _apply_address_options(values, origins, problems)
+    _apply_cluster_key_file(values, origins, problems)
     if scope is NODE:
         warnings += _apply_otel_variables(values, origins, environment)
+        problems += [*memory_problems(values), *instance_problems(values)]
+        values.update(values_of_instance(values))
     if values["database.engine"] == "postgres" and environment.get("PGOPTIONS"):
         warnings.append("PGOPTIONS: ignored; put its value into the database's address, as the option `options`")
     if values["database.engine"] == "sqlite" and not values["database.uri"]:
@@ -182,13 +199,11 @@ def load_configuration(
     places = {key: origin.place for key, origin in origins.items() if origin.source is not ValueSource.DEFAULT}
     if "tracer.busy_limit" not in places and places.keys() & {"tracer.sampler", "tracer.sample_ratio"}:
         values["tracer.busy_limit"] = 0  # the user has said which calls to trace
-    limit = usable_memory_bytes()
-    values.update(derived_budgets(values, given=places, limit=limit))
-    if warning := overcommit_warning(values, limit=limit):
-        warnings.append(warning)
+    values.update(derived_budgets(values, given=places, limit=memory.size_bytes))
+    warnings += memory_warnings(values, limit=memory.size_bytes, detected=detected)
     more_problems, more_warnings = scope.check(values, places)
     return Configuration(
-        values, origins, (*problems, *more_problems), (*file_warnings, *warnings, *more_warnings), path
+        values, origins, memory, (*problems, *more_problems), (*file_warnings, *warnings, *more_warnings), path
     )
 
 
@@ -265,7 +280,10 @@ def cluster_access(configuration: Configuration, address: str = "") -> ClusterAc
 
 
 def _resolve(
-    setting: Setting, readings: Mapping[ValueSource, SourceSettings], problems: list[str]
+    setting: Setting,
+    readings: Mapping[ValueSource, SourceSettings],
+    problems: list[str],
+    memory_bytes: int | None = None,
 ) -> tuple[Value, Origin]:
     """Return a setting's value and origin from the first source that has it, else its default.
 
@@ -276,11 +294,34 @@ def _resolve(
         if given is None:
             continue
         try:
-            return setting.parse(given.text), Origin(source, given.place)
+            return setting.parse(given.text, memory_bytes), Origin(source, given.place)
         except ValueError as error:
             problems.append(_describe(setting, given, error))
             break
-    return setting.default_value, Origin(ValueSource.DEFAULT)
+    return setting.parse(setting.default, memory_bytes), Origin(ValueSource.DEFAULT)
+
+
+def _memory_limit(readings: Mapping[ValueSource, SourceSettings], detected: MemoryLimit) -> MemoryLimit:
+    """Return the memory that this node may use."""
+    size_bytes, origin = _resolve(SETTINGS_BY_KEY["server.memory_limit"], readings, [], detected.size_bytes)
+    instances, _ = _resolve(SETTINGS_BY_KEY["server.instances"], readings, [])
+    given = MemoryLimit(cast("int", size_bytes), f"server.memory_limit ({origin.place})")
+    return share_of_instance(given if given.size_bytes >= MIN_LIMIT_BYTES else detected, cast("int", instances))
+
+
+def _apply_cluster_key_file(values: dict[str, Value], origins: dict[str, Origin], problems: list[str]) -> None:
+    """Set the cluster key from its file, if one is given."""
+    key = "distributed.cluster_key_file"
+    if not values[key]:
+        return
+    if values["distributed.cluster_key"]:
+        problems.append(f"{origins[key].place}: {key}: distributed.cluster_key is given too; remove one")
+        return
+    try:
+        values["distributed.cluster_key"] = read_secret(Path(str(values[key])).expanduser())
+    except ValueError as error:
+        problems.append(f"{origins[key].place}: {key}: {error}")
+    origins["distributed.cluster_key"] = origins[key]
 
 
 def _apply_otel_variables(
@@ -360,12 +401,7 @@ def _postgres_settings(configuration: Configuration) -> PostgresSettings:
     writer = PostgresUri.parse(both or configuration.text("database.writer.uri"))
     reader_text = "" if both else configuration.text("database.reader.uri")
     reader = PostgresUri.parse(reader_text) if reader_text else None
-    # The limits of the pool have older and newer names. The newer one counts unless it is 0.
-    max_connections = (
-        configuration.integer("database.max_connections")
-        or configuration.integer("database.max_open_connections")
-        or _USUAL_CONNECTIONS
-    )
+    pool_size = max_connections(configuration.values)
     min_connections = max(
         configuration.integer("database.min_connections") or configuration.integer("database.max_idle_connections"),
         configuration.integer("database.min_idle_connections"),
@@ -376,8 +412,8 @@ def _postgres_settings(configuration: Configuration) -> PostgresSettings:
         writer_uri=writer.uri,
         reader_uri=reader.uri if reader else None,
         password_file=Path(password_file).expanduser() if password_file else None,
-        min_connections=min(min_connections, max_connections),
-        max_connections=max_connections,
+        min_connections=min(min_connections, pool_size),
+        max_connections=pool_size,
         lifetime_s=lifetime_s,
         lifetime_jitter_s=configuration.seconds("database.max_connection_lifetime_jitter") or lifetime_s / 5,
         idle_s=configuration.seconds("database.max_connection_idle_time") or _UNLIMITED_S,
@@ -480,6 +516,8 @@ def _cluster_settings(configuration: Configuration) -> ClusterSettings | None:
         port=configuration.integer("distributed.port"),
         advertise=configuration.text("distributed.advertise"),
         zone=configuration.text("distributed.zone"),
+        is_zone_per_machine=configuration.origins["server.instance"].source is not ValueSource.DEFAULT,
+        port_offset=port_offset(configuration.values),
         weight=configuration.integer("distributed.weight"),
         release=installed_version(),
         is_zonal=configuration.text("distributed.scope") == "zone",

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import cast
 
 from ringward.config.setting import Value
+from ringward.text.memory_limit import MemoryLimit
 from ringward.text.value_forms import print_size
 
 _CACHE = "service.permission.cache.max_cost"
@@ -20,6 +21,27 @@ _IDLE_BYTES = 96 * _MIB  # interpreter and libraries
 _MAX_SMALL_CACHES_BYTES = 64 * _MIB  # parsed requests, tokens, newest snapshots, recent changes and connections
 _MIN_BYTES = 16 * _MIB  # for schemas, and for requests
 _CALL_BYTES = 20 * 1024  # a small call that waits for the database
+
+MIN_LIMIT_BYTES = _IDLE_BYTES
+
+
+def share_of_instance(limit: MemoryLimit, instances: int) -> MemoryLimit:
+    """Return what each of the nodes on a machine may use of their common limit."""
+    if instances == 1:
+        return limit
+    source = f"{limit.source}, {_text_of(limit.size_bytes)}, divided by {instances} instances"
+    return MemoryLimit(limit.size_bytes // instances, source)
+
+
+def describe_memory(values: Mapping[str, Value], limit: MemoryLimit) -> Mapping[str, str]:
+    """Return the fields of the log line about the limit and its division."""
+    budgets = dict(zip(("answers", "schemas", "index", "requests"), _BUDGETS, strict=True))
+    return {
+        "limit": _text_of(limit.size_bytes),
+        "source": limit.source,
+        "process": _text_of(_process_bytes(limit.size_bytes)),
+        **{name: _text_of(cast("int", values[key])) for name, key in budgets.items()},
+    }
 
 
 def derived_budgets(values: Mapping[str, Value], *, given: Collection[str], limit: int) -> Mapping[str, int]:
@@ -49,15 +71,30 @@ def derived_budgets(values: Mapping[str, Value], *, given: Collection[str], limi
     return sizes
 
 
-def overcommit_warning(values: Mapping[str, Value], *, limit: int) -> str:
-    """Return a warning if the budgets together exceed the limit, else an empty string."""
+def memory_problems(values: Mapping[str, Value]) -> Iterator[str]:
+    """Yield a problem if the given limit is too low for any node, as a number of megabytes without its unit is."""
+    limit = cast("int", values["server.memory_limit"])
+    if 0 < limit < MIN_LIMIT_BYTES:
+        yield f"server.memory_limit: expected at least {print_size(MIN_LIMIT_BYTES)}, got {print_size(limit)}"
+
+
+def memory_warnings(values: Mapping[str, Value], *, limit: int, detected: MemoryLimit) -> Iterator[str]:
+    """Yield a warning if the given limit exceeds the detected one, and if the budgets exceed the node's limit."""
+    if cast("int", values["server.memory_limit"]) > detected.size_bytes:
+        yield (
+            f"server.memory_limit: more than {detected.source}, {_text_of(detected.size_bytes)}, so the node can be"
+            " killed under load"
+        )
     total = _process_bytes(limit) + sum(cast("int", values[key]) for key in _BUDGETS)
-    if total <= limit:
-        return ""
-    return (
-        f"{', '.join(_BUDGETS)} and the process itself add up to {total // _MIB}MiB, but the node may use"
-        f" {print_size(_whole_mib(limit))}: it can be killed under load; lower them, or raise its memory limit"
-    )
+    if total > limit:
+        yield (
+            f"{', '.join(_BUDGETS)} and the process itself add up to {total // _MIB}MiB, but the node may use"
+            f" {print_size(_whole_mib(limit))}: it can be killed under load; lower them, or raise its memory limit"
+        )
+
+
+def _text_of(size_bytes: int) -> str:
+    return f"{size_bytes // _MIB}MiB"
 
 
 def _whole_mib(size_bytes: int) -> int:

@@ -88,8 +88,11 @@ class Setting:
         """The default, parsed."""
         return self.parse(self.default)
 
-    def parse(self, text: str | tuple[str, ...]) -> Value:
+    def parse(self, text: str | tuple[str, ...], memory_bytes: int | None = None) -> Value:
         """Parse a text or the items of a list, ignoring surrounding blanks.
+
+        Args:
+            memory_bytes: See ``parse_size``.
 
         Raises:
             ValueError: The value is invalid. The message says what is accepted.
@@ -101,7 +104,7 @@ class Setting:
         text = text.strip()
         if self.choices:
             return self._choose(text)
-        value = _PARSERS[self.kind](text)
+        value = parse_size(text, memory_bytes) if self.kind is ValueKind.SIZE else _PARSERS[self.kind](text)
         if self.minimum is not None and isinstance(value, int | float) and value < self.minimum:
             raise ValueError(f"expected at least {self.print(self.minimum)}")
         if self.maximum is not None and isinstance(value, int | float) and value > self.maximum:
@@ -150,6 +153,5 @@ _PARSERS: dict[ValueKind, Callable[[str], Value]] = {
     ValueKind.NUMBER: parse_number,
     ValueKind.PORT: parse_port,
     ValueKind.DURATION: parse_duration,
-    ValueKind.SIZE: parse_size,
     ValueKind.LIST: parse_list,
 }

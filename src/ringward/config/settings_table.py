@@ -35,6 +35,27 @@ SETTINGS: tuple[Setting, ...] = (
         "10000",
     ),
     Setting(
+        "server.memory_limit",
+        "Memory that the node may use, as a size or a share; 0 means the limit of its cgroup, or else of the machine.",
+        ValueKind.SIZE,
+        "0",
+    ),
+    Setting(
+        "server.instances",
+        "Number of nodes on this machine, which share server.memory_limit and database.max_connections equally.",
+        ValueKind.INTEGER,
+        "1",
+        minimum=1,
+    ),
+    Setting(
+        "server.instance",
+        "Which of those nodes this is. Instance 2 adds 1 to each port, and so on. If given, the machine is the default "
+        "zone.",
+        ValueKind.INTEGER,
+        "1",
+        minimum=1,
+    ),
+    Setting(
         "server.max_request_memory",
         "Memory budget for requests in progress. The default is lowered if the caches and the tenant index leave less.",
         ValueKind.SIZE,
@@ -660,6 +681,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Secret with which nodes authenticate each other; without it, the first preshared key is used.",
         secrecy=Secrecy.WHOLE,
     ),
+    Setting("distributed.cluster_key_file", "File with distributed.cluster_key; it is read at the start."),
     Setting("distributed.tls.enabled", "Encrypt calls between nodes with TLS.", ValueKind.SWITCH, "false"),
     Setting("distributed.tls.cert", "File with the certificate of this node for other nodes."),
     Setting("distributed.tls.key", "File with the private key of that certificate, unencrypted."),

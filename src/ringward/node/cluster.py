@@ -79,10 +79,13 @@ class RingView:
     def __init__(self, settings: NodeSettings, transports: Transports, tls: ListenerTls | None) -> None:
         cluster = settings.cluster
         assert cluster, "only a node that is told of a cluster has one"
-        me = Member(address_of(settings), cluster.zone, cluster.weight, cluster.release)
+        me = Member(address_of(settings), zone_of(settings), cluster.weight, cluster.release)
         key = ClusterKey(cluster.key)
         backend = membership_of(
-            cluster.engine, PeerTls(cluster.server_name) if cluster.tls else None, peer_port=cluster.port
+            cluster.engine,
+            PeerTls(cluster.server_name) if cluster.tls else None,
+            peer_port=cluster.port,
+            port_offset=cluster.port_offset,
         )
         self.settings = cluster
         self.warm_up_s = settings.warm_up_s
@@ -357,6 +360,15 @@ def address_of(settings: NodeSettings) -> str:
     cluster = settings.cluster
     assert cluster, "only a node of a cluster has one"
     return cluster.advertise or joined_address(settings.host or own_host(), cluster.port)
+
+
+def zone_of(settings: NodeSettings) -> str:
+    """Return the zone of a node; empty if it has none, or is in no cluster."""
+    cluster = settings.cluster
+    if cluster is None:
+        return ""
+    # Two machines can have the same host name, but not the same address.
+    return cluster.zone or (address_of(settings).rpartition(":")[0] if cluster.is_zone_per_machine else "")
 
 
 def own_host() -> str:

@@ -20,7 +20,7 @@ from ringward.node.check_stack import CheckStack
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
 from ringward.telemetry.call_metrics import CallMetrics
 from ringward.telemetry.histogram import SECONDS
-from ringward.text.value_forms import usable_memory_bytes
+from ringward.text.memory_limit import usable_memory_bytes
 
 _MAX_TENANTS = 100
 _MAX_TYPES = 50

@@ -15,7 +15,7 @@ from typing import Self
 
 import structlog
 
-from ringward.text.value_forms import usable_memory_bytes
+from ringward.text.memory_limit import usable_memory_bytes
 
 log = structlog.get_logger(__name__)
 

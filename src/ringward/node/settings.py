@@ -103,6 +103,8 @@ class ClusterSettings:
         advertise: The ``host:port`` at which peers reach it, which is also its name. If empty, this machine's own
             address and ``port``.
         zone: See ``Member``, also for ``weight`` and ``release``.
+        is_zone_per_machine: Whether the node's host is its zone, unless it has a ``zone``.
+        port_offset: What the node adds to the ports of its serf agent.
         is_zonal: Whether each zone has a ring of its own.
         key: A secret that all nodes of the cluster share. Without one, anybody who can connect to the port is accepted.
         joining_s: How long the start waits for the list of members.
@@ -124,6 +126,8 @@ class ClusterSettings:
     tls: TlsSettings | None = None
     server_name: str = ""
     forwarding: Forwarding = Forwarding.AUTO
+    is_zone_per_machine: bool = False
+    port_offset: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ Reading:   documents.py reads a whole file, URL or standard input; text_file.py 
 Parsing:   located_yaml.py keeps the line of each value, and field_reader.py reads typed fields from its tree;
            value_forms.py parses durations, sizes and lists; not_json.py explains comments and fences around JSON.
 Printing:  escapes.py makes text safe for terminals, CI logs and spreadsheets.
+Memory:    memory_limit.py finds the limit that a size in percent refers to.
 
 Start at documents.py.
 """

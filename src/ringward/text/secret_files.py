@@ -1,11 +1,17 @@
-"""Recognizes a file of keys that was given in place of another file, before a parser's error can quote it.
+"""Reads a secret from a file, and recognizes a file of keys that was given in place of another file.
 
-None of these forms is valid as a schema, a validation file or a list of relationships.
+Such a file is recognized before a parser's error can quote it. None of its forms is valid as a schema, a validation
+file or a list of relationships.
 """
 
 from __future__ import annotations
 
 import re
+from pathlib import Path
+
+from ringward.model.errors import InvalidRequest
+from ringward.text.encoding import decode_text
+from ringward.text.limits import read_limited
 
 _HEAD_CHARACTERS = 4096
 # As `ringward key create` prints it, or in hex or base64, or a JWT. Two slashes begin a schema's comment.
@@ -13,6 +19,23 @@ _BARE_KEY = re.compile(r"(?!//)[\w+/=.~-]{16,}", re.ASCII)
 _COMMENT_OR_MARKER = re.compile(r"^(?:[ \t]*#.*|---\s)", re.MULTILINE)
 _FIRST_FIELD = re.compile(r"""\s*[-\[][\s{"']*(?:name|key|sha256|roles|tenants)["']? *:""")
 _FIELD = re.compile(r"""\b(key|sha256|roles|tenants)["']? *:""")
+
+
+def read_secret(path: Path) -> str:
+    """Return the one line of a file, without the blanks around it.
+
+    Raises:
+        ValueError: The file is unreadable, empty or has several lines. The message never quotes its content.
+    """
+    try:
+        secret = decode_text(read_limited(path)).strip()
+    except OSError as error:
+        raise ValueError(f"cannot read {path}: {(error.strerror or '').lower()}") from None
+    except (InvalidRequest, ValueError):
+        raise ValueError(f"{path} is not a short text file; expected a key") from None
+    if len(secret.splitlines()) != 1:
+        raise ValueError(f"{path} {'has several lines' if secret else 'is empty'}; expected one key")
+    return secret
 
 
 def has_only_bare_keys(text: str) -> bool:

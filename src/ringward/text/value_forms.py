@@ -7,13 +7,11 @@ Every ``parse_…`` raises ValueError; its message says what is accepted and lea
 from __future__ import annotations
 
 import math
-import os
 import re
-from collections.abc import Iterator
 from decimal import Decimal
-from pathlib import Path
 
 from ringward.model.attributes import BOOLEANS
+from ringward.text.memory_limit import usable_memory_bytes
 
 _MAX_INTEGER = 2**63 - 1
 _MAX_SECONDS = _MAX_INTEGER // 10**9
@@ -76,13 +74,14 @@ def print_duration(seconds: float) -> str:
     return f"{minutes}m{rest_text}" if minutes else rest_text
 
 
-def parse_size(text: str) -> int:
+def parse_size(text: str, memory_bytes: int | None = None) -> int:
     """Parse a size, such as ``10MiB``, ``512kB`` or ``1048576``, into bytes.
 
-    Units are read in any case; kB is 1000 and KiB 1024. ``5%`` is a share of the memory that this process may use.
+    Units are read in any case; kB is 1000 and KiB 1024. ``5%`` is a share of ``memory_bytes``, by default of the
+    memory that this process may use.
     """
     if share := _SHARE.fullmatch(text):
-        return int(usable_memory_bytes() * Decimal(share[1]) / 100)
+        return int((memory_bytes or usable_memory_bytes()) * Decimal(share[1]) / 100)
     match = _SIZE.fullmatch(text)
     if match is None or match[2].lower() not in _BYTES_PER_UNIT:
         raise ValueError("expected a size such as 10MiB, 512kB, a number of bytes, or 5% of the memory")
@@ -129,47 +128,3 @@ def parse_port(text: str) -> int:
 def parse_list(text: str) -> tuple[str, ...]:
     """Split a text at commas and strip the items; a blank text is the empty list."""
     return tuple(item.strip() for item in text.split(",")) if text.strip() else ()
-
-
-_ASSUMED_MEMORY_BYTES = 4 * 2**30  # on Windows, where no node runs
-_CGROUPS = Path("/sys/fs/cgroup")
-_OWN_CGROUPS = Path("/proc/self/cgroup")
-
-
-def usable_memory_bytes(cgroups: Path = _CGROUPS, own: Path = _OWN_CGROUPS) -> int:
-    """Return the machine's memory, or the lowest limit of this process's cgroup and its ancestors if that is less."""
-    if not hasattr(os, "sysconf"):
-        return _ASSUMED_MEMORY_BYTES
-    machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    return min([machine, *_limits(cgroups, own)])
-
-
-def _limits(cgroups: Path, own: Path) -> Iterator[int]:
-    """Yield the memory limits that cgroups v1 and v2 set for this process.
-
-    ``memory.high`` counts too: above it the kernel does not kill a process, but throttles it until it is of no use.
-    """
-    files = ((cgroups, "memory.max"), (cgroups, "memory.high"), (cgroups / "memory", "memory.limit_in_bytes"))
-    for folder, name in files:
-        for path in _cgroup_paths(own):
-            try:
-                text = (folder / path / name).read_text(encoding="ascii").strip()
-            except OSError:
-                continue
-            if text.isdecimal():  # "max" stands for no limit
-                yield int(text)
-
-
-def _cgroup_paths(own: Path) -> Iterator[Path]:
-    """Yield the cgroup of this process and its ancestors, relative to the root."""
-    try:
-        lines = own.read_text(encoding="utf-8").splitlines()
-    except OSError:
-        lines = []
-    # In a container, the process's own cgroup may be mounted as the root.
-    yield Path()
-    for line in lines:
-        _, controllers, path = line.split(":", 2)
-        if controllers == "" or "memory" in controllers.split(","):
-            place = Path(path.lstrip("/"))
-            yield from (place, *place.parents)

@@ -20,7 +20,6 @@ from ringward.cli.bench_commands.bench import bench
 from ringward.config import loading
 from ringward.local.postgres_server import server_folder
 from ringward.local.programs import NotStarted
-from ringward.text import value_forms
 
 INDEX_SIZE = "--serve-option=--service-permission-index-max-size"
 
@@ -41,10 +40,8 @@ def test_a_bulk_check_asks_for_one_user_about_50_documents() -> None:
     assert {answer for page in pages for answer in page.expected or ()} == {True, False}
 
 
-def test_the_budgets_of_4_gib_are_a_nodes_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (loading, value_forms):
-        monkeypatch.setattr(module, "usable_memory_bytes", lambda: 4 * 2**30)
-    defaults = loading.load_configuration(flags={}, file=None, environment={}).values
+def test_the_budgets_of_4_gib_are_a_nodes_defaults() -> None:
+    defaults = loading.load_configuration(flags={"server.memory_limit": ["4GiB"]}, file=None, environment={}).values
     assert {key: defaults[key] for key in large_tenant.BUDGETS_OF_4_GIB} == large_tenant.BUDGETS_OF_4_GIB
 
 

@@ -23,7 +23,7 @@ from ringward.api.auth.token_rights import TokenRights
 from ringward.api.settings import OidcSettings
 from ringward.model.caller import Caller
 from ringward.model.errors import ErrorCode, Unauthenticated
-from ringward.text.value_forms import usable_memory_bytes
+from ringward.text.memory_limit import usable_memory_bytes
 
 log = structlog.get_logger(__name__)
 

@@ -32,7 +32,7 @@ from ringward.api.limits.admission import flow_of, tenant_in
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED
 from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.observation.observation import CallsByTenant, GroupRecord, RecordedCall
-from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS
+from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, max_cached_requests
 from ringward.api.services import RequestReader
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.check import CheckRequest
@@ -62,7 +62,7 @@ class GrpcChecks:
         self.answers = None
         self._refused: list[native.Call] = []
         if route.handler.can_be_resent and route.records.may_begin_together:
-            self.answers = transport.known_answers(_GROUP_HEADERS, MAX_CACHED_REQUESTS)
+            self.answers = transport.known_answers(_GROUP_HEADERS, max_cached_requests())
 
     def handle(self, call: native.Call, message: bytes) -> None:
         """See ``BatchHandler``."""

@@ -23,8 +23,10 @@ from ringward.cli.running import (
 from ringward.cli.serve_commands.hangup import on_hangup
 from ringward.cli.serve_commands.setting_options import SettingsCommand, configuration_of
 from ringward.cli.serve_commands.stdin import on_end_of_stdin
+from ringward.cli.serve_commands.systemd import reported_as_ready
 from ringward.cli.terminal import give_up, require_unix, say, takes_colour
 from ringward.config.loading import Configuration, InvalidConfiguration, node_settings
+from ringward.config.memory_budget import describe_memory
 from ringward.config.security_checks import open_to_all
 from ringward.node.memory import memory_trimmed, short_thread_slices
 from ringward.node.node import Node, open_node
@@ -33,6 +35,7 @@ from ringward.node.transports import chosen, describe_transport
 from ringward.schema.rules.cel_library import HAS_CEL, NO_CEL
 from ringward.telemetry.logs import LogLevel, LogTap, configure_logs
 from ringward.telemetry.otel_environment import drop_unusable_variables
+from ringward.text.memory_limit import set_memory_limit
 from ringward.version import installed_version
 
 _EPILOG = """\b
@@ -62,6 +65,7 @@ def serve(config: Path | None, **given: Sequence[str]) -> None:
         settings = node_settings(configuration)
     except InvalidConfiguration as error:
         give_up(*error.problems)
+    set_memory_limit(configuration.memory)
     drop_unusable_variables(os.environ)
     is_json = configuration.text("logger.output") == "json"
     with nonblocking_output():
@@ -145,6 +149,7 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
     log = structlog.get_logger()
     if configuration.file:
         log.info("read the configuration file", path=str(configuration.file))
+    log.info("divided the memory", **describe_memory(configuration.values, configuration.memory))
     for warning in configuration.warnings:
         log.warning(warning)
     if not HAS_CEL:
@@ -175,7 +180,7 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
             listens=node.host or "every interface",
             transport=chosen(settings.grpc_transport).value,
         )
-        async with memory_trimmed(), node.collector:
+        async with memory_trimmed(), node.collector, reported_as_ready(os.environ):
             with short_thread_slices():
                 await node.serve_until(stop)
     log.info("node stopped")

@@ -10,6 +10,7 @@ from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health, NodeStatus
 from ringward.api.tls import ListenerTls
 from ringward.cluster.watch.tails import Tails
+from ringward.node.cluster import zone_of
 from ringward.node.exporting import ExportQueues
 from ringward.node.memory import ShortCollections
 from ringward.node.metrics.calls import declare_admission, declare_calls, declare_checks
@@ -70,7 +71,7 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
         metrics,
         version=settings.telemetry.release,
         transport=chosen(settings.grpc_transport).value,
-        zone=settings.cluster.zone if settings.cluster else "",
+        zone=zone_of(settings),
     )
 
 
