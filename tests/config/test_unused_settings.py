@@ -24,6 +24,12 @@ def warnings_of(tmp_path, text):
             "decisions.keep, decisions.mask: ignored, since decisions.enabled is false",
         ),
         ("decisions: {enabled: true, keep: 1h}", "decisions.keep: ignored, since decisions.sink is file"),
+        ("decisions.keep_slow: true", "FILE:1: decisions.keep_slow: ignored, since decisions.enabled is false"),
+        ("decisions.keep_slow: true\nlogger.slow_calls: 0s", "keep_slow: ignored, since decisions.enabled is false"),
+        (
+            "decisions: {enabled: true, keep_slow: true}\nlogger.slow_calls: 0s",
+            "FILE:1: decisions.keep_slow: ignored, since logger.slow_calls is 0s",
+        ),
         ("server.http: {enabled: false, console: true}", "server.http.console: ignored, since server.http.enabled"),
         ("tracer.sample_ratio: 0.01", "FILE:1: tracer.sample_ratio: ignored, since tracer.enabled is false"),
         ("meter.interval: 10", "meter.interval: ignored, since meter.enabled is false"),
@@ -55,6 +61,7 @@ def test_a_setting_without_effect_is_named_once(tmp_path, text, warning):
     [
         "metrics: {enabled: true, port: 9000}",
         "metrics: {enabled: false, port: 9464}",
+        "decisions: {enabled: true, sink: file, keep_slow: true}",
         "distributed.warm_up: 5s",  # also limits the preload of a single node
         "decisions: {enabled: true, sink: otlp}\nlogger: {endpoint: localhost:4317, protocol: grpc}",
     ],

@@ -245,6 +245,7 @@ class DecisionLogSettings:
         sample_allowed: The share of allowed checks that is recorded.
         sample_denied: The share of denied checks that is recorded; an undecided check counts as denied.
         rules: The first rule that matches a check overrides those shares.
+        keeps_slow: Whether the checks of slow calls are recorded, whatever the shares and rules.
         mask: The paths of context data to leave out.
         queue_size: How many records may wait to be written, at about 1 KiB each.
         is_durable: Whether a check is answered only after its record is committed; ``when_full`` then does not apply.
@@ -259,6 +260,7 @@ class DecisionLogSettings:
     sample_allowed: float = 0.01
     sample_denied: float = 1.0
     rules: tuple[DecisionRule, ...] = ()
+    keeps_slow: bool = False
     mask: tuple[str, ...] = ()
     queue_size: int = 10_000
     when_full: WhenFull = WhenFull.DROP

@@ -555,6 +555,7 @@ def _decision_log_settings(configuration: Configuration) -> DecisionLogSettings 
         sample_allowed=configuration.number("decisions.sample_allowed"),
         sample_denied=configuration.number("decisions.sample_denied"),
         rules=tuple(map(decision_rule, configuration.items("decisions.rules"))),
+        keeps_slow=configuration.is_on("decisions.keep_slow"),
         mask=configuration.items("decisions.mask"),
         queue_size=configuration.integer("decisions.queue_size"),
         when_full=WhenFull(configuration.text("decisions.when_full")),

@@ -314,6 +314,12 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.LIST,
     ),
     Setting(
+        "decisions.keep_slow",
+        "Record checks that are slow by logger.slow_calls, whatever the fractions and rules.",
+        ValueKind.SWITCH,
+        "false",
+    ),
+    Setting(
         "decisions.mask",
         "Fields of the context's data that are not recorded, such as ip or user.email; * for all.",
         ValueKind.LIST,

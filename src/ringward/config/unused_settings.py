@@ -14,12 +14,14 @@ class _Dependency(NamedTuple):
 
     Attributes:
         unless_given: If one of these settings is given, checks.py or security_checks.py decides whether to warn.
+        excepted: Settings that begin with one of the prefixes, but don't depend on ``key``.
     """
 
     prefixes: tuple[str, ...]
     key: str
     value: Value = True
     unless_given: tuple[str, ...] = ()
+    excepted: tuple[str, ...] = ()
 
 
 # Settings for which checks.py and security_checks.py have specific warnings are not listed here.
@@ -43,7 +45,7 @@ _DEPENDENCIES = (
         "decisions.enabled",
     ),
     _Dependency(("decisions.path", "decisions.max_"), "decisions.sink", "file"),
-    _Dependency(("decisions.keep",), "decisions.sink", "postgres"),
+    _Dependency(("decisions.keep",), "decisions.sink", "postgres", excepted=("decisions.keep_slow",)),
     _Dependency(("tracer.",), "tracer.enabled", unless_given=("tracer.endpoint",)),
     _Dependency(("meter.",), "meter.enabled", unless_given=("meter.endpoint",)),
     _Dependency(
@@ -74,11 +76,13 @@ def unused_setting_warnings(values: Mapping[str, Value], places: Mapping[str, st
     changed = [key for key in places if values[key] != SETTINGS_BY_KEY[key].default_value]
     # A platform may give the OTEL_* variables to every program, whether or not it sends telemetry.
     changed = [key for key in changed if not places[key].startswith("OTEL_")]
-    for prefixes, needed, value, unless_given in _DEPENDENCIES:
+    for prefixes, needed, value, unless_given, excepted in _DEPENDENCIES:
         if any(values[key] for key in unless_given):
             continue
-        keys = [key for key in changed if key.startswith(prefixes)]
+        keys = [key for key in changed if key.startswith(prefixes) and key not in excepted]
         if keys and values[needed] != value:
             yield f"{places[keys[0]]}: {', '.join(keys)}: ignored, since {needed} is {str(values[needed]).lower()}"
             # A setting may depend on two others. Name it only once.
             changed = [key for key in changed if key not in keys]
+    if "decisions.keep_slow" in changed and not values["logger.slow_calls"]:
+        yield f"{places['decisions.keep_slow']}: decisions.keep_slow: ignored, since logger.slow_calls is 0s"
