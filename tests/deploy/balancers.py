@@ -24,7 +24,7 @@ _ENVOY = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "ringw
 _NGINX_OPTIONS = "daemon off; user root;" if os.getuid() == 0 else "daemon off;"
 _DEPLOYED = {
     "envoy": ("envoy.yaml", [str(_ENVOY), "--disable-hot-restart", "--concurrency", "1", "--config-path"]),
-    "haproxy": ("haproxy.cfg", ["haproxy", "-f"]),
+    "haproxy": ("haproxy.cfg", ["env", "PLAIN_TEXT=1", "COMPOSE=1", "haproxy", "-f"]),
     "nginx": ("nginx.conf", ["nginx", "-e", "stderr", "-g", _NGINX_OPTIONS, "-c"]),
 }
 _WITH_USUAL_FILE_LIMIT = ["sh", "-c", 'ulimit -Sn 1024 && exec "$@"', "sh"]  # that of a shell, and of systemd
