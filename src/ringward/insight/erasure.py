@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence, Set
+from contextlib import suppress
 from functools import partial
 from typing import Protocol
 
@@ -13,10 +14,11 @@ from ringward.engine.plan import Plan
 from ringward.insight.bans import FoundBan, bans_of_subject, filters_of
 from ringward.insight.explain.dependents import reverse_schema
 from ringward.insight.facts import FactReader, FoundFact
-from ringward.insight.lost_past import lost_permissions
+from ringward.insight.lost_past import Loss, lost_permissions
+from ringward.insight.moments import version_at
 from ringward.model.attributes import Attribute
-from ringward.model.erasure import Erasure, SubjectMentions, is_distinctive
-from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
+from ringward.model.erasure import ErasedRows, Erasure, SubjectMentions, is_distinctive
+from ringward.model.errors import ErrorCode, InvalidRequest, InvalidSchema, LimitExceeded, NotFound
 from ringward.model.history import Author, HistoryFilter
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import WILDCARD, EntityRef
@@ -141,7 +143,7 @@ class ErasureService:
             response.snap_token = encode_snap_token(deletion, self._storage.mark)
         response.MergeFrom(_findings(erasure, bans))
         if plan and erasure.report.rows:
-            async for loss in lost_permissions(plan.schema, erasure.rows):
+            for loss in await self._lost_past(tenant, erasure.rows):
                 response.lost_past.add(
                     permission=loss.member,
                     reason=loss.reason,
@@ -149,6 +151,24 @@ class ErasureService:
                     known_subjects_remain=loss.known_subjects_remain,
                 )
         return response
+
+    async def _lost_past(self, tenant: str, rows: ErasedRows) -> list[Loss]:
+        """Return the largest loss of each permission, under the schemas of all moments that can be asked about."""
+        versions = await self._storage.schemas.stored_times(tenant)
+        collected_until = await self._storage.times.oldest_time(tenant="")
+        oldest = version_at(versions, collected_until) if collected_until else ""
+        losses: dict[str, Loss] = {}
+        for stored in reversed(versions):
+            note = "" if stored == versions[-1] else f", under the earlier schema version {stored.version}"
+            # A version that does not compile here answers no question anyway, and must not prevent an erasure.
+            with suppress(InvalidSchema, LimitExceeded):
+                plan = await self._invoker.resolver.plan(tenant, stored.version)
+                async for loss in lost_permissions(plan.schema, rows):
+                    if loss.member not in losses or loss.extent > losses[loss.member].extent:
+                        losses[loss.member] = loss._replace(reason=loss.reason + note)
+            if stored.version == oldest:
+                break
+        return list(losses.values())
 
     async def _delete(self, erasure: Erasure, facts: Sequence[FoundFact], author: Author) -> AppliedChange:
         """Delete the subject's facts, except the bans that are kept."""

@@ -57,6 +57,13 @@ class Loss(NamedTuple):
     checks_remain: bool = False
     known_subjects_remain: bool = False
 
+    @property
+    def extent(self) -> int:
+        """A number that is larger if more questions are refused."""
+        if self.checks_remain:
+            return 0
+        return 1 if self.known_subjects_remain else 2
+
 
 class PastScope(Protocol):
     """What a question about the past depends on."""

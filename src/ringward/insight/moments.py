@@ -168,9 +168,8 @@ class Moments:
         if head := self._resolver.tenants.head(tenant):
             version = _version_of_era(versions, version, head.renames, snapshot)
         if time < await self._last_unfinished_erasure(tenant):
-            raise SnapshotExpired(
-                f"the state of {text_of_time(time)} is gone: a subject is being erased", token_fault=TokenFault.ERASED
-            )
+            cause = "a subject is being erased (if that was interrupted, repeat the erasure)"
+            raise SnapshotExpired(f"the state of {text_of_time(time)} is gone: {cause}", token_fault=TokenFault.ERASED)
         # With a time in the snapshot, the store shows due starts and ends as if they had been applied.
         second = int(time.timestamp())
         if await self._store.times.is_due(tenant, snapshot, second):

@@ -2,7 +2,10 @@
 
 import json
 
+import grpc
 import pytest
+
+from ringward.node_access.connection import CallFailed, NodeClient
 
 
 @pytest.mark.slow
@@ -34,3 +37,16 @@ def test_two_addresses_of_one_node_count_once(ringward, address):
 
 def test_erase_needs_a_type_and_an_id(ringward):
     assert "'zoe'" in ringward("erase", "zoe", code=2).output
+
+
+def test_an_erasure_that_fails_midway_says_to_repeat_it(ringward, monkeypatch):
+    ringward("data", "write", "document:plan#owner@user:zoe")
+    call = NodeClient.call
+
+    def fails_after_the_dry_run(node, method, request, response):
+        if not request.dry_run:
+            raise CallFailed("the database is gone", grpc.StatusCode.UNAVAILABLE)
+        return call(node, method, request, response)
+
+    monkeypatch.setattr(NodeClient, "call", fails_after_the_dry_run)
+    assert "the erasure may be partial; repeat it" in ringward("erase", "user:zoe", code=2).stderr

@@ -147,10 +147,18 @@ async def test_lost_restrictions(memory_node, rows, attributes, links, lost):
 async def test_apply_finds_the_rows_again(any_node):
     client = await filled(any_node)
     plan = await cascade_call(client, "Plan")
-    await client.write("doc:new#folder@folder:top", "doc:new#viewer@user:guest", "team:eng#organization@organization:b")
-    result = await cascade_call(client, "Apply", plan_id=plan.summary.plan_id)
-    assert [each.entity for each in result.shared] == ["team:eng"]
+    await client.write("doc:new#folder@folder:top", "doc:new#viewer@user:guest")
+    await cascade_call(client, "Apply", plan_id=plan.summary.plan_id)
     assert not await client.can("doc:new#view@user:guest")
+
+
+async def test_an_entity_that_the_plan_lists_as_staying_is_not_deleted(any_node):
+    client = await filled(any_node, "team:eng#organization@organization:b")
+    plan = await cascade_call(client, "Plan")
+    assert [each.entity for each in plan.shared] == ["team:eng"]
+    await cascade(client, "organization:b")
+    code, text = await refusal(cascade_call(client, "Apply", plan_id=plan.summary.plan_id))
+    assert (code, "is outdated" in text) == (REFUSED, True)
     assert await client.can("team:eng#member@user:bob")
 
 
@@ -233,9 +241,14 @@ async def test_warnings_name_what_may_be_a_mistake(memory_node):
 
 async def test_a_permission_that_allows_an_entity_without_rows_is_named(memory_node):
     client = await filled(memory_node)
-    await client.write_schema(SCHEMA.replace("= view not", "= (view or @user.organization) not"))
+    open_to_all = "= (view or @user.organization) not"
+    await client.write_schema(
+        SCHEMA.replace(
+            "permission download = view not", f"permission copy = download\npermission download {open_to_all}"
+        )
+    )
     (warning,) = (await cascade_call(client, "Plan")).summary.warnings
-    assert warning.endswith("may allow a removed entity: doc.download.")
+    assert warning.endswith("may allow a removed entity: doc.copy, doc.download.")
 
 
 @pytest.mark.parametrize(

@@ -166,6 +166,15 @@ async def test_the_dry_run_names_the_permissions_that_are_refused_afterwards(cli
     assert "doc$deny" in (await refusal(ask_past(client, token, read_attributes={"metadata": {}, "filter": {}})))[1]
 
 
+async def test_the_dry_run_names_a_permission_whose_past_is_lost_under_an_earlier_schema(client):
+    token = await client.write(*VIEWERS, BAN, attributes=PUBLIC)
+    await client.write_schema(SCHEMA.replace("= public not blocked", "= public"))
+    (lost,) = (await erase(client, dry_run=True)).lost_past
+    assert (lost.permission, "under the earlier schema version" in lost.reason) == ("doc.browse", True)
+    await erase(client)
+    assert "doc#blocked@user" in await reason_of(client, token, GUEST)
+
+
 async def test_a_lookup_is_refused_if_it_could_miss_an_entity(client):
     await client.write_schema(SCHEMA.replace("print = viewer and unlisted", "print = unlisted"))
     token = await client.write("doc:2#viewer@user:zoe")

@@ -129,17 +129,10 @@ def _plan_text(plan: pb.CascadeResponse) -> str:
 
 def _result_text(result: pb.CascadeResponse, plan: pb.CascadeResponse) -> str:
     """Return what a cascade has done, with what differs from its plan because of writes in between."""
-    planned = {each.entity for each in plan.shared}
-    newly_shared = (each for each in result.shared if each.entity not in planned)
-    has_other_counts = result.summary.types != plan.summary.types
-    sections = [
-        _section("These stayed too, since they have got another owner:", _shared_lines(newly_shared)),
-        _section(
-            "Deleted, after writes since the plan:", _count_lines(result.summary.types if has_other_counts else ())
-        ),
-    ]
     summary = f"deleted: {result.summary.deleted}, snap token {result.summary.snap_token}"
-    return "\n".join([*filter(None, sections), summary])
+    if result.summary.types == plan.summary.types:
+        return summary
+    return _section("Deleted, after writes since the plan:", _count_lines(result.summary.types)) + summary
 
 
 def _shared_lines(shared: Iterable[pb.SharedEntity]) -> Iterator[str]:

@@ -15,7 +15,7 @@ from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.node_commands.warnings import warn_of_wildcards
-from ringward.cli.terminal import confirm, give_up
+from ringward.cli.terminal import confirm, give_up, warn
 from ringward.model.erasure import OTHER_NODES, REDACTED
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef
@@ -130,6 +130,8 @@ def _call(node: NodeClient, address: str, request: pb.EraseSubjectRequest) -> pb
         ):
             return client.call("/ringward.v1.Erasure/Erase", request, pb.EraseSubjectResponse)
     except CallFailed as error:
+        if warning and error.code is grpc.StatusCode.UNAVAILABLE:
+            warn(warning)
         if error.code is not grpc.StatusCode.UNIMPLEMENTED:
             raise
         give_up(f"{address} lacks the method Erase; use the gRPC port of a node newer than 0.2.0", code=FAILED)

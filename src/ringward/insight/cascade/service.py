@@ -1,7 +1,7 @@
 """Handles the Cascade service: plans the removal of entities with all that belongs to them, and applies that plan.
 
 Both calls run the same search. Plan reads the head without a lock. Apply searches again under the tenant's lock, and
-goes on only if it finds the same lost restrictions.
+goes on only if it finds the same lost restrictions and the same shared entities.
 """
 
 from __future__ import annotations
@@ -142,20 +142,26 @@ def _scope_of(request: pb.CascadeRequest, schema: CompiledSchema) -> CascadeScop
 
 
 async def _plan_id(prepared: _PreparedCascade, found: FoundCascade) -> str:
-    """Return a digest of the request, the schema version and the lost restrictions."""
+    """Return a digest of the request, the schema version, the lost restrictions and the shared entities."""
     scope = prepared.scope
     request = (prepared.tenant, prepared.schema_version, scope.roots, sorted(scope.belongs_to))
     digest = blake2b(repr(request).encode(), digest_size=8)
-    # A sum, so that the order in which the restrictions were found does not count.
+    # A sum, so that the order in which they were found does not count.
     total = 0
     async for bans in in_slices(found.restrictions, _ITEMS_PER_MESSAGE):
-        total += sum(int.from_bytes(blake2b(str(ban.fact.key).encode(), digest_size=16).digest()) for ban in bans)
+        total += sum(_number_of(str(ban.fact.key)) for ban in bans)
+    async for entities in in_slices(list(found.shared), _ITEMS_PER_MESSAGE):
+        total += sum(_number_of(str(entity)) for entity in entities)
     digest.update(str(total).encode())
     return digest.hexdigest()
 
 
+def _number_of(text: str) -> int:
+    return int.from_bytes(blake2b(text.encode(), digest_size=16).digest())
+
+
 def _outdated(plan_id: str) -> FailedPrecondition:
-    cause = "the lost restrictions, the schema or the request are others now"
+    cause = "the lost restrictions, the entities that stay, the schema or the request have changed"
     return FailedPrecondition(f"the plan {plan_id[:200]!r} is outdated: {cause}; nothing was deleted, so plan again")
 
 

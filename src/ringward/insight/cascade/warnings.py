@@ -7,10 +7,9 @@ from collections.abc import Iterator, Sequence
 from ringward.engine.plan import Plan
 from ringward.insight.bans import EntityContents
 from ringward.insight.cascade.search import CascadeScope, FoundCascade
-from ringward.insight.explain.dependents import reverse_schema
 from ringward.model.tuples import EntityRef
 
-_MAX_NAMED = 5  # entities or permissions in one warning
+_MAX_NAMED = 5  # entities in one warning
 
 
 def warnings_of(found: FoundCascade, scope: CascadeScope, plan: Plan) -> list[str]:
@@ -42,23 +41,19 @@ def _unused_relations(scope: CascadeScope, plan: Plan) -> Iterator[str]:
 
 
 def _permissions_without_rows(found: FoundCascade, plan: Plan) -> Iterator[str]:
-    """Yield a warning if a removed entity, which has lost its restrictions too, can still allow something.
-
-    A permission that others build on is left out: it is usually a condition such as ``organization.in_network``.
-    """
+    """Yield a warning if a removed entity, which has lost its restrictions too, can still allow something."""
     removed = {EntityRef(name, "") for name, count in found.counts.items() if count.entities}
     emptied = EntityContents(plan.schema, removed)
-    uses = reverse_schema(plan).edges
     names = [
         f"{entity.type}.{name}"
         for entity in sorted(removed)
         for name in plan.schema.entities[entity.type].permissions
-        if not uses.get((entity.type, name)) and emptied.may_hold(entity, name)
+        if emptied.may_hold(entity, name)
     ]
     if names:
-        yield f"These permissions need no stored row, so they may allow a removed entity: {_listed(names)}."
+        yield f"These permissions need no stored row, so they may allow a removed entity: {', '.join(names)}."
 
 
-def _listed(items: Sequence[object]) -> str:
+def _listed(items: Sequence[EntityRef]) -> str:
     rest = len(items) - _MAX_NAMED
     return ", ".join(map(str, items[:_MAX_NAMED])) + (f" and {rest} more" if rest > 0 else "")
