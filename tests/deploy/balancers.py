@@ -1,43 +1,79 @@
 """Runs the balancers' files in deploy/, and those of ``ringward local-cluster``, in front of three nodes on loopback.
 
-Only addresses and folders are replaced. The balancer listens on 127.0.0.1, and each node on an address of its own.
+Only addresses and folders are replaced. The balancer listens on 127.0.0.1, and each node on an address of its own, as
+the first node of a machine. The other nine nodes in the files of deploy/ are not running.
 """
 
 import os
 import re
+import ssl
+import subprocess
 from contextlib import contextmanager
 from pathlib import Path
+
+import grpc
+import trustme
 
 from ringward.demo.balancers import configure_balancer
 from ringward.demo.layout import ClusterLayout, NodeLayout, NodePorts
 from ringward.demo.programs import Programs
+from tests.support.certificates import Files
 from tests.support.chart import tools
-from tests.support.processes import OwnProcess
+from tests.support.processes import OwnProcess, free_port
 from tests.support.programs import ROOT
 
-BALANCERS = ("envoy", "haproxy", "nginx", "local-haproxy", "local-traefik")
+DEPLOYED = ("envoy", "haproxy", "nginx")
+BALANCERS = (*DEPLOYED, "local-haproxy", "local-traefik")
+NODE_NAME = "ringward.internal"
 HOSTS = {name: f"127.0.1.{name}" for name in "123"}
 USUAL_PORTS = ("3476", "3478", "8404", "9464")
 
 _ENVOY = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "ringward/envoy-1.39.3/envoy/_bin/envoy")
 # Under root, nginx's worker would become nobody, who cannot write to the test's folder.
 _NGINX_OPTIONS = "daemon off; user root;" if os.getuid() == 0 else "daemon off;"
-_DEPLOYED = {
+_COMMANDS = {
     "envoy": ("envoy.yaml", [str(_ENVOY), "--disable-hot-restart", "--concurrency", "1", "--config-path"]),
-    "haproxy": ("haproxy.cfg", ["env", "PLAIN_TEXT=1", "COMPOSE=1", "haproxy", "-f"]),
+    "haproxy": ("haproxy.cfg", ["haproxy", "-f"]),
     "nginx": ("nginx.conf", ["nginx", "-e", "stderr", "-g", _NGINX_OPTIONS, "-c"]),
 }
 _WITH_USUAL_FILE_LIMIT = ["sh", "-c", 'ulimit -Sn 1024 && exec "$@"', "sh"]  # that of a shell, and of systemd
 
 
+class Tls:
+    """The certificates of a balancer and of its nodes. Their CAs differ, so neither can pass for the other.
+
+    balancer: the folder that replaces /etc/ringward-balancer. node: the files that all nodes share.
+    """
+
+    def __init__(self, folder):
+        self.nodes_ca, self._public_ca = trustme.CA(), trustme.CA()
+        self.balancer, self.node = folder / "ringward-balancer", Files(folder / "node")
+        self.balancer.mkdir()
+        self.node.folder.mkdir()
+        Files(self.balancer).write(self._public_ca.issue_cert("127.0.0.1"))
+        self.nodes_ca.cert_pem.write_to_path(self.balancer / "ca.crt")
+        self.node.write(self.nodes_ca.issue_cert(NODE_NAME))
+
+    def client_context(self):
+        return ssl.create_default_context(cadata=self._public_ca.cert_pem.bytes().decode())
+
+    def client_credentials(self):
+        return grpc.ssl_channel_credentials(self._public_ca.cert_pem.bytes())
+
+    def channel_to_node(self, address):
+        credentials = grpc.ssl_channel_credentials(self.nodes_ca.cert_pem.bytes())
+        return grpc.aio.secure_channel(address, credentials, [("grpc.ssl_target_name_override", NODE_NAME)])
+
+
 @contextmanager
-def running_balancer(name, ports, folder, edit=str):
-    """ports: a free port for each usual one. edit: changes the text of each configuration file."""
+def running_balancer(name, ports, folder, tls, edit=str):
+    """ports: a free port for each usual one. tls: None for plain text. edit: changes the text of each file."""
     folder = folder / name
     folder.mkdir()
-    command = _write_deployed(name, folder) if name in _DEPLOYED else _write_generated(name, folder)
+    command = _write_deployed(name, folder, tls) if name in DEPLOYED else _write_generated(name, folder)
     for file in folder.iterdir():
-        file.write_text(_on_loopback(edit(file.read_text()), ports, folder))
+        text = _on_loopback(edit(file.read_text()), ports, folder)
+        file.write_text(text.replace("/etc/ringward-balancer", str(tls.balancer)) if tls else text)
     process = OwnProcess([*_WITH_USUAL_FILE_LIMIT, *command], folder / "balancer.log")
     process.start()
     try:
@@ -48,9 +84,12 @@ def running_balancer(name, ports, folder, edit=str):
         process.end()  # killing nginx would leave its worker
 
 
-def _write_deployed(name, folder):
-    file, command = _DEPLOYED[name]
+def _write_deployed(name, folder, tls):
+    file, command = _COMMANDS[name]
     (folder / file).write_text((ROOT / "deploy" / name / file).read_text())
+    if not tls:
+        readme = (ROOT / "deploy/README.md").read_text().partition("### Without TLS")[2]
+        subprocess.run(re.search(rf"^sed .* {file}$", readme, re.MULTILINE)[0], shell=True, check=True, cwd=folder)
     return [*command, str(folder / file)]
 
 
@@ -67,8 +106,10 @@ def _write_generated(name, folder):
 
 
 def _on_loopback(text, ports, folder):
-    text = text.replace("node-", "127.0.1.").replace("0.0.0.0", "127.0.0.1")
-    text = re.sub(r"(?<=bind ):|(?<=listen )", "127.0.0.1:", text)
+    text = re.sub(r"(node|machine)-(?=\d)", "127.0.1.", text).replace("0.0.0.0", "127.0.0.1")
+    text = re.sub(r"(?<=bind ):|(?<=listen )(?=\d)", "127.0.0.1:", text)
+    not_running = {str(first + node): free_port() for first in (3500, 3600) for node in (2, 3, 4)}
+    ports = {**ports, **not_running, "3501": ports["3478"], "3601": ports["3476"]}
     text = re.sub(rf"(?<=[: ])({'|'.join(ports)})\b", lambda usual: str(ports[usual[0]]), text)
     temporary = (f"{kind}_temp_path {folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     return text.replace("\nhttp {", f"\npid {folder}/pid;\nhttp {{{''.join(temporary)}")

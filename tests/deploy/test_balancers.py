@@ -1,26 +1,35 @@
-"""One set of tests for every balancer that we configure: Envoy, HAProxy, nginx, and those of the local cluster."""
+"""One set of tests for every balancer that we configure: Envoy, HAProxy, nginx, and those of the local cluster.
+
+The files in deploy/ are tested with TLS on both sides. The local cluster has none.
+"""
 
 import asyncio
+import csv
 import re
 import secrets
+import ssl
 from collections import Counter
 from contextlib import AsyncExitStack, asynccontextmanager
+from datetime import UTC, datetime
 from functools import partial
 from urllib.parse import urlsplit
 
 import aiohttp
 import grpc
 import pytest
+import trustme
 
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
-from tests.deploy.balancers import BALANCERS, HOSTS, USUAL_PORTS, running_balancer
+from tests.deploy.balancers import BALANCERS, DEPLOYED, HOSTS, NODE_NAME, USUAL_PORTS, Tls, running_balancer
 from tests.deploy.stand_in_nodes import LARGEST_ERROR_BYTES, Fault, StandInNodes
 from tests.support.client import Client, check_request, explanation
 from tests.support.cluster_load import SCHEMA, load_on
-from tests.support.eventually import eventually
+from tests.support.eventually import eventually, wait_until
 from tests.support.fleet import ClusterNode, fleet_of
+from tests.support.http2 import connected
 from tests.support.patience import NEVER_S, PATIENCE_S
 from tests.support.processes import free_port
+from tests.support.programs import ROOT
 from tests.support.server_name import ServerName
 
 pytestmark = pytest.mark.extended
@@ -53,22 +62,45 @@ def ports():
 
 
 @pytest.fixture
-def balancer(name, ports, tmp_path):
-    return partial(running_balancer, name, ports, tmp_path)
+def tls(name, tmp_path):
+    return Tls(tmp_path) if name in DEPLOYED else None
 
 
 @pytest.fixture
-async def session():
-    async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(PATIENCE_S), max_field_size=2**16) as made:
+def balancer(name, ports, tls, tmp_path):
+    return partial(running_balancer, name, ports, tmp_path, tls)
+
+
+@pytest.fixture
+async def session(ports, tls):
+    """A client of the balancer's REST port."""
+    async with aiohttp.ClientSession(
+        f"{'https' if tls else 'http'}://127.0.0.1:{ports['3476']}",
+        connector=aiohttp.TCPConnector(ssl=tls.client_context() if tls else False),
+        timeout=aiohttp.ClientTimeout(PATIENCE_S),
+        max_field_size=2**16,
+    ) as made:
         yield made
 
 
 @pytest.fixture
-async def channel(ports):
-    """A channel to the balancer, which connects with its first call."""
-    options = [*OWN_CONNECTION, ("grpc.max_metadata_size", 2**16)]
-    async with grpc.aio.insecure_channel(f"127.0.0.1:{ports['3478']}", options) as made:
+def new_channel(ports, tls):
+    """Make a channel to the balancer, which connects with its first call."""
+    address, options = f"127.0.0.1:{ports['3478']}", [*OWN_CONNECTION, ("grpc.max_metadata_size", 2**16)]
+    if tls:
+        return partial(grpc.aio.secure_channel, address, tls.client_credentials(), options)
+    return partial(grpc.aio.insecure_channel, address, options)
+
+
+@pytest.fixture
+async def channel(new_channel):
+    async with new_channel() as made:
         yield made
+
+
+async def get(url):
+    async with aiohttp.request("GET", url) as response:
+        return await response.text()
 
 
 # --- in front of real nodes ---
@@ -82,13 +114,22 @@ async def links():
 
 
 @pytest.fixture
-async def fleet(database, links, ports, tmp_path):
+def transport():
+    return "auto"
+
+
+@pytest.fixture
+async def fleet(database, links, ports, tls, transport, tmp_path):
     peer_port = free_port()
     options = (
         *("--server-drain-delay=3s", f"--distributed-port={peer_port}"),
         *(f"--grpc-port={ports['3478']}", "--http-enabled=true", f"--http-port={ports['3476']}"),
         *("--metrics-enabled", f"--metrics-port={ports['9464']}", "--server-max-connection-age=2s"),
+        f"--grpc-transport={transport}",
     )
+    if tls:
+        flags = ("enabled", f"cert-path={tls.node.cert}", f"key-path={tls.node.key}")
+        options += tuple(f"--{protocol}-tls-{flag}" for protocol in ("grpc", "http") for flag in flags)
     nodes = []
     for node, host in HOSTS.items():
         link = ServerName(urlsplit(database).port)
@@ -102,20 +143,21 @@ async def fleet(database, links, ports, tmp_path):
             node.start()
         for node in nodes:
             await node.serves(members=3)
-        async with grpc.aio.insecure_channel(f"{HOSTS['1']}:{ports['3478']}") as direct:
+        open_channel = tls.channel_to_node if tls else grpc.aio.insecure_channel
+        async with open_channel(f"{HOSTS['1']}:{ports['3478']}") as direct:
             await Client(direct).write_schema(SCHEMA)
             await Client(direct).write(QUESTION)
         yield made
 
 
 @pytest.fixture
-def checks_pass(channel, session, ports):
+def checks_pass(channel, session):
     """Return whether 30 checks in a row are allowed on each protocol, which takes them to every node that is in use."""
 
     async def they_do(**headers):
         client = Client(channel, **headers)
         for _ in range(30):
-            async with session.post(f"http://127.0.0.1:{ports['3476']}{CHECK}", json=MEMBER, headers=headers) as answer:
+            async with session.post(CHECK, json=MEMBER, headers=headers) as answer:
                 if not answer.ok or (await answer.json())["can"] != "CHECK_RESULT_ALLOWED":
                     return False
             try:
@@ -127,32 +169,42 @@ def checks_pass(channel, session, ports):
     return they_do
 
 
-async def test_a_rolling_restart_fails_no_check(name, balancer, fleet, ports, session, checks_pass):
+async def gets_both_protocols(node, ports):
+    metrics = await get(f"http://{HOSTS[node.name]}:{ports['9464']}/metrics")
+    lines = re.findall(r"^ringward_requests_total.*Permission/Check.* [1-9]", metrics, re.MULTILINE)
+    return all(f'"{protocol}"' in "".join(lines) for protocol in ("grpc", "http"))
+
+
+@pytest.mark.parametrize("name", DEPLOYED)
+@pytest.mark.parametrize("transport", ["native", "grpcio"])
+async def test_every_node_answers_checks_through_tls(balancer, fleet, ports, checks_pass):
+    async def all_answer():
+        return await checks_pass() and all([await gets_both_protocols(node, ports) for node in fleet.nodes])
+
+    with balancer():
+        await eventually(all_answer)
+
+
+async def test_a_rolling_restart_fails_no_check(name, balancer, fleet, ports, tls, session, checks_pass):
     answers = Counter()
 
     async def check_over_rest():
         while not is_over:
-            async with session.post(f"http://127.0.0.1:{ports['3476']}{CHECK}", json=MEMBER) as response:
+            async with session.post(CHECK, json=MEMBER) as response:
                 answers[(await response.json())["can"] if response.ok else await response.text()] += 1
             await asyncio.sleep(0.005)
-
-    async def gets_both_protocols():
-        async with session.get(f"http://127.0.1.{node.name}:{ports['9464']}/metrics") as response:
-            lines = re.findall(
-                r"^ringward_requests_total.*Permission/Check.* [1-9]", await response.text(), re.MULTILINE
-            )
-        return all(f'"{transport}"' in "".join(lines) for transport in ("grpc", "http"))
 
     is_over = False
     with balancer():
         await eventually(checks_pass)
-        async with load_on({"balancer": f"127.0.0.1:{ports['3478']}"}) as load, asyncio.TaskGroup() as callers:
+        calling = load_on({"balancer": f"127.0.0.1:{ports['3478']}"}, credentials=tls and tls.client_credentials())
+        async with calling as load, asyncio.TaskGroup() as callers:
             callers.create_task(check_over_rest())
             for node in fleet.nodes:
                 assert await asyncio.to_thread(node.end) == 0
                 node.start()
                 await node.serves(members=3)
-                await eventually(gets_both_protocols)
+                await eventually(partial(gets_both_protocols, node, ports))
             is_over = True
     # nginx can send a write on a connection that a node is closing, and must not repeat it.
     load.failures = [each for each in load.failures if each.what != "a write" or name != "nginx"]
@@ -172,14 +224,13 @@ async def test_the_only_node_that_reaches_the_database_gets_all_checks(balancer,
 
 
 @pytest.mark.usefixtures("fleet")
-async def test_a_check_passes_beside_many_watches(balancer, ports, checks_pass):
+async def test_a_check_passes_beside_many_watches(balancer, new_channel, checks_pass):
     """A node takes 1 024 calls on each connection."""
     with balancer():
         await eventually(checks_pass)
         async with AsyncExitStack() as stack:
             for _ in range(2):
-                channel = grpc.aio.insecure_channel(f"127.0.0.1:{ports['3478']}", OWN_CONNECTION)
-                await stack.enter_async_context(channel)
+                channel = await stack.enter_async_context(new_channel())
                 for _ in range(1_000):
                     watch = channel.unary_stream("/grpc.health.v1.Health/Watch")(b"", timeout=NEVER_S)
                     stack.callback(watch.cancel)
@@ -189,7 +240,7 @@ async def test_a_check_passes_beside_many_watches(balancer, ports, checks_pass):
 
 
 @pytest.mark.usefixtures("fleet")
-async def test_long_headers_and_bad_requests_fail_no_check(balancer, ports, session, channel, checks_pass):
+async def test_long_headers_and_bad_requests_fail_no_check(balancer, session, channel, checks_pass):
     with balancer():
         await eventually(checks_pass)
         assert await checks_pass(authorization=f"Bearer {secrets.token_urlsafe(12_288)}")  # a node takes 16 KiB
@@ -200,20 +251,20 @@ async def test_long_headers_and_bad_requests_fail_no_check(balancer, ports, sess
             assert "\N{GRINNING FACE}" in explanation(refused.value)
             # AuthZEN returns any request id, so a client decides how large the headers of the response are.
             headers = {"x-request-id": secrets.token_hex(15_000)}
-            url = f"http://127.0.0.1:{ports['3476']}/access/v1/evaluation"
-            async with session.post(url, json={}, headers=headers) as answer:
+            async with session.post("/access/v1/evaluation", json={}, headers=headers) as answer:
                 assert answer.status == 400
                 assert "x-request-id" in answer.headers
         assert await checks_pass()
 
 
-async def test_a_node_logs_why_it_refuses_the_health_checks_of_envoy(fleet, ports, tmp_path):
+@pytest.mark.parametrize("name", ["envoy"])
+async def test_a_node_logs_why_it_refuses_the_health_checks_of_envoy(balancer, fleet):
     pytest.importorskip("ringward._native")
 
     def as_generated(text):
         return re.sub(r"(name|cluster): grpc", r'\1: "outbound||ringward"', text).replace("{authority: ringward}", "{}")
 
-    with running_balancer("envoy", ports, tmp_path, as_generated):
+    with balancer(as_generated):
         assert "outbound||ringward" in (await fleet["1"].tells("a call was refused for its :authority"))["reason"]
 
 
@@ -221,7 +272,7 @@ async def test_a_node_logs_why_it_refuses_the_health_checks_of_envoy(fleet, port
 
 
 @pytest.fixture
-def passes(channel, session, ports):
+def passes(channel, session):
     """Call a gRPC method or a REST path with a body, and return whether that has succeeded."""
 
     async def it_does(path, body):
@@ -229,7 +280,7 @@ def passes(channel, session, ports):
             if "." in path:
                 await channel.unary_unary(path)(body, timeout=PATIENCE_S)
             else:
-                async with session.post(f"http://127.0.0.1:{ports['3476']}{path}", data=body) as answer:
+                async with session.post(path, data=body) as answer:
                     answer.raise_for_status()
         except (grpc.aio.AioRpcError, aiohttp.ClientError):
             return False
@@ -238,12 +289,14 @@ def passes(channel, session, ports):
     return it_does
 
 
-@pytest.fixture
-def stand_ins(balancer, ports, passes):
-    """Run the balancer, which checks the nodes' health only once, and never forgets a failure by itself."""
+def without_timers(text):
+    """Make a balancer check the nodes' health only once, and never forget a failure by itself."""
+    return re.sub(r'\b(inter |\w*interval"?: "?|fail_timeout=)\d+m?s', rf"\g<1>{NEVER_S}s", text)
 
-    def without_timers(text):
-        return re.sub(r'\b(inter |\w*interval"?: "?|fail_timeout=)\d+m?s', rf"\g<1>{NEVER_S}s", text)
+
+@pytest.fixture
+def stand_ins(balancer, ports, tls, passes):
+    """Run the stand-ins and the balancer, and wait until calls reach all of them."""
 
     async def reaches_all(nodes):
         for path in WRITES:
@@ -251,10 +304,10 @@ def stand_ins(balancer, ports, passes):
         return len(nodes.reached) == len(HOSTS) * len(WRITES)
 
     @asynccontextmanager
-    async def running():
-        async with StandInNodes().running(ports) as nodes, AsyncExitStack() as stack:
+    async def running(edit=without_timers):
+        async with StandInNodes(ports, tls).running() as nodes, AsyncExitStack() as stack:
             # In a thread, because Envoy listens only after the stand-ins have answered its health checks.
-            await asyncio.to_thread(stack.enter_context, balancer(without_timers))
+            await asyncio.to_thread(stack.enter_context, balancer(edit))
             await eventually(partial(reaches_all, nodes))  # Envoy takes a healthy node into use up to a second late
             yield nodes
 
@@ -308,3 +361,133 @@ async def test_the_largest_error_of_an_older_node_reaches_the_client(stand_ins, 
         with pytest.raises(grpc.aio.AioRpcError) as refused:
             await channel.unary_unary(READS[0])(b"check", timeout=PATIENCE_S)
     assert (refused.value.code(), len(refused.value.details())) == (grpc.StatusCode.NOT_FOUND, LARGEST_ERROR_BYTES)
+
+
+@pytest.mark.parametrize(("name", "tls"), [(name, None) for name in DEPLOYED])
+async def test_the_commands_of_the_readme_turn_tls_off(stand_ins, passes):
+    async with stand_ins():
+        for path in (*READS, *WRITES):
+            assert await passes(path, b"plain")
+
+
+# --- TLS faults and lost machines ---
+
+API_PORTS = ("3478", "3476")
+WATCHES = ("/base.v1.Watch/Watch", "/v1/tenants/t1/watch")
+LONG_AGO = {"not_before": datetime(2001, 1, 1, tzinfo=UTC), "not_after": datetime(2002, 1, 1, tzinfo=UTC)}
+BAD_CERTIFICATES = {
+    "wrong CA": lambda _: trustme.CA().issue_cert(NODE_NAME),
+    "wrong name": lambda ca: ca.issue_cert("other.internal", *HOSTS.values()),
+    "expired": lambda ca: ca.issue_cert(NODE_NAME, **LONG_AGO),
+    "no TLS": lambda _: None,
+}
+
+
+def with_status_page(text):
+    """HAProxy has one already, and nginx has none."""
+    admin = "admin: {address: {socket_address: {address: 127.0.0.1, port_value: 8404}}}\n"
+    return text.replace("static_resources:", f"{admin}static_resources:")
+
+
+@pytest.fixture
+def all_up_except(name, ports):
+    """Wait until the status page shows each running node as up, except on the given pairs of node and usual port."""
+
+    async def shown_as_up():
+        page = f"http://127.0.0.1:{ports['8404']}"
+        if name == "envoy":
+            found = re.findall(r"(\w+)::127\.0\.1\.(\d):\d+::health_flags::healthy", await get(f"{page}/clusters"))
+        else:
+            rows = csv.DictReader((await get(f"{page}/;csv")).splitlines())
+            up = (row for row in rows if row["status"].startswith("UP") and row["svname"] != "BACKEND")
+            found = [(row["# pxname"], row["svname"][1]) for row in up]
+        return sorted((node, {"grpc": "3478", "rest": "3476"}[backend]) for backend, node in found)
+
+    async def wait(*down):
+        async def it_does():
+            return await shown_as_up() == sorted({(node, usual) for node in HOSTS for usual in API_PORTS} - set(down))
+
+        await eventually(it_does)
+
+    return wait
+
+
+@pytest.mark.parametrize("name", ["envoy", "haproxy"])
+@pytest.mark.parametrize("fault", BAD_CERTIFICATES)
+async def test_a_tls_fault_marks_a_node_down_for_that_port(stand_ins, tls, all_up_except, fault):
+    """The fault comes late, so a health check that kept its connection or resumed its session would miss it."""
+    async with stand_ins(with_status_page) as nodes:
+        await all_up_except()
+        faulty = (("1", "3478"), ("2", "3476"))
+        for node, usual in faulty:
+            await nodes.show(node, usual, BAD_CERTIFICATES[fault](tls.nodes_ca))
+        await all_up_except(*faulty)
+
+
+@pytest.mark.parametrize("name", DEPLOYED)
+@pytest.mark.parametrize("fault", BAD_CERTIFICATES)
+async def test_no_call_reaches_a_node_with_a_tls_fault(balancer, ports, tls, passes, fault):
+    async with StandInNodes(ports, tls).running() as nodes, AsyncExitStack() as stack:
+        for node in "12":
+            for usual in API_PORTS:
+                await nodes.show(node, usual, BAD_CERTIFICATES[fault](tls.nodes_ca))
+        await asyncio.to_thread(stack.enter_context, balancer())
+        for path in WRITES:
+            await eventually(partial(passes, path, b"first"))
+        assert all(await asyncio.gather(*(passes(path, b"call") for path in (*READS, *WRITES) * 5)))
+    assert nodes.reached == {nodes.address("3", usual) for usual in API_PORTS}
+
+
+@pytest.mark.parametrize("name", DEPLOYED)
+@pytest.mark.filterwarnings("ignore:ssl.TLSVersion.TLSv1:DeprecationWarning")
+async def test_clients_need_tls_1_2_and_get_h2_for_grpc(stand_ins, ports, tls):
+    async def protocol_of(usual, version):
+        context = tls.client_context()
+        context.minimum_version = context.maximum_version = version
+        context.set_ciphers("DEFAULT:@SECLEVEL=0")
+        context.set_alpn_protocols(["h2", "http/1.1"])
+        async with connected(f"127.0.0.1:{ports[usual]}", context) as wire:
+            return wire.writer.get_extra_info("ssl_object").selected_alpn_protocol()
+
+    async with stand_ins():
+        for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
+            assert await protocol_of("3478", version) == "h2"
+        for usual in API_PORTS:
+            with pytest.raises((ssl.SSLError, ConnectionResetError)):
+                await protocol_of(usual, ssl.TLSVersion.TLSv1_1)
+
+
+@pytest.mark.parametrize("name", DEPLOYED)
+async def test_calls_on_a_lost_machine_end_and_new_ones_pass(name, stand_ins, passes, all_up_except):
+    def edit(text):
+        """Envoy's pings would end gRPC calls too. nginx relies on its timeout, which takes too long for a test."""
+        text = text.replace("{interval: 10s,", f"{{interval: {NEVER_S}s,")
+        return with_status_page(text).replace("read_timeout 1m", "read_timeout 5s")
+
+    async def watch_on_first_node(path):
+        while True:
+            nodes.reached.clear()
+            nodes.faults.append(Fault.KEEPS_SILENT)
+            call = callers.create_task(passes(path, b"stuck"))
+            await wait_until(lambda: not nodes.faults)
+            if nodes.reached.pop()[0] == HOSTS["1"]:
+                return call
+            elsewhere.append(call)
+
+    elsewhere = []
+    async with stand_ins(edit) as nodes, asyncio.TaskGroup() as callers:
+        stuck = [await watch_on_first_node(path) for path in WATCHES]
+        async with nodes.lost("1"):
+            await asyncio.wait(stuck, timeout=PATIENCE_S / 2)  # before the client's own timeout
+            assert [call.result() for call in stuck] == [False, False]
+            if name != "nginx":
+                await all_up_except(*(("1", usual) for usual in API_PORTS))
+            assert all(await asyncio.gather(*(passes(path, b"new") for path in (*READS, *WRITES) * 5)))
+        for call in elsewhere:
+            call.cancel()
+
+
+def test_the_statistics_of_haproxy_are_on_loopback_except_in_compose():
+    text = (ROOT / "deploy/haproxy/haproxy.cfg").read_text()
+    outside_compose = re.sub(r"\.if defined\(COMPOSE\).*?\.(else|endif)", "", text, flags=re.DOTALL)
+    assert re.findall(r"bind (\S*):8404", outside_compose) == ["127.0.0.1"]

@@ -18,6 +18,7 @@ from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TypeVar
 
 import grpc
@@ -132,17 +133,22 @@ class Load:
 
 @asynccontextmanager
 async def load_on(
-    addresses: Mapping[str, str], *options: tuple[str, object], beside: Load | None = None
+    addresses: Mapping[str, str],
+    *options: tuple[str, object],
+    beside: Load | None = None,
+    credentials: grpc.ChannelCredentials | None = None,
 ) -> AsyncIterator[Load]:
     """Callers of all nodes while the context lasts.
 
     addresses: where they serve clients, by name. options: of the channels. beside: a load they add to, if there is one.
+    credentials: for TLS.
     """
     load = beside or Load()
     is_over = asyncio.Event()
     async with AsyncExitStack() as stack:
         clients = {
-            name: await stack.enter_async_context(client_of(address, *options)) for name, address in addresses.items()
+            name: await stack.enter_async_context(client_of(address, *options, credentials=credentials))
+            for name, address in addresses.items()
         }
         if beside is None:
             first = next(iter(clients.values()))
@@ -160,9 +166,14 @@ async def load_on(
 
 
 @asynccontextmanager
-async def client_of(address: str, *options: tuple[str, object]) -> AsyncIterator[Client]:
+async def client_of(
+    address: str, *options: tuple[str, object], credentials: grpc.ChannelCredentials | None = None
+) -> AsyncIterator[Client]:
     """A client that looks for a node that is gone every half second."""
-    async with grpc.aio.insecure_channel(address, [*_CHANNEL, *options]) as channel:
+    open_channel = (
+        partial(grpc.aio.secure_channel, credentials=credentials) if credentials else grpc.aio.insecure_channel
+    )
+    async with open_channel(address, options=[*_CHANNEL, *options]) as channel:
         yield Client(channel, timeout_s=DEADLINE_S)
 
 

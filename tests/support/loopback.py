@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Any
@@ -16,8 +17,10 @@ Conversation = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[
 
 
 @asynccontextmanager
-async def serving(conversation: Conversation, host: str = "127.0.0.1", port: int = 0) -> AsyncIterator[int]:
-    """Run a conversation with each client, and yield the port.
+async def serving(
+    conversation: Conversation, host: str = "127.0.0.1", port: int = 0, *, tls: ssl.SSLContext | None = None
+) -> AsyncIterator[int]:
+    """Run a conversation with each client, through TLS if given, and yield the port.
 
     A connection is closed when its conversation or the context ends. An OSError only ends its conversation. Any other
     error is raised at the end of the context.
@@ -28,7 +31,7 @@ async def serving(conversation: Conversation, host: str = "127.0.0.1", port: int
 
     async def speak(accepted: socket.socket) -> None:
         with suppress(OSError):
-            async with connection(sock=accepted) as (reader, writer):
+            async with _tls_connection(accepted, tls) if tls else connection(sock=accepted) as (reader, writer):
                 await conversation(reader, writer)
 
     def accept() -> None:
@@ -76,3 +79,19 @@ async def connection(*address: Any, **options: Any) -> AsyncIterator[tuple[async
         writer.close()
         if writer.transport.get_write_buffer_size():  # ``close`` would wait for the other end to read
             writer.transport.abort()
+
+
+@asynccontextmanager
+async def _tls_connection(
+    accepted: socket.socket, context: ssl.SSLContext
+) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
+    """Take the server's side of the handshake, and close without waiting for the client's close_notify."""
+    loop = asyncio.get_running_loop()
+    reader = asyncio.StreamReader()
+    protocol = asyncio.StreamReaderProtocol(reader)
+    transport, _ = await loop.connect_accepted_socket(lambda: protocol, accepted, ssl=context)
+    try:
+        yield reader, asyncio.StreamWriter(transport, protocol, reader, loop)
+    finally:
+        transport.abort()
+        await asyncio.sleep(0)  # the transport must release the socket before ``serving`` closes it
