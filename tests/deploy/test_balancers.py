@@ -462,6 +462,8 @@ async def test_calls_on_a_lost_machine_end_and_new_ones_pass(name, stand_ins, pa
     def edit(text):
         """Envoy's pings would end gRPC calls too. nginx relies on its timeout, which takes too long for a test."""
         text = text.replace("{interval: 10s,", f"{{interval: {NEVER_S}s,")
+        if name == "haproxy":  # which takes this spelling of 127.0.1.1 for a host name, and treats those differently
+            text = text.replace("machine-1", "127.0.257")
         return with_status_page(text).replace("read_timeout 1m", "read_timeout 5s")
 
     async def watch_on_first_node(path):
@@ -478,7 +480,10 @@ async def test_calls_on_a_lost_machine_end_and_new_ones_pass(name, stand_ins, pa
     async with stand_ins(edit) as nodes, asyncio.TaskGroup() as callers:
         stuck = [await watch_on_first_node(path) for path in WATCHES]
         async with nodes.lost("1"):
-            await asyncio.wait(stuck, timeout=PATIENCE_S / 2)  # before the client's own timeout
+            # Some of these take a kept connection. TCP keepalive does not probe one with unacknowledged data.
+            early = [callers.create_task(passes(path, b"early")) for path in READS * 5]
+            _, hanging = await asyncio.wait([*stuck, *early], timeout=PATIENCE_S / 2)  # before the client gives up
+            assert not hanging
             assert [call.result() for call in stuck] == [False, False]
             if name != "nginx":
                 await all_up_except(*(("1", usual) for usual in API_PORTS))
