@@ -124,9 +124,10 @@ async def fleet(database, links, ports, tls, transport, tmp_path):
     options = (
         *("--server-drain-delay=3s", f"--distributed-port={peer_port}"),
         *(f"--grpc-port={ports['3478']}", "--http-enabled=true", f"--http-port={ports['3476']}"),
-        *("--metrics-enabled", f"--metrics-port={ports['9464']}", "--server-max-connection-age=2s"),
-        f"--grpc-transport={transport}",
+        *("--metrics-enabled", f"--metrics-port={ports['9464']}", f"--grpc-transport={transport}"),
     )
+    if transport != "grpcio":  # with which an aged connection can fail a call, as docs/guides/operations.md says
+        options += ("--server-max-connection-age=2s",)
     if tls:
         flags = ("enabled", f"cert-path={tls.node.cert}", f"key-path={tls.node.key}")
         options += tuple(f"--{protocol}-tls-{flag}" for protocol in ("grpc", "http") for flag in flags)
@@ -185,6 +186,9 @@ async def test_every_node_answers_checks_through_tls(balancer, fleet, ports, che
         await eventually(all_answer)
 
 
+@pytest.mark.parametrize(
+    ("name", "transport"), [*((name, "auto") for name in BALANCERS), *((name, "grpcio") for name in DEPLOYED)]
+)
 async def test_a_rolling_restart_fails_no_check(name, balancer, fleet, ports, tls, session, checks_pass):
     answers = Counter()
 
