@@ -35,7 +35,7 @@ def encode_terms(terms: PeerTerms) -> bytes:
     """Serialize terms."""
     return pb.Terms(
         database=terms.database._asdict(),
-        head=terms.head._asdict() if terms.head else None,
+        head=snapshot_to_proto(terms.head) if terms.head else None,
         schema_version=terms.schema_version,
         max_staleness_s=terms.bound.usual_s,
         max_outage_staleness_s=terms.bound.outage_s,
@@ -55,6 +55,18 @@ def decode_terms(raw: bytes) -> PeerTerms:
         StalenessBound(terms.max_staleness_s, terms.max_outage_staleness_s),
         terms.advances_tokens,
         terms.accepts_lease,
+    )
+
+
+def snapshot_to_proto(snapshot: Snapshot) -> pb.Snapshot:
+    """Convert a snapshot to a message. Its ``erasures`` are left out, so a peer would refuse to read across them."""
+    return pb.Snapshot(
+        xmin=snapshot.xmin,
+        xmax=snapshot.xmax,
+        in_progress=snapshot.in_progress,
+        time=snapshot.time,
+        epoch=snapshot.epoch,
+        late=snapshot.late,
     )
 
 

@@ -31,7 +31,7 @@ from ringward.cluster.invoker.results import CheckResults
 from ringward.cluster.invoker.state.state import State, has_reached
 from ringward.cluster.peers.forwarding import READ_BACK_S
 from ringward.cluster.peers.request_handler import Reply
-from ringward.cluster.peers.wire import decode_terms
+from ringward.cluster.peers.wire import decode_terms, snapshot_to_proto
 from ringward.cluster.tenants import ClockUncertain
 from ringward.model.current_call import (
     EXACT,
@@ -235,7 +235,7 @@ class _IncomingCall(BatchedCall):
         return pb.AnswerDetails(
             staleness_s=state.age_s,
             is_token_replaced=state.is_token_replaced,
-            snapshot=state.snapshot._asdict(),
+            snapshot=snapshot_to_proto(state.snapshot),
             schema_version=state.schema_version,
             is_loading=is_loading,
         )
