@@ -227,6 +227,9 @@ class MemberTracker:
                 reason = type(error).__name__
             self.is_engine_connected = False
             self._table.backend_lost()
+            # A leaving node stops its own serf agent, and so loses its backend on purpose.
+            if self._is_leaving.is_set():
+                return
             if was_connected:
                 self._engine_losses += 1
             await asyncio.sleep(retries.failed(reason, _now_s()))

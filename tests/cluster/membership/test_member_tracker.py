@@ -226,6 +226,19 @@ def test_the_ring_of_a_zone_holds_those_of_the_zone_and_members_holds_all() -> N
     played(story, is_zonal=True, zone="east")
 
 
+def test_a_leaving_node_does_not_warn_of_its_lost_backend() -> None:
+    async def story(scene: Scene) -> None:
+        await scene.gather("a", "b")
+        scene.tracker.leave()
+        with capture_logs() as logs:
+            scene.engine.script.put_nowait(Unavailable("the agent closed the connection"))
+            await asyncio.sleep(5.0)
+        assert [entry for entry in logs if entry["log_level"] == "warning"] == []
+        assert scene.names == "a b"
+
+    played(story)
+
+
 def test_backend_loss_keeps_the_ring_and_loss_and_recovery_are_logged_once() -> None:
     async def story(scene: Scene) -> None:
         await scene.gather("a", "b")
