@@ -34,6 +34,7 @@ export interface Decision {
   context: { data?: object | null; tuples?: unknown[]; attributes?: unknown[] } | null;
   arguments: string[];
   masked: boolean;
+  slow?: boolean;
   can: string;
   error: string;
   schema_version: string;

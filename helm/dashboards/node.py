@@ -89,6 +89,19 @@ _LOOP = PanelRow(
             PanelStyle.HEATMAP,
         ),
         Panel(
+            "Time without CPU to spare",
+            "Near 0.",
+            "Near 1: the node lacks CPU, and its database only seems slow. If it uses little CPU, raise its limit; "
+            "otherwise add nodes.",
+            (
+                PanelQuery(
+                    "rate(ringward_event_loop_saturated_seconds_total{<nodes>}[$__rate_interval])", "{{instance}}"
+                ),
+            ),
+            warns_at=0.1,
+            alarms_at=0.5,
+        ),
+        Panel(
             "Tasks",
             "Some tens, and one or a few for each request in progress.",
             "Growing without end: requests wait for something, see “Ringward: storage”.",
@@ -274,6 +287,10 @@ _TELEMETRY = PanelRow(
                 PanelQuery(
                     "sum(rate(ringward_traces_left_out_total{<nodes>}[$__rate_interval]))",
                     "calls not traced by busy nodes",
+                ),
+                PanelQuery(
+                    "sum(rate(ringward_slow_checks_left_out_total{<nodes>}[$__rate_interval]))",
+                    "slow checks not recorded",
                 ),
             ),
             Unit.PER_SECOND,

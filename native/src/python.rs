@@ -217,9 +217,10 @@ impl Common {
         let mut sorted = Sorted::default();
         for event in arrived {
             match event {
-                Event::Began(call, _) if !call.begin() => {
+                Event::Began(call, message) if !call.begin() => {
                     let call = PyCall { call, replies: replies.clone() };
-                    events.append((ABANDONED, Bound::new(py, call)?, py.None()))?;
+                    let message = message.map(|message| PyBytes::new(py, &message));
+                    events.append((ABANDONED, Bound::new(py, call)?, message))?;
                 }
                 Event::Began(call, Some(message))
                     if known.get(&call.method).is_some_and(|it| sorted.add(py, it, replies, &call, &message)) => {}

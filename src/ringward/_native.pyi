@@ -30,7 +30,7 @@ ENDED: int
 CLOSED: int
 """Event: a listener has closed its last connection."""
 ABANDONED: int
-"""Event: a ``Call`` expired, or its client left, before the event loop took it. It comes in place of ``BEGAN``."""
+"""Event: a ``Call`` expired, or its client left, before the event loop took it. It has the value of ``BEGAN``."""
 BAD_AUTHORITY: int
 """Event: a request was refused for its ``:authority``. The value says why. It comes at most once a minute."""
 KNOWN: int

@@ -98,6 +98,7 @@ class HeadTracker:
 
     Attributes:
         database: The database and timeline of the last read.
+        read_in_progress: An object that identifies the statement that is reading the head; None if there is none.
     """
 
     def __init__(
@@ -116,6 +117,7 @@ class HeadTracker:
         self.outage = WriterOutage(max_silence_s, clock)
         self.transitions = Transitions(lambda name: store.apply_due(name))  # noqa: PLW0108 - looked up when called
         self.store = store
+        self.read_in_progress: object | None = None
         self._listeners: list[Callable[[HeadEvent], None]] = []
         self._is_held = is_held
         self._held = 0  # how many tenants were held when they were last counted
@@ -296,11 +298,12 @@ class HeadTracker:
                 due[name] = tenants[name].due_at
         # Take the time before the statement: only writes acknowledged before then are certain to be in the head.
         began_at = self.now()
-        self._being_read = since
+        self._being_read = self.read_in_progress = since
         try:
             update = await self.store.read_head(previous, since, due)
         finally:
             self._being_read = ()
+            self.read_in_progress = None
         ended_at = self.now()
         is_continued = previous is not None and _continues(update.head, previous)
         self.lease.record_read(update.head.lease, began_at=began_at, ended_at=ended_at, is_same_timeline=is_continued)

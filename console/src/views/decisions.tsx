@@ -157,8 +157,10 @@ function DecisionTable({ tenant, params, decisions }: { tenant: string; params: 
     ["Caller", ({ caller }) => (caller?.key_id ? <Id text={caller.key_id} /> : <Muted>anonymous</Muted>)],
     [
       "Took",
-      ({ cached, cost }) => (
-        <span class="muted nowrap">{cached ? "cached" : durationText(Number(cost?.duration_us ?? 0) / 1e6)}</span>
+      ({ cached, slow, cost }) => (
+        <span class="muted nowrap">
+          {cached && !slow ? "cached" : durationText(Number(cost?.duration_us ?? 0) / 1e6)}
+        </span>
       ),
     ],
     [
@@ -213,6 +215,11 @@ function Sampling({ tenant, params, shown }: { tenant: string; params: Params; s
     others?.length === 0
       ? ["Allowed checks may be missing: by default only 1 in 100 is logged (`decisions.sample_allowed`)."]
       : [];
+  if (shown.some((each) => each.slow && !each.sampling_rate)) {
+    sentences.push(
+      "Quick checks may be missing: some of these were logged only for being slow (`decisions.keep_slow`).",
+    );
+  }
   const sampled = [...shown, ...(others ?? [])].filter(({ sampling_rate: rate }) => rate > 0 && rate < 1);
   for (const word of ["allowed", "denied"]) {
     const found = sampled.filter((each) => (each.can === ALLOWED) === (word === "allowed"));

@@ -132,7 +132,10 @@ export const REFUSED = shareOf(ended(["refused"]), ended(VALID), REFUSALS);
 export const INVALID: Share = { ...shareOf(ended(["invalid"]), ended([...VALID, "invalid"]), []), scale: 1 };
 export const MEDIAN = latency(0.5);
 export const SLOWEST: Measure = { ...latency(0.99), findings: ["checks_slow"] };
-export const CPU: Measure = { ...usage((period) => rates(period, (each) => each.cpu_s)), findings: ["cpu_high"] };
+export const CPU: Measure = {
+  ...usage((period) => rates(period, (each) => each.cpu_s)),
+  findings: ["cpu_high", "cpu_shortage"],
+};
 export const MEMORY: Measure = {
   ...usage((period) =>
     period.flatMap(({ load, intervals }) => memoryOf(intervals) / Number(load.memory_limit_bytes) || []),

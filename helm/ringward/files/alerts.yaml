@@ -674,7 +674,7 @@ groups:
           severity: warning
         annotations:
           summary: The database of Ringward is slow to answer
-          description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} waits {{ $value | humanizeDuration }} for the answer to a small query."
+          description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} waits {{ $value | humanizeDuration }} for the answer to a small query. A node that lacks CPU waits like this too."
           runbook_url: docs/reference/alerts.md#ringwardstoreslow
 
       - alert: RingwardPoolWaits

@@ -313,7 +313,7 @@ class Cost(_message.Message):
     def __init__(self, duration_us: _Optional[int] = ..., rounds: _Optional[int] = ..., entities_read: _Optional[int] = ..., check_count: _Optional[int] = ...) -> None: ...
 
 class DecisionsRequest(_message.Message):
-    __slots__ = ("tenant_id", "since", "until", "id", "can", "permission", "entity", "subject", "request_id", "limit", "follow", "failed")
+    __slots__ = ("tenant_id", "since", "until", "id", "can", "permission", "entity", "subject", "request_id", "limit", "follow", "failed", "slow")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
     UNTIL_FIELD_NUMBER: _ClassVar[int]
@@ -326,6 +326,7 @@ class DecisionsRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     FOLLOW_FIELD_NUMBER: _ClassVar[int]
     FAILED_FIELD_NUMBER: _ClassVar[int]
+    SLOW_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     since: _timestamp_pb2.Timestamp
     until: _timestamp_pb2.Timestamp
@@ -338,7 +339,8 @@ class DecisionsRequest(_message.Message):
     limit: int
     follow: bool
     failed: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., id: _Optional[str] = ..., can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., permission: _Optional[str] = ..., entity: _Optional[str] = ..., subject: _Optional[str] = ..., request_id: _Optional[str] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., failed: _Optional[bool] = ...) -> None: ...
+    slow: bool
+    def __init__(self, tenant_id: _Optional[str] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., id: _Optional[str] = ..., can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., permission: _Optional[str] = ..., entity: _Optional[str] = ..., subject: _Optional[str] = ..., request_id: _Optional[str] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., failed: _Optional[bool] = ..., slow: _Optional[bool] = ...) -> None: ...
 
 class DecisionsResponse(_message.Message):
     __slots__ = ("decision",)
@@ -379,7 +381,7 @@ class ReplayedDecision(_message.Message):
     def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., error: _Optional[str] = ..., at_present: _Optional[bool] = ..., sentence: _Optional[str] = ..., independent_of_masked: _Optional[bool] = ...) -> None: ...
 
 class Decision(_message.Message):
-    __slots__ = ("id", "time", "node", "tenant_id", "method", "entity", "permission", "subject", "arguments", "context", "masked", "can", "error", "evidence", "schema_version", "snap_token", "cached", "cost", "caller", "request_id", "trace_id", "sampling_rate", "depth", "masked_fields")
+    __slots__ = ("id", "time", "node", "tenant_id", "method", "entity", "permission", "subject", "arguments", "context", "masked", "can", "error", "evidence", "schema_version", "snap_token", "cached", "cost", "caller", "request_id", "trace_id", "sampling_rate", "depth", "masked_fields", "slow")
     ID_FIELD_NUMBER: _ClassVar[int]
     TIME_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -404,6 +406,7 @@ class Decision(_message.Message):
     SAMPLING_RATE_FIELD_NUMBER: _ClassVar[int]
     DEPTH_FIELD_NUMBER: _ClassVar[int]
     MASKED_FIELDS_FIELD_NUMBER: _ClassVar[int]
+    SLOW_FIELD_NUMBER: _ClassVar[int]
     id: str
     time: _timestamp_pb2.Timestamp
     node: str
@@ -428,7 +431,8 @@ class Decision(_message.Message):
     sampling_rate: float
     depth: int
     masked_fields: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., node: _Optional[str] = ..., tenant_id: _Optional[str] = ..., method: _Optional[str] = ..., entity: _Optional[str] = ..., permission: _Optional[str] = ..., subject: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ..., context: _Optional[_Union[_base_pb2.Context, _Mapping[str, object]]] = ..., masked: _Optional[bool] = ..., can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., error: _Optional[str] = ..., evidence: _Optional[_Iterable[str]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., cached: _Optional[bool] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., caller: _Optional[_Union[Caller, _Mapping[str, object]]] = ..., request_id: _Optional[str] = ..., trace_id: _Optional[str] = ..., sampling_rate: _Optional[float] = ..., depth: _Optional[int] = ..., masked_fields: _Optional[_Iterable[str]] = ...) -> None: ...
+    slow: bool
+    def __init__(self, id: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., node: _Optional[str] = ..., tenant_id: _Optional[str] = ..., method: _Optional[str] = ..., entity: _Optional[str] = ..., permission: _Optional[str] = ..., subject: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ..., context: _Optional[_Union[_base_pb2.Context, _Mapping[str, object]]] = ..., masked: _Optional[bool] = ..., can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., error: _Optional[str] = ..., evidence: _Optional[_Iterable[str]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., cached: _Optional[bool] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., caller: _Optional[_Union[Caller, _Mapping[str, object]]] = ..., request_id: _Optional[str] = ..., trace_id: _Optional[str] = ..., sampling_rate: _Optional[float] = ..., depth: _Optional[int] = ..., masked_fields: _Optional[_Iterable[str]] = ..., slow: _Optional[bool] = ...) -> None: ...
 
 class Caller(_message.Message):
     __slots__ = ("key_id", "address", "agent")

@@ -171,7 +171,7 @@ class LatestCall(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., outcome: _Optional[str] = ..., age_s: _Optional[float] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class LoadInterval(_message.Message):
-    __slots__ = ("length_s", "calls", "checks", "errors", "refusals", "forwarded", "unanswered", "answered_for_peers", "cache_lookups", "cache_hits", "cpu_s", "memory_bytes", "outcomes", "slow_invalid_calls", "unanswered_rushed", "lease_calls", "lease_waits", "rejected_writes")
+    __slots__ = ("length_s", "calls", "checks", "errors", "refusals", "forwarded", "unanswered", "answered_for_peers", "cache_lookups", "cache_hits", "cpu_s", "memory_bytes", "outcomes", "slow_invalid_calls", "unanswered_rushed", "lease_calls", "lease_waits", "rejected_writes", "saturated_s", "cpu_wait_s", "database_wait_s")
     class ErrorsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -211,6 +211,9 @@ class LoadInterval(_message.Message):
     LEASE_CALLS_FIELD_NUMBER: _ClassVar[int]
     LEASE_WAITS_FIELD_NUMBER: _ClassVar[int]
     REJECTED_WRITES_FIELD_NUMBER: _ClassVar[int]
+    SATURATED_S_FIELD_NUMBER: _ClassVar[int]
+    CPU_WAIT_S_FIELD_NUMBER: _ClassVar[int]
+    DATABASE_WAIT_S_FIELD_NUMBER: _ClassVar[int]
     length_s: float
     calls: _containers.RepeatedScalarFieldContainer[int]
     checks: int
@@ -229,7 +232,10 @@ class LoadInterval(_message.Message):
     lease_calls: int
     lease_waits: int
     rejected_writes: int
-    def __init__(self, length_s: _Optional[float] = ..., calls: _Optional[_Iterable[int]] = ..., checks: _Optional[int] = ..., errors: _Optional[_Mapping[str, int]] = ..., refusals: _Optional[_Mapping[str, int]] = ..., forwarded: _Optional[int] = ..., unanswered: _Optional[int] = ..., answered_for_peers: _Optional[int] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., cpu_s: _Optional[float] = ..., memory_bytes: _Optional[int] = ..., outcomes: _Optional[_Mapping[str, CallOutcomes]] = ..., slow_invalid_calls: _Optional[int] = ..., unanswered_rushed: _Optional[int] = ..., lease_calls: _Optional[int] = ..., lease_waits: _Optional[int] = ..., rejected_writes: _Optional[int] = ...) -> None: ...
+    saturated_s: float
+    cpu_wait_s: float
+    database_wait_s: float
+    def __init__(self, length_s: _Optional[float] = ..., calls: _Optional[_Iterable[int]] = ..., checks: _Optional[int] = ..., errors: _Optional[_Mapping[str, int]] = ..., refusals: _Optional[_Mapping[str, int]] = ..., forwarded: _Optional[int] = ..., unanswered: _Optional[int] = ..., answered_for_peers: _Optional[int] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., cpu_s: _Optional[float] = ..., memory_bytes: _Optional[int] = ..., outcomes: _Optional[_Mapping[str, CallOutcomes]] = ..., slow_invalid_calls: _Optional[int] = ..., unanswered_rushed: _Optional[int] = ..., lease_calls: _Optional[int] = ..., lease_waits: _Optional[int] = ..., rejected_writes: _Optional[int] = ..., saturated_s: _Optional[float] = ..., cpu_wait_s: _Optional[float] = ..., database_wait_s: _Optional[float] = ...) -> None: ...
 
 class CallOutcomes(_message.Message):
     __slots__ = ("ok", "failed", "refused", "invalid")

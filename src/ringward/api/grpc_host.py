@@ -19,7 +19,7 @@ from ringward.api.addresses import local_address, wanted_address
 from ringward.api.auth.roles import is_public
 from ringward.api.checks.batched_call import CheckRoute
 from ringward.api.checks.check_handler import CheckHandler
-from ringward.api.checks.grpc_checks import GrpcChecks
+from ringward.api.checks.grpc_checks import GrpcChecks, note_unread_message
 from ringward.api.context import REFLECTION_SERVICES, ApiContext
 from ringward.api.errors import fail_call
 from ringward.api.ignored_input import warn_of_headers
@@ -51,6 +51,8 @@ MAX_WAITING_STREAMS = 10_000
 
 _METADATA_BYTES = 32 * 1024  # tokens of issuers that list a caller's groups are longer than gRPC's 8 KiB
 _CONNECTIONS = 20_000
+_NoteUnread = Callable[[ServerCall, bytes], None]
+
 _PING_S = 60.0  # keepalive pings free the streams of a vanished client in a minute; TCP would take two hours
 _PONG_S = 20.0
 
@@ -131,9 +133,9 @@ class GrpcHost:
             if isinstance(endpoint, StreamEndpoint):
                 handle = _streaming(endpoint, self._context.admission)
                 method = Method(name, self._observed(name, handle), MethodKind.SERVER_STREAMING)
+                yield replace(method, abandoned=self._observer_of_abandoned(name))
             else:
-                method = self._unary_method(endpoint)
-            yield replace(method, abandoned=self._observer_of_abandoned(name))
+                yield self._unary_method(endpoint)
         health = HealthService(self._context.health.is_serving, self._context.names)
         public = (
             (CHECK_HEALTH, health.check, MethodKind.UNARY),
@@ -151,11 +153,17 @@ class GrpcHost:
         name = endpoint.rpc.name
         admission = self._context.admission
         observation = self._context.observation
-        handler = UnaryHandler(endpoint, admission, observation)
         if not isinstance(endpoint.handler, CheckHandler):
-            return Method(name, handler.handle)
+            handler = UnaryHandler(endpoint, admission, observation)
+            return Method(name, handler.handle, abandoned=self._observer_of_abandoned(name))
         route = CheckRoute(name, endpoint.handler, admission, observation.records_of(EdgeTransport.GRPC, name))
-        return Method(name, handler.handle, batched=partial(GrpcChecks, route, endpoint.reader))
+        note_unread = partial(note_unread_message, route, endpoint.reader) if endpoint.handler.slow else None
+        return Method(
+            name,
+            UnaryHandler(endpoint, admission, observation, note_unread=note_unread).handle,
+            batched=partial(GrpcChecks, route, endpoint.reader),
+            abandoned=self._observer_of_abandoned(name, note_unread),
+        )
 
     def _health_or_reflection_method(self, name: str, handle: Handle, kind: MethodKind) -> Method:
         """Return a method of health or reflection.
@@ -192,7 +200,7 @@ class GrpcHost:
 
         return handle_observed
 
-    def _observer_of_abandoned(self, name: str) -> Callable[[ServerCall], None]:
+    def _observer_of_abandoned(self, name: str, note_unread: _NoteUnread | None = None) -> Callable[[ServerCall], None]:
         """Return a function that records a call whose caller gave up before the node began it."""
         observe = self._context.observation.of(EdgeTransport.GRPC, name)
 
@@ -204,15 +212,29 @@ class GrpcHost:
             record.timeout_s = timeout_s
             record.began_s -= waited_s
             record.add_wait("queue", waited_s)
+            if note_unread is not None:
+                record.read_checks = partial(note_unread, call, call.take_message() or b"")
             record.end("CANCELLED")
 
         return lambda call: Context().run(record_wait, call)
 
 
 class UnaryHandler:
-    """Handles the calls of one RPC with one response."""
+    """Handles the calls of one RPC with one response.
 
-    def __init__(self, endpoint: UnaryEndpoint, admission: AdmissionControl, observation: Observation) -> None:
+    Args:
+        note_unread: Given for checks, if slow ones are recorded; see ``note_unread_message``.
+    """
+
+    def __init__(
+        self,
+        endpoint: UnaryEndpoint,
+        admission: AdmissionControl,
+        observation: Observation,
+        *,
+        note_unread: _NoteUnread | None = None,
+    ) -> None:
+        self._note_unread = note_unread
         self._rpc = endpoint.rpc.name
         self._observe = observation.of(EdgeTransport.GRPC, self._rpc)
         self._answer = endpoint.answer_bytes
@@ -225,6 +247,8 @@ class UnaryHandler:
             try:
                 raw = call.take_message() or b""
                 record.began_s -= call.waited_s()
+                if self._note_unread is not None:
+                    record.read_checks = partial(self._note_unread, call, raw)
                 async with _admitted(self._rpc, self._admission, call, raw):
                     # Only for writes: listing the metadata would slow down checks and lookups.
                     if self._writes:

@@ -16,6 +16,7 @@ from time import perf_counter
 from typing import Literal, NamedTuple, Protocol
 
 from ringward.model.caller import ANONYMOUS, Caller
+from ringward.model.decision_log import AskedChecks
 
 REQUEST_ID = "x-request-id"
 """The name of the header, and of the gRPC metadata."""
@@ -34,6 +35,14 @@ class CallHeaders(Protocol):
     def header(self, name: str) -> str | None:
         """Return the value of a header or of gRPC metadata, given its name in lower case."""
 
+
+class _NoHeaders:
+    def header(self, name: str) -> None:
+        """Return None for every header."""
+
+
+NO_HEADERS: CallHeaders = _NoHeaders()
+"""Stands in for headers that are unknown, or for those of a call that did not come from a client."""
 
 Phase = Literal["queue", "head", "peer", "store", "lock", "lease", "room"]
 """What a call waits for.
@@ -87,6 +96,8 @@ class CurrentCall:
         timeout_s: How long its caller allowed it to take. Set only when it ends early; infinite if unknown.
         outcome_of_leaving: How the call counts if its caller gives up; None to decide by its times. Those say nothing
             while the caller sets the pace, by sending a body or by reading a stream.
+        checks: What the call has asked, by the ``id`` of each request. None unless slow checks are recorded.
+        read_checks: Sets ``checks`` for a call that ends before its request is parsed, if it has a valid one.
     """
 
     headers: CallHeaders | None = None
@@ -99,6 +110,8 @@ class CurrentCall:
     phase: Phase | None = None
     timeout_s = inf
     outcome_of_leaving: Literal["ok", "invalid"] | None = None
+    checks: dict[int, AskedChecks] | None = None
+    read_checks: Callable[[], None] | None = None
     _id = ""
     _deadline: float | None = None
     _since_s = 0.0

@@ -1,17 +1,38 @@
-"""Defines the queries of the decision log, and the rows of its table."""
+"""Defines the queries of the decision log, the rows of its table, and the checks that a call notes for it."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from ringward.model.check import Verdict
+from ringward.model.check import CheckRequest, Verdict
 
 _TIME_DIGITS = 8  # hexadecimal, of seconds: enough until the year 2106
 
+SLOW_MARK = ',"slow":true'
+"""The field that marks the record of a slow check, as it is written."""
+
 RecordPlace = tuple[datetime, str]
 """The time and id of a record, by which they are ordered."""
+
+
+class AskedChecks:
+    """A request of a call, noted in case the call turns out to be slow.
+
+    Attributes:
+        method: The RPC that its records name, such as ``Check``.
+        results: Its ``CheckResults``; None until it is answered.
+        recorded: The indexes of the questions that sampling has recorded.
+    """
+
+    __slots__ = ("method", "recorded", "request", "results")
+
+    def __init__(self, method: str, request: CheckRequest, results: Any = None) -> None:
+        self.method = method
+        self.request = request
+        self.results = results
+        self.recorded: tuple[int, ...] = ()
 
 
 class StoredDecision(NamedTuple):
@@ -41,6 +62,7 @@ class DecisionQuery:
 
     Attributes:
         only_failed: Select only checks that could not be decided.
+        only_slow: Select only checks that are marked as slow.
         entity: An entity, or a type alone to match all of that type.
         subject: A subject, or likewise a type.
         limit: Return only this many records, the newest ones; 0 for all.
@@ -59,6 +81,7 @@ class DecisionQuery:
     request_id: str = ""
     limit: int = 0
     follows: bool = False
+    only_slow: bool = False
 
 
 def id_prefix(time_s: int) -> str:

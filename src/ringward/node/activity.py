@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import NamedTuple
 
+from ringward.api.observation.loop_meter import LoopMeter, LoopTimes
 from ringward.cluster.invoker.cache import CacheCounts
 from ringward.cluster.tenants.heads.lease import LeaseTracker
 from ringward.node.memory import resident_bytes
@@ -70,6 +71,8 @@ class CounterReading:
     lease_calls: int = 0
     lease_waits: int = 0
     cpu_s: float = 0.0
+    cpu_wait_s: float | None = None
+    loop: LoopTimes = field(default_factory=LoopTimes)
     memory_bytes: int = 0
 
 
@@ -79,7 +82,7 @@ def memory_s() -> float:
 
 
 def read_counters(
-    calls: CallMetrics | None, cache: CacheCounts, *, traffic: PeerTraffic, lease: LeaseTracker
+    calls: CallMetrics | None, cache: CacheCounts, *, traffic: PeerTraffic, lease: LeaseTracker, meter: LoopMeter
 ) -> CounterReading:
     """Return a reading of the counters.
 
@@ -111,6 +114,8 @@ def read_counters(
         lease_calls=lease.calls,
         lease_waits=lease.waited,
         cpu_s=time.process_time(),
+        cpu_wait_s=meter.cpu_wait_s(),
+        loop=meter.totals(),
         memory_bytes=resident_bytes(),
     )
 
@@ -176,5 +181,10 @@ def _between(before: CounterReading, after: CounterReading) -> LoadInterval:
         lease_calls=after.lease_calls - before.lease_calls,
         lease_waits=after.lease_waits - before.lease_waits,
         cpu_s=after.cpu_s - before.cpu_s,
+        cpu_wait_s=None
+        if after.cpu_wait_s is None or before.cpu_wait_s is None
+        else after.cpu_wait_s - before.cpu_wait_s,
+        saturated_s=after.loop.saturated_s - before.loop.saturated_s,
+        database_wait_s=after.loop.database_s - before.loop.database_s,
         memory_bytes=after.memory_bytes,
     )

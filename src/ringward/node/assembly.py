@@ -16,8 +16,9 @@ from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health, NodeStatus
 from ringward.api.limits.admission import AdmissionControl
 from ringward.api.limits.cluster_limit import ClusterLimit
+from ringward.api.observation.loop_meter import LoopMeter
 from ringward.api.observation.observation import CallObserver, Observation
-from ringward.api.observation.slow_calls import SlowCalls
+from ringward.api.observation.slow_calls import SlowCalls, SlowCheckKeeper
 from ringward.api.observation.traces import CallTraces
 from ringward.api.rest.host import RestHost
 from ringward.api.rpc.inspect import InspectService
@@ -76,6 +77,11 @@ class NodeResources:
     cluster_limit: ClusterLimit | None
     decisions: DecisionLog
 
+    @property
+    def slow_checks(self) -> SlowCheckKeeper | None:
+        """Records slow checks, if ``decisions.keep_slow`` is on."""
+        return self.decisions.recorder.slow if self.decisions.recorder else None
+
 
 class NodeAssembly:
     """The connected parts of a node, which do nothing before ``running``.
@@ -92,6 +98,7 @@ class NodeAssembly:
         transports = Transports(settings.grpc_transport)
         view = RingView(settings, transports, resources.tls.get("peer")) if settings.cluster else None
         self._checks = self._new_check_stack(view)
+        self._meter = LoopMeter(lambda: self._checks.heads.read_in_progress)
         self._load = self._new_load_reporter()
         self._cluster = self._new_cluster(view) if view else None
         invoker = self._checks.invoker(self._cluster.router if self._cluster else None)
@@ -102,7 +109,7 @@ class NodeAssembly:
         admission = AdmissionControl(
             resources.authenticator, settings.limits, resources.cluster_limit, settings.staleness
         )
-        observation = _observation(settings, services, resources.tracer, resources.measured)
+        observation = _observation(settings, services, resources, self._meter)
         api_context = ApiContext(services, resources.health, admission, observation)
         self.grpc_host = transports.clients(settings, api_context, resources.tls.get("grpc"))
         self.rest_host = _rest_host(settings, api_context, resources.tls.get("http"))
@@ -160,12 +167,14 @@ class NodeAssembly:
         count_commits = partial(unacknowledged_commits, resources.storage, self._settings.database)
         if calls:
             calls.outcomes.unacknowledged_commits = count_commits
+            calls.outcomes.attributed_waits_s = self._meter.waits_of_call_s
         # The cluster and the fault monitor need the reporter too, so the lambdas look them up only when called.
         return LoadReporter(
             self._checks,
             resources.health,
             calls,
             lambda: self._cluster.traffic() if self._cluster else PeerTraffic(),
+            meter=self._meter,
             unacknowledged_commits=count_commits,
             own_findings=lambda: self._faults.findings(),  # noqa: PLW0108 - see above
         )
@@ -217,6 +226,8 @@ class NodeAssembly:
             export_queues=resources.export_queues,
             collector=self.collector,
             load=self._load,
+            meter=self._meter,
+            slow_checks=resources.slow_checks,
             trace_limit=resources.tracer.sampling.limit if resources.tracer else None,
         )
 
@@ -226,6 +237,7 @@ class NodeAssembly:
         jobs: list[Callable[[], Awaitable[None]]] = [
             resources.authenticator.keep_current,
             self._playground.serve,
+            self._meter.run,  # first, so that the first reading of the load has its figures
             self._load.activity.run,
             self._faults.run,
             partial(release_free_space, resources.storage, checks.tenants.pacer),
@@ -240,19 +252,18 @@ class NodeAssembly:
         return jobs
 
 
-def _observation(
-    settings: NodeSettings, services: Services, tracer: Tracer | None, measured: Measurements | None
-) -> Observation:
+def _observation(settings: NodeSettings, services: Services, resources: NodeResources, meter: LoopMeter) -> Observation:
     """Return the observers of calls, with metrics last so that they find the call's span."""
     observers: list[CallObserver] = []
-    if tracer is not None:
-        observers.append(CallTraces(tracer))
+    if resources.tracer is not None:
+        observers.append(CallTraces(resources.tracer))
     if settings.slow_call_s:
         # Streams and the playground's validations are expected to take long, so they are not logged as slow.
         streams = {name for name, endpoint in services.endpoints.items() if isinstance(endpoint, StreamEndpoint)}
-        observers.append(SlowCalls(settings.slow_call_s, {*streams, "/ringward.v1.Playground/Validate"}))
-    if measured is not None:
-        observers.append(measured.calls)
+        unlogged = {*streams, "/ringward.v1.Playground/Validate"}
+        observers.append(SlowCalls(settings.slow_call_s, unlogged, meter=meter, keeper=resources.slow_checks))
+    if resources.measured is not None:
+        observers.append(resources.measured.calls)
     return Observation(*observers)
 
 

@@ -96,6 +96,7 @@ async def opened_decision_log(
         return
     from ringward.insight.decision_log.recorder import DecisionRecorder
     from ringward.insight.decision_log.records import DecisionEncoder
+    from ringward.insight.decision_log.slow_checks import SlowCheckRecorder
 
     encoder = DecisionEncoder(address_of(settings) if settings.cluster else socket.gethostname(), storage.mark)
     async with AsyncExitStack() as stack:
@@ -127,7 +128,10 @@ async def opened_decision_log(
             collector = place
         queue = await stack.enter_async_context(_running_queue(decisions, place, send))
         export_queues["decisions"] = queue
-        recorder = DecisionRecorder(decisions, encoder, queue)
+        slow = None
+        if decisions.keeps_slow and settings.slow_call_s:
+            slow = SlowCheckRecorder(decisions, encoder, queue, slow_s=settings.slow_call_s)
+        recorder = DecisionRecorder(decisions, encoder, queue, slow=slow)
         streams = DecisionStreams(search, f"the decision log is sent to {place}: search it there")
         yield DecisionLog(recorder, streams, file, collector, queue, removal_failures)
 

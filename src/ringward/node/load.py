@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from ringward.api.health import Health
+from ringward.api.observation.loop_meter import LoopMeter
 from ringward.api.rpc.lease import lease_to_proto
 from ringward.cluster.tenants.index.indexes import Indexes
 from ringward.cluster.tenants.index.loaded_tenant import LoadedTenant
@@ -52,6 +53,7 @@ class LoadReporter:
     Args:
         calls: None if calls are not measured.
         traffic: Returns the counts of calls to and from peers.
+        meter: Samples the node's event loop, if it serves calls.
         unacknowledged_commits: Returns how many commits hang now.
         own_findings: Returns new messages of the findings that hold now; see ``faults/``.
     """
@@ -63,16 +65,18 @@ class LoadReporter:
         calls: CallMetrics | None,
         traffic: Callable[[], PeerTraffic] = PeerTraffic,
         *,
+        meter: LoopMeter | None = None,
         unacknowledged_commits: Callable[[], int] = lambda: 0,
         own_findings: Callable[[], Sequence[pb.ClusterFinding]] = tuple,
     ) -> None:
+        loop_meter = meter or LoopMeter()
         self._own_findings = own_findings
         self._unacknowledged_commits = unacknowledged_commits
         self._checks = checks
         self._health = health
         self._calls = calls
         self._read: Callable[[], CounterReading] = lambda: read_counters(
-            calls, checks.cache.counts, traffic=traffic(), lease=checks.heads.lease
+            calls, checks.cache.counts, traffic=traffic(), lease=checks.heads.lease, meter=loop_meter
         )
         self._started_s = time.monotonic()
         self._memory_limit_bytes = usable_memory_bytes()

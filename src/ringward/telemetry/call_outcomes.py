@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Literal, NamedTuple
 
 from ringward.model import errors
-from ringward.model.current_call import INTENDED_PHASES, current_call
+from ringward.model.current_call import INTENDED_PHASES, Phase, current_call
 
 CallKind = Literal["check", "write", "other"]
 CallOutcome = Literal["ok", "failed", "refused", "invalid"]
@@ -158,6 +158,8 @@ class OutcomeLog:
         latest: The latest failed and refused call of each kind, and the latest successful write.
         slow_invalid_checks: How many invalid checks and lookups took longer than ``SLOW_S``.
         unacknowledged_commits: Returns how many commits hang now; to be set once the store is open.
+        attributed_waits_s: Returns the waits of the current call, given its duration, without counting the node's own
+            delays as the database's; to be set once the event loop is measured.
     """
 
     def __init__(self) -> None:
@@ -165,6 +167,7 @@ class OutcomeLog:
         self.latest: dict[tuple[CallKind, CallOutcome], LatestOutcome] = {}
         self.slow_invalid_checks = 0
         self.unacknowledged_commits: Callable[[], int] = lambda: 0
+        self.attributed_waits_s: Callable[[float], Mapping[Phase, float]] = lambda _: current_call().waits_s()
 
     def add(self, rpc: str, code: str, error: Exception | None, taken_s: float) -> CallOutcome:
         """Count the current call, or an item of it, and return its outcome; see ``outcome_of``."""
@@ -175,7 +178,7 @@ class OutcomeLog:
             return outcome
         self.counts[kind, outcome] += 1
         if outcome in ("failed", "refused"):
-            cause = HANGING_COMMITS if do_commits_hang else _cause_of(code, error, taken_s)[:_MAX_CAUSE_CHARACTERS]
+            cause = HANGING_COMMITS if do_commits_hang else self._cause_of(code, error, taken_s)[:_MAX_CAUSE_CHARACTERS]
             self.latest[kind, outcome] = LatestOutcome(time.monotonic(), cause)
         elif (kind, outcome) == ("check", "invalid") and taken_s > SLOW_S:
             self.slow_invalid_checks += 1
@@ -184,6 +187,16 @@ class OutcomeLog:
     def note_successful_write(self) -> None:
         """Remember that a write has succeeded just now."""
         self.latest["write", "ok"] = LatestOutcome(time.monotonic())
+
+    def _cause_of(self, code: str, error: Exception | None, taken_s: float) -> str:
+        if _is_given_up(code, error):
+            return _cause_of_giving_up(self.attributed_waits_s(taken_s), taken_s)
+        if isinstance(error, errors.AuthzError):
+            return str(error)
+        if error is None:
+            return "the node is overloaded" if code == "RESOURCE_EXHAUSTED" else code
+        # The text of an unexpected exception may quote anything.
+        return f"internal error ({type(error).__name__}); the node's log has the traceback"
 
 
 def _is_given_up(code: str, error: Exception | None) -> bool:
@@ -203,16 +216,8 @@ def _was_patient(rpc: str, taken_s: float) -> bool:
     return kind_of(rpc) in ("check", "write") and waited_s >= MIN_WAIT_S
 
 
-def _cause_of(code: str, error: Exception | None, taken_s: float) -> str:
-    if _is_given_up(code, error):
-        waits_s = current_call().waits_s()
-        longest = max(waits_s, key=waits_s.__getitem__, default=None)
-        is_known = longest is not None and waits_s[longest] >= taken_s / 2
-        place = f", while the call waited for {_WAITED_FOR[longest]}" if longest and is_known else ""
-        return f"the caller gave up after {taken_s:.2f} s{place}"
-    if isinstance(error, errors.AuthzError):
-        return str(error)
-    if error is None:
-        return "the node is overloaded" if code == "RESOURCE_EXHAUSTED" else code
-    # The text of an unexpected exception may quote anything.
-    return f"internal error ({type(error).__name__}); the node's log has the traceback"
+def _cause_of_giving_up(waits_s: Mapping[Phase, float], taken_s: float) -> str:
+    longest = max(waits_s, key=waits_s.__getitem__, default=None)
+    is_known = longest is not None and waits_s[longest] >= taken_s / 2
+    place = f", while the call waited for {_WAITED_FOR[longest]}" if longest and is_known else ""
+    return f"the caller gave up after {taken_s:.2f} s{place}"

@@ -294,7 +294,7 @@ class NativeTransport:
         if kind == native.GONE:
             self._cancel(target)
         elif kind == native.ABANDONED:
-            self._report_abandoned(target)
+            self._report_abandoned(target, value)
         elif kind == native.BAD_AUTHORITY:
             advice = "send a host name; in Envoy, set grpc_health_check.authority"
             log.warning("a call was refused for its :authority", reason=value, advice=advice)
@@ -362,7 +362,7 @@ class NativeTransport:
             served.task.add_done_callback(lambda _: self._served.pop(call_id, None))
             return
         if queued := self._queued.pop(call_id, None):
-            self._report_abandoned(queued[0])
+            self._report_abandoned(*queued)
             return
         # The call may be waiting in a group. Splitting that puts its calls into ``taskless``.
         if call_id not in self.taskless:
@@ -371,9 +371,9 @@ class NativeTransport:
         if call := self.taskless.pop(call_id, None):
             call.cancel()
 
-    def _report_abandoned(self, call: native.Call) -> None:
+    def _report_abandoned(self, call: native.Call, message: bytes | None) -> None:
         if abandoned := self._methods[call.method].abandoned:
-            abandoned(NativeCall(call, None))
+            abandoned(NativeCall(call, message))
 
 
 class NativeListener:

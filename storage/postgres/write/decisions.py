@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 import asyncpg
 
 from ringward.model.check import Verdict
-from ringward.model.decision_log import DecisionQuery, RecordPlace, StoredDecision, second_of_id
+from ringward.model.decision_log import SLOW_MARK, DecisionQuery, RecordPlace, StoredDecision, second_of_id
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.write.changes import USE_INDEXES
 
@@ -32,6 +32,9 @@ DELETE FROM ringward.decisions WHERE (decided_at < $1) IS TRUE AND ctid = ANY (A
     SELECT ctid FROM ringward.decisions WHERE decided_at < $1 ORDER BY decided_at LIMIT $2
 ))
 """
+# By text, since the operators of json fail on a record with an escaped NUL. The context comes last, and is cut off
+# because callers can put anything there.
+_HAS_FIELD = """strpos(split_part(record::text, ',"context":', 1), {}) > 0"""
 _ROWS_PER_STEP = 1000
 
 
@@ -103,6 +106,7 @@ def _conditions(query: DecisionQuery, after: RecordPlace | None) -> tuple[list[s
         ("is_allowed = {}", None if query.verdict is None else query.verdict is Verdict.ALLOWED),
         ("permission = {}", query.permission),
         ("request_id = {}", query.request_id),
+        (_HAS_FIELD, SLOW_MARK if query.only_slow else ""),
         _of_type_or_id("entity", query.entity),
         _of_type_or_id("subject", query.subject),
     ]

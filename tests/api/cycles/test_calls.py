@@ -46,7 +46,7 @@ async def caller(request, setup, node_settings, tmp_path, caplog):
         http=RestSettings(port=0, console=True),
         operations=OperationsSettings(port=0),
         watch=WatchSettings(enabled=True, heartbeat_interval_s=0.05),
-        decisions=DecisionLogSettings(path=tmp_path / "decisions.jsonl", sample_allowed=1.0),
+        decisions=DecisionLogSettings(path=tmp_path / "decisions.jsonl", sample_allowed=1.0, keeps_slow=True),
     )
     if layout != "embedded":
         postgres = PostgresSettings(request.getfixturevalue("database"))

@@ -30,7 +30,7 @@ WITH_SHORT_MEMORY = f"from ringward.node import activity; activity.STEP_S = 0.5;
 FORKED[WITH_SHORT_MEMORY] = ""
 
 _RULES = ROOT / "helm/ringward/files/alerts.yaml"
-_OF_A_BUSY_MACHINE = {"checks_slow", "cpu_high", "owner_silent"}
+_OF_A_BUSY_MACHINE = {"checks_slow", "cpu_high", "cpu_shortage", "database_slow", "owner_silent"}
 _OF_THE_LOAD = re.compile(r'ringward_ready|ringward_call_outcomes_total.*kind="(check|write)"')  # it tallies no Watch
 _NAME = re.compile(r"\w*")
 _PAUSE_S = 0.5

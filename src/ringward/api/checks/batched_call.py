@@ -24,6 +24,7 @@ from functools import partial
 from math import inf
 from time import perf_counter
 
+from ringward.api.auth.roles import authorize
 from ringward.api.checks.batches import Batch
 from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.headers import (
@@ -42,7 +43,9 @@ from ringward.model.check import CheckRequest
 from ringward.model.current_call import (
     CallHeaders,
     CurrentCall,
+    current_call,
 )
+from ringward.model.decision_log import AskedChecks
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, Unavailable
 from ringward.telemetry.spans import current_span
 from ringward.transport.calls import Metadata
@@ -70,6 +73,22 @@ class CheckRoute:
             self.records.count_refused(tenant=flow[0])
             return True
         return False
+
+    def note_unread(self, head: CallHeaders, read: Callable[[], CheckRequest]) -> None:
+        """Note the request of the current call, which has ended before it was parsed; see ``CurrentCall.read_checks``.
+
+        Nothing is noted if the request is invalid, or if its caller is unknown or may not ask it.
+        """
+        call = current_call()
+        if (caller := self.admission.known_caller(head)) is None:
+            return
+        with suppress(AuthzError):
+            authorize(caller, self.rpc)
+            request = read()
+            caller.require_tenant(request.tenant)
+            call.caller = caller
+            call.tenant = request.tenant
+            self.handler.note_asked(request)
 
 
 class BatchedCall(ABC):
@@ -364,6 +383,7 @@ class ClientCheck(BatchedCall):
             # Not _fail(): the call never took a slot, so it must not release one.
             self._send_error(error, self._call)
             self._release()
+            self._allow_late_reading()
             self._call.end("")
             return
         # Open first: the steps below can fail, and _fail() releases the slot only of an open call.
@@ -372,6 +392,7 @@ class ClientCheck(BatchedCall):
         if token is None:
             self._join_batch()
         else:
+            self._allow_late_reading()
             self._task = asyncio.get_running_loop().create_task(self._join_batch_later(token))
             with suppress(InvalidRequest):  # _prepare() raises it again, if the call is admitted
                 self._set_deadline()
@@ -418,6 +439,11 @@ class ClientCheck(BatchedCall):
         """Attribute a call that ends before it is accepted to its tenant, if its caller may use that."""
         self._call.tenant = usable_tenant(self._call.caller, self._named_tenant()) or self._call.tenant
 
+    def _allow_late_reading(self) -> None:
+        """Let the decision log read the request, if the call ends slowly without having been admitted."""
+        if self._route.handler.slow is not None:
+            self._call.read_checks = partial(self._route.note_unread, self._call.headers, self._read)
+
     def _prepare(self) -> None:
         """Read the headers and the request of an admitted call."""
         call = self._call
@@ -426,10 +452,15 @@ class ClientCheck(BatchedCall):
         self._request = self._read()
         call.tenant = self._request.tenant
         call.caller.require_tenant(call.tenant)
+        if self._handler.slow is not None:
+            # As ``CheckHandler.note_asked`` does, without the cost of calling it.
+            call.checks = {id(self._request): AskedChecks(self._handler.method, self._request)}
         if (span := current_span()) is not None:
             describe(span, self._request)
 
     def _reply(self, results: CheckResults, arrived: float | None) -> None:
+        if (checks := self._call.checks) is not None:
+            checks[id(self._request)].results = results
         response = self._handler.encode(results)
         note_state(results.state)
         headers = self._call.response_headers

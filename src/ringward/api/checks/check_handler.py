@@ -12,12 +12,14 @@ from google.protobuf.message import Message
 from ringward.api.checks.batches import CheckBatches
 from ringward.api.errors import explanation_of, reason_of, shorten, status_of
 from ringward.api.headers import note_reason, note_state
+from ringward.api.observation.slow_calls import SlowCheckKeeper
 from ringward.cluster.invoker.results import Checked, CheckResults, PendingResult, completed
 from ringward.cluster.invoker.state.state import PeerTerms
 from ringward.convert import RESULTS
 from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest, Verdict
 from ringward.model.current_call import CallHeaders, StalenessBound, current_call
+from ringward.model.decision_log import AskedChecks
 from ringward.model.errors import AuthzError
 from ringward.proto.base.v1.service_pb2 import (
     PermissionBulkCheckResponse,
@@ -59,7 +61,14 @@ class CheckRecorder(Protocol):
     """Writes checks to the decision log.
 
     In all methods, ``began_s`` is the start of the call by ``perf_counter``.
+
+    Attributes:
+        samples: Whether the methods can record anything. If not, they need not be called.
+        slow: Records slow checks, if that is on. It finds them in ``CurrentCall.checks``.
     """
+
+    samples: bool
+    slow: SlowCheckKeeper | None
 
     def has_room_for(self, checks: int) -> bool:
         """Return whether this many checks can be recorded without waiting."""
@@ -90,6 +99,10 @@ class CheckHandler:
         form: Converts the message to a request; see ``services.takes``.
         recorder: The decision log, if there is one.
         bulks: Counts the items of bulk calls, if calls are measured.
+
+    Attributes:
+        sampler: The decision log, if it records any checks other than slow ones.
+        slow: See ``CheckRecorder``.
     """
 
     method: ClassVar[str] = "Check"
@@ -109,6 +122,8 @@ class CheckHandler:
         self.batches = batches
         self.pipeline = pipeline
         self.recorder = recorder
+        self.sampler = recorder if recorder and recorder.samples else None
+        self.slow = recorder.slow if recorder else None
         self._bulks = bulks
 
     async def __call__(self, request: CheckRequest) -> Message:
@@ -125,20 +140,31 @@ class CheckHandler:
             began_s: When the call began, by ``perf_counter``.
             arrived: Given if the call has already waited in a batch; see ``BatchEntry.run``.
         """
+        asked = self.note_asked(request) if self.slow else None
         submit = partial(self.submit, request, bound=current_call().bound)
         outcome = await self.batches.run(request.tenant, submit) if arrived is None else submit(arrived)
         results = await completed(self.recorded(request, outcome, began_s))
+        if asked is not None:
+            asked.results = results
         note_state(results.state)
         return results
+
+    def note_asked(self, request: CheckRequest) -> AskedChecks:
+        """Note a request on the current call, so that it can be recorded if the call is slow."""
+        call = current_call()
+        if call.checks is None:
+            call.checks = {}
+        asked = call.checks[id(request)] = AskedChecks(self.method, request)
+        return asked
 
     def submit(
         self, request: CheckRequest, arrived: float | None, bound: StalenessBound, terms: PeerTerms | None = None
     ) -> Checked:
         """Submit a request to the pipeline; see ``CheckPipeline.submit``.
 
-        With a decision log, an error is returned as a pending result, so that ``recorded`` logs it before it is raised.
+        With sampling, an error is returned as a pending result, so that ``recorded`` logs it before it is raised.
         """
-        if self.recorder is None:
+        if self.sampler is None:
             return self.pipeline.submit(request, arrived, bound, terms)
         current_call().wants_reasons = True
         try:
@@ -147,12 +173,12 @@ class CheckHandler:
             return PendingResult(partial(_raise, [error]))
 
     def recorded(self, request: CheckRequest, outcome: Checked, began_s: float) -> Checked:
-        """Write the outcome to the decision log, if there is one.
+        """Write the outcome to the decision log, if it is sampled.
 
         Returns the results, or a pending result if they or the log need waiting for.
         """
-        if self.recorder is None or (
-            isinstance(outcome, CheckResults) and self.recorder.try_record(self.method, request, outcome, began_s)
+        if self.sampler is None or (
+            isinstance(outcome, CheckResults) and self.sampler.try_record(self.method, request, outcome, began_s)
         ):
             return outcome
         return PendingResult(partial(self._record_later, request, outcome, began_s))
@@ -192,13 +218,13 @@ class CheckHandler:
 
     async def _record_later(self, request: CheckRequest, outcome: Checked, began_s: float) -> CheckResults:
         """Wait for the results and for the decision log."""
-        assert self.recorder is not None
+        assert self.sampler is not None
         try:
             results = await completed(outcome)
         except AuthzError as error:
-            await self.recorder.record(self.method, request, error, began_s)
+            await self.sampler.record(self.method, request, error, began_s)
             raise
-        await self.recorder.record(self.method, request, results, began_s)
+        await self.sampler.record(self.method, request, results, began_s)
         return results
 
 

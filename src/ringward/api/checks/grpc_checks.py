@@ -14,7 +14,7 @@ from contextlib import nullcontext
 from contextvars import Context
 from copy import copy
 from time import perf_counter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from google.protobuf.message import Message
 from grpc import StatusCode
@@ -22,7 +22,6 @@ from grpc import StatusCode
 from ringward.api.auth.roles import authorize
 from ringward.api.checks.batched_call import CheckRoute, ClientCheck
 from ringward.api.checks.batches import BatchKey
-from ringward.api.checks.check_handler import CheckRecorder
 from ringward.api.errors import details_of, fail_call
 from ringward.api.headers import (
     REQUEST_HEADERS,
@@ -36,7 +35,7 @@ from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, max_cached_requ
 from ringward.api.services import RequestReader
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import CurrentCall, StalenessBound, set_call
+from ringward.model.current_call import NO_HEADERS, CallHeaders, CurrentCall, StalenessBound, set_call
 from ringward.model.errors import InvalidRequest, LimitExceeded, PermissionDenied
 from ringward.transport.calls import Metadata
 from ringward.transport.native_calls import NativeCall
@@ -46,6 +45,14 @@ if TYPE_CHECKING:
     from ringward.transport.native import NativeTransport
 
 _GROUP_HEADERS = ("authorization", *REQUEST_HEADERS)  # equal for all calls of a group
+
+_Mark = tuple[CheckRequest, CheckResults]
+
+
+def note_unread_message(route: CheckRoute, reader: RequestReader, head: CallHeaders, message: bytes) -> None:
+    """Do as ``CheckRoute.note_unread`` does, unless the request is too large to parse without reserving memory."""
+    if len(message) <= SMALL_REQUEST_BYTES:
+        route.note_unread(head, lambda: reader.of_bytes(message)[1])
 
 
 class GrpcChecks:
@@ -231,7 +238,7 @@ class _GrpcCheck(ClientCheck):
         if (revision := handler.pipeline.revision(request.tenant, arrived)) is not None:
             # A repeated call is not parsed. The transport returns this mark with it, for the counters and the decision
             # log.
-            mark = request if handler.recorder is None else (request, results)
+            mark = (request, results) if handler.sampler or handler.slow else request
             answers.put(self._message, response, request.tenant, revision, mark)
 
 
@@ -350,45 +357,97 @@ class _RepeatedCalls:
 
     def _resend(self, arrived: float) -> None:
         route = self._checks.route
-        pipeline = route.handler.pipeline
-        recorder = route.handler.recorder
+        handler = route.handler
+        slow = handler.slow
+        # Headers cost time, so fetch them only if the calls may be slow by the time they are answered.
+        may_be_slow = slow is not None and perf_counter() - self._record.began_s >= slow.slow_s / 2
         # All revisions first: the first reply wakes the transport's thread, which should find the others too.
-        revisions = [(calls, pipeline.revision(calls.tenant, arrived)) for calls in self.parts]
-        requests: list[CheckRequest] = []
+        revisions = [(calls, handler.pipeline.revision(calls.tenant, arrived)) for calls in self.parts]
+        marks: list[Any] = []
+        heads: list[CallHeaders] = []
         by_tenant = []
         # A revision of None resends nothing, since no response is cached for it.
         for calls, revision in revisions:
-            resent = calls.reply(revision) if recorder is None else self._resend_recorded(calls, revision, recorder)
-            if resent:
-                requests += resent
-                by_tenant.append((resent[0].tenant, len(resent)))
-        if requests:
-            route.admission.calls.release(len(requests))
-            if perf_counter() - self._record.began_s < NOTED_WAIT_S:
-                self._record.answered(len(requests), by_tenant)
+            if handler.sampler is None and not may_be_slow:
+                resent = calls.reply(revision)
             else:
-                Context().run(self._end_late, requests, by_tenant)
-            pipeline.count_resent(requests, arrived)
+                resent = self._resend_each(calls, revision, heads, room=len(marks) + len(calls))
+            if resent:
+                marks += resent
+                by_tenant.append((calls.tenant, len(resent)))
+        if not marks:
+            return
+        route.admission.calls.release(len(marks))
+        taken_s = perf_counter() - self._record.began_s
+        if slow is not None and taken_s >= slow.slow_s:
+            Context().run(self._end_slow, marks, heads, by_tenant, taken_s)
+        else:
+            if handler.sampler is not None:
+                self._sample(marks, heads)
+            if taken_s < NOTED_WAIT_S:
+                self._record.answered(len(marks), by_tenant, taken_s)
+            else:
+                Context().run(self._end_late, len(marks), by_tenant, taken_s)
+        requests = [request for request, _ in marks] if handler.sampler or slow else marks
+        handler.pipeline.count_resent(requests, arrived)
 
-    def _resend_recorded(
-        self, calls: native.KnownCalls, revision: object | None, recorder: CheckRecorder
-    ) -> list[CheckRequest]:
-        """Resend the responses of one tenant if the decision log has room, and return the requests."""
-        if not recorder.has_room_for(len(calls)):
+    def _resend_each(
+        self, calls: native.KnownCalls, revision: object | None, heads: list[CallHeaders], *, room: int
+    ) -> list[_Mark]:
+        """Resend the responses of one tenant, append the calls to ``heads``, and return their marks.
+
+        Args:
+            room: For how many records the decision log must have room. Otherwise nothing is resent.
+        """
+        sampler = self._checks.route.handler.sampler
+        if sampler is not None and not sampler.has_room_for(room):
             return []
-        requests = []
-        for (request, results), call in calls.reply_to_each(revision):
-            recorder.record_cached(request, results, call=call, caller=self._call.caller, began_s=self._record.began_s)
-            requests.append(request)
-        return requests
+        answered = calls.reply_to_each(revision)
+        heads += [call for _, call in answered]
+        return [mark for mark, _ in answered]
 
-    def _end_late(self, requests: Sequence[CheckRequest], by_tenant: CallsByTenant) -> None:
+    def _sample(self, marks: Sequence[_Mark], heads: Sequence[CallHeaders]) -> None:
+        sampler = self._checks.route.handler.sampler
+        assert sampler is not None
+        for (request, results), head in zip(marks, heads, strict=True):
+            sampler.record_cached(request, results, call=head, caller=self._call.caller, began_s=self._record.began_s)
+
+    def _end_late(self, calls: int, by_tenant: CallsByTenant, taken_s: float) -> None:
         """End answered calls that have waited noticeably.
 
         The first of them stands for all in the log of slow calls.
         """
+        self._set_call(by_tenant[0][0])
+        self._record.answered(calls, by_tenant, taken_s)
+
+    def _end_slow(
+        self, marks: Sequence[_Mark], heads: Sequence[CallHeaders], by_tenant: CallsByTenant, taken_s: float
+    ) -> None:
+        """Do as ``_end_late`` does, and record each call in the decision log with a request id of its own.
+
+        Args:
+            heads: Empty if the node has stalled while it answered the calls.
+        """
+        handler = self._checks.route.handler
+        slow = handler.slow
+        assert slow is not None
+        for number, (request, results) in enumerate(marks):
+            if number and handler.sampler is None and not slow.has_budget():
+                slow.left_out += len(marks) - number
+                return
+            self._set_call(request.tenant).headers = heads[number] if heads else NO_HEADERS
+            handler.note_asked(request).results = results
+            if handler.sampler is not None:
+                handler.sampler.try_record(handler.method, request, results, self._record.began_s)
+            if number:
+                slow.keep("OK", None, taken_s, is_logged=False)
+            else:
+                self._record.answered(len(marks), by_tenant, taken_s)
+
+    def _set_call(self, tenant: str) -> CurrentCall:
+        """Make one of the answered calls the current call."""
         call = copy(self._call)  # the group's call may also stand for groups in other batches
-        call.tenant = requests[0].tenant
+        call.tenant = tenant
         set_call(call)
         self._batch.note_wait(call, self._record.began_s)
-        self._record.answered(len(requests), by_tenant)
+        return call

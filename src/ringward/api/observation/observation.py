@@ -152,9 +152,8 @@ class GroupRecord:
         self._observers = observers
         self._endings = [observer.began_together(calls) for observer in observers]
 
-    def answered(self, calls: int, by_tenant: CallsByTenant) -> None:
-        """Record this many successful calls."""
-        taken_s = perf_counter() - self.began_s
+    def answered(self, calls: int, by_tenant: CallsByTenant, taken_s: float) -> None:
+        """Record this many successful calls, which took this long."""
         for observer in self._observers:
             observer.answered_together(calls, taken_s, by_tenant)
 
@@ -214,6 +213,9 @@ class RecordedCall(CurrentCall):
         while left is not None:
             ended, left = left
             ended(code, error, taken_s)
+        # Both can refer back to this call.
+        if self.checks or self.read_checks:
+            self.checks = self.read_checks = None
         if error is not None:
             drop_tracebacks(error)
 

@@ -34,6 +34,7 @@ from ringward.engine.lookup.filters import ADVICE
 from ringward.model.check import NO_CONTEXT, CheckRequest, PermissionsRequest, Question
 from ringward.model.conditions import Condition
 from ringward.model.current_call import current_call
+from ringward.model.decision_log import AskedChecks
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, SnapshotExpired
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
@@ -202,7 +203,6 @@ class PermissionService:
         bulks: BulkCounts | None = None,
     ) -> None:
         self._invoker = invoker
-        self._recorder = recorder
         batches = CheckBatches(invoker.resolver, invoker.tenants.pacer)
         self.check = CheckHandler(check_request_of, batches=batches, pipeline=invoker, recorder=recorder)
         self.bulk_check = BulkCheckHandler(
@@ -315,16 +315,27 @@ class PermissionService:
 
     async def _recorded_permissions(self, request: PermissionsRequest) -> AnsweredChecks:
         """Run ``_permissions``, and write the outcome to the decision log if there is one."""
-        if self._recorder is None:
+        sampler = self.check.sampler
+        slow = self.check.slow
+        if sampler is None and slow is None:
             return await self._permissions(request)
-        current_call().wants_reasons = True
+        call = current_call()
+        unanswered = _check_of_all(request)
+        if slow is not None:
+            call.checks = {id(unanswered): AskedChecks("SubjectPermission", unanswered)}
+        if sampler is not None:
+            call.wants_reasons = True
         began_s = perf_counter()
         try:
             checks, results = await self._permissions(request)
         except AuthzError as error:
-            await self._recorder.record("SubjectPermission", _check_of_all(request), error, began_s)
+            if sampler is not None:
+                await sampler.record("SubjectPermission", unanswered, error, began_s)
             raise
-        await self._recorder.record("SubjectPermission", checks, results, began_s)
+        if slow is not None:
+            call.checks = {id(checks): AskedChecks("SubjectPermission", checks, results)}
+        if sampler is not None:
+            await sampler.record("SubjectPermission", checks, results, began_s)
         return checks, results
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -38,6 +38,7 @@ Examples:
   ringward decisions                              the newest records
   ringward decisions --denied --since 1h          what was denied in the last hour
   ringward decisions --subject user:ann --follow  what Ann is answered from now on
+  ringward decisions --slow                       the newest slow checks
   ringward decisions show 19b4a9d3c1f4c0a2b1      one record, and why it was answered so
 
 The node needs `decisions.enabled`. A log in a file holds only the checks that were sent to that node."""
@@ -50,6 +51,7 @@ The node needs `decisions.enabled`. A log in a file holds only the checks that w
 @click.option("--allowed", "wanted", flag_value="allowed", help="Allowed checks alone.")
 @click.option("--denied", "wanted", flag_value="denied", help="Denied checks alone.")
 @click.option("--failed", "wanted", flag_value="failed", help="Checks alone that could not be decided.")
+@click.option("--slow", is_flag=True, help="Only slow checks; the node needs decisions.keep_slow.")
 @click.option("--subject", default="", metavar="TYPE[:ID]", help="Who was asked about.")
 @click.option("--permission", default="", metavar="NAME", help="The permission asked for.")
 @click.option("--entity", default="", metavar="TYPE[:ID]", help="On what.")
@@ -94,14 +96,16 @@ def _search(
 
     Args:
         wanted: ``allowed``, ``denied``, ``failed``, or None for all.
-        equal: The values that fields of a record must have, by field name.
+        equal: The values that fields of a record must have, by field name, and the flag ``slow``.
     """
+    slow = equal.pop("slow")
     if limit is None:
         limit = 0 if since else _USUAL_LIMIT
     request = pb.DecisionsRequest(
         tenant_id=node.tenant,
         can=_RESULTS.get(wanted or ""),
         failed=wanted == "failed",
+        slow=slow,
         limit=limit,
         follow=follow,
         **equal,
@@ -117,12 +121,14 @@ def _search(
         if any(map(wildcard_note, equal.values())) and not _has_records(node, request):
             warn_of_wildcards(*equal.values())
         output = "jsonl" if output == "json" else output
-        print_each(follow_decisions(node, request), text=_line_of, value=_value_of, output=output)
+        print_each(
+            _as_filtered(follow_decisions(node, request), request), text=_line_of, value=_value_of, output=output
+        )
         return
     results: set[int] = set()
 
     def found() -> Iterator[pb.Decision]:
-        for decision in _stream(node, request):
+        for decision in _as_filtered(_stream(node, request), request):
             results.add(decision.can)
             yield decision
 
@@ -132,6 +138,14 @@ def _search(
     # If no allowed check was found, sampling may be the reason.
     if base_pb2.CHECK_RESULT_ALLOWED not in results:
         _warn_of_sampling(node, request)
+
+
+def _as_filtered(decisions: Iterable[pb.Decision], request: pb.DecisionsRequest) -> Iterator[pb.Decision]:
+    """Yield the records, and give up if the node has ignored the filter for slow checks."""
+    for decision in decisions:
+        if request.slow and not decision.slow:
+            give_up("this node cannot search for slow checks; ask a node of a release after 0.8.0", code=FAILED)
+        yield decision
 
 
 def _has_records(node: NodeClient, request: pb.DecisionsRequest) -> bool:
@@ -168,7 +182,7 @@ def _warn_of_sampling(node: NodeClient, request: pb.DecisionsRequest) -> None:
 
     The sampling rate is taken from the newest allowed record. If that rate is 1, there is no warning.
     """
-    if request.failed or request.can == base_pb2.CHECK_RESULT_DENIED:
+    if request.failed or request.slow or request.can == base_pb2.CHECK_RESULT_DENIED:
         return
     newest = pb.DecisionsRequest(
         tenant_id=node.tenant, can=base_pb2.CHECK_RESULT_ALLOWED, permission=request.permission, limit=1
@@ -179,7 +193,9 @@ def _warn_of_sampling(node: NodeClient, request: pb.DecisionsRequest) -> None:
         return
     if not rates:
         warn("allowed checks may be missing: by default only 1 in 100 is logged (decisions.sample_allowed)")
-    elif 0 < rates[0] < 1:
+    elif rates[0] == 0:
+        warn("allowed checks may be missing: the newest was logged only because it was slow (decisions.sample_allowed)")
+    elif rates[0] < 1:
         warn(f"allowed checks may be missing: only 1 in {1 / rates[0]:g} is logged (decisions.sample_allowed)")
 
 
@@ -254,6 +270,8 @@ def _line_of(decision: pb.Decision) -> str:
     reason = decision.error or f"{''.join(decision.evidence[:1])}{more}"
     question = f"{decision.subject} {decision.permission} {decision.entity}"
     line = f"{_time_text(decision)}  {decision.id}  {_answer(decision):7}  {question}"
+    if decision.slow:
+        line += f"  slow: {decision.cost.duration_us / 1000:.0f} ms"
     return f"{line}  ({reason})" if reason else line
 
 
@@ -274,7 +292,8 @@ def _lines_of(decision: pb.Decision) -> Iterator[str]:
     if decision.trace_id:
         yield f"  trace         {decision.trace_id}"
     effort = f", {cost.rounds} rounds, {cost.entities_read} entities read" if cost.rounds else ""
-    yield f"  took          {cost.duration_us / 1000:g} ms{', cached' if decision.cached else effort}"
+    slow = ", slow" if decision.slow else ""
+    yield f"  took          {cost.duration_us / 1000:g} ms{slow}{', cached' if decision.cached else effort}"
     if 0 < decision.sampling_rate < 1:
         yield f"  stands for    {1 / decision.sampling_rate:g} such checks"
 

@@ -53,6 +53,15 @@ class GroupCommit:
         """The current counts of records; the checks of lost records were not answered."""
         return ExportQueueCounts(self._sent, self._lost, self._waiting)
 
+    @property
+    def room_now(self) -> int:
+        """How many records can be added before checks have to wait for room."""
+        return self._settings.max_waiting - self._waiting
+
+    def put(self, record: str) -> None:
+        """Add a record that no check waits for, even if there is no room."""
+        self._join([record])
+
     async def commit(self, records: Sequence[str]) -> None:
         """Wait until the records are committed.
 
@@ -66,13 +75,7 @@ class GroupCommit:
         while self._waiting >= self._settings.max_waiting:
             self._has_room.clear()
             await self._has_room.wait()
-        # Joining the last group is safe: ``run`` removes a group from the queue before it writes it.
-        if not self._groups or len(self._groups[-1].records) >= self._settings.max_per_batch:
-            self._groups.append(_CommitGroup())
-            self._has_groups.set()
-        group = self._groups[-1]
-        group.records += records
-        self._waiting += len(records)
+        group = self._join(records)
         await group.ended.wait()
         if not group.is_committed:
             raise Unavailable("the decision log cannot be written, and decisions.durable requires a record; try again")
@@ -95,6 +98,16 @@ class GroupCommit:
             self._waiting -= len(group.records)
             group.ended.set()
             self._has_room.set()
+
+    def _join(self, records: Sequence[str]) -> _CommitGroup:
+        # Joining the last group is safe: ``run`` removes a group from the queue before it writes it.
+        if not self._groups or len(self._groups[-1].records) >= self._settings.max_per_batch:
+            self._groups.append(_CommitGroup())
+            self._has_groups.set()
+        group = self._groups[-1]
+        group.records += records
+        self._waiting += len(records)
+        return group
 
     async def _try_write(self, records: Sequence[str]) -> bool:
         try:

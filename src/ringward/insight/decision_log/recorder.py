@@ -6,30 +6,38 @@ durable log, it waits for the commit of its records.
 
 from __future__ import annotations
 
-import json
 import random
 from collections.abc import Callable, Iterator
-from functools import lru_cache
-from json.encoder import encode_basestring_ascii as quoted
+from time import perf_counter
 
+from ringward.api.observation.slow_calls import SlowCheckKeeper, is_slow
 from ringward.api.settings import DecisionLogSettings, WhenFull
 from ringward.cluster.invoker.results import CheckResults
 from ringward.insight.decision_log.group_commit import GroupCommit
-from ringward.insight.decision_log.records import DecisionEncoder, context_text, is_masked_text
+from ringward.insight.decision_log.records import (
+    DecisionEncoder,
+    call_text,
+    context_text,
+    current_call_text,
+    is_masked_text,
+)
 from ringward.model.caller import Caller
 from ringward.model.check import NO_CONTEXT, CheckRequest, Verdict
-from ringward.model.current_call import REQUEST_ID, CallHeaders, current_call, usable_id
+from ringward.model.current_call import CallHeaders, current_call
+from ringward.model.decision_log import SLOW_MARK
 from ringward.model.errors import AuthzError
 from ringward.telemetry.export_queue import ExportQueue
-from ringward.telemetry.sampling import TraceParent
-from ringward.telemetry.spans import current_span
 
-_MAX_AGENT = 200
 _ALLOWED = Verdict.ALLOWED  # looking up an enum member is slow
 
 
 class DecisionRecorder:
-    """Decides which checks are recorded, and hands their records to a queue."""
+    """Decides which checks are recorded, and hands their records to a queue.
+
+    Attributes:
+        samples: False if all shares are 0, so that no check has to pass through here.
+        slow: Records the slow checks that are not sampled; None unless ``decisions.keep_slow`` is on.
+    """
 
     def __init__(
         self,
@@ -37,8 +45,11 @@ class DecisionRecorder:
         encoder: DecisionEncoder,
         queue: ExportQueue[str] | GroupCommit,
         *,
+        slow: SlowCheckKeeper | None = None,
         chance: Callable[[], float] = random.random,
     ) -> None:
+        self.samples = any((settings.sample_allowed, settings.sample_denied, *(rule.sample for rule in settings.rules)))
+        self.slow = slow
         self._encoder = encoder
         self._mask = settings.mask
         self._rules = settings.rules
@@ -97,7 +108,7 @@ class DecisionRecorder:
             return False
         encoder = self._encoder
         answer = encoder.cached_answer(request, results, rate)
-        rest = self._call_text(call, caller)
+        rest = call_text(call, caller)
         if request.context is not NO_CONTEXT:
             rest += context_text(request.context, self._mask)
         queue.put(encoder.record(answer, rest, began_s))
@@ -112,6 +123,7 @@ class DecisionRecorder:
         self, method: str, request: CheckRequest, outcome: CheckResults | AuthzError, began_s: float
     ) -> Iterator[str]:
         rest = context = ""
+        asked = None
         for number, question in enumerate(request.questions):
             verdict = outcome if isinstance(outcome, AuthzError) else outcome.answers[number].outcome
             rate = self._rate(request.tenant, question.permission, verdict)
@@ -120,62 +132,24 @@ class DecisionRecorder:
             # All records of a request share this text. It is built only once a question is sampled.
             if not rest:
                 context = "" if request.context is NO_CONTEXT else context_text(request.context, self._mask)
-                rest = self._current_call_text() + context
+                rest = self._slow_mark(began_s) + current_call_text() + context
+                asked = (current_call().checks or {}).get(id(request))
             is_masked = bool(self._mask) and is_masked_text(context)
             answer = self._encoder.answer(method, request, number, outcome, rate, is_masked=is_masked)
+            if asked is not None:
+                asked.recorded += (number,)
             yield self._encoder.record(answer, rest, began_s)
+
+    def _slow_mark(self, began_s: float) -> str:
+        """Return the mark if slow checks are kept, and the current call is slow already."""
+        if self.slow is None:
+            return ""
+        # A client's call may have waited in the transport before its request began.
+        taken_s = perf_counter() - getattr(current_call(), "began_s", began_s)
+        return SLOW_MARK if is_slow(taken_s, self.slow.slow_s) else ""
 
     def _rate(self, tenant: str, permission: str, outcome: Verdict | AuthzError) -> float:
         for rule in self._rules:
             if rule.tenant in ("", tenant) and rule.permission in ("", permission):
                 return rule.sample
         return self._sample_allowed if outcome is _ALLOWED else self._sample_denied
-
-    def _current_call_text(self) -> str:
-        call = current_call()
-        span = current_span()
-        return self._call_text(
-            call.headers or _NO_HEADERS,
-            call.caller,
-            request_id=call.request_id,
-            trace_id=span.trace_id if span else "",
-        )
-
-    def _call_text(self, call: CallHeaders, caller: Caller, *, request_id: str = "", trace_id: str = "") -> str:
-        """Return the fields of a record that describe the call.
-
-        An id that is not given is taken from the call's headers.
-        """
-        header = call.header
-        text = _caller_text(caller.name, getattr(call, "peer", ""), (header("user-agent") or "")[:_MAX_AGENT])
-        if not request_id:
-            request_id = usable_id(header(REQUEST_ID))
-        if request_id:
-            text += f',"request_id":{quoted(request_id)}'
-        if not trace_id:
-            trace_id = _trace_id(header("traceparent"))
-        if trace_id:
-            text += f',"trace_id":"{trace_id}"'
-        return text
-
-
-@lru_cache(1_000)
-def _caller_text(name: str, address: str, agent: str) -> str:
-    known = {"key_id": name, "address": address, "agent": agent}
-    return f',"caller":{json.dumps({key: value for key, value in known.items() if value}, separators=(",", ":"))}'
-
-
-class _NoHeaders:
-    """Stands in for the headers of a call that did not come from a client."""
-
-    def header(self, name: str) -> None:
-        """Return None for every header."""
-
-
-_NO_HEADERS = _NoHeaders()
-
-
-def _trace_id(traceparent: str | None) -> str:
-    """Return the trace id of a ``traceparent`` header, sampled or not; empty if there is none."""
-    parent = TraceParent.parse(traceparent) if traceparent else None
-    return parent.trace_id if parent else ""

@@ -24,11 +24,16 @@ from ringward.convert import context_to_proto
 from ringward.engine.decisions import Reason
 from ringward.insight.context_mask import apply_masks
 from ringward.insight.decision_log.search import RESULT_NAMES
+from ringward.model.caller import Caller
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Verdict
+from ringward.model.current_call import NO_HEADERS, REQUEST_ID, CallHeaders, current_call, usable_id
 from ringward.model.decision_log import id_prefix
 from ringward.model.errors import AuthzError, RuleFailed
 from ringward.model.snapshot import Snapshot, encode_snap_token
+from ringward.telemetry.sampling import TraceParent
+from ringward.telemetry.spans import current_span
 
+_MAX_AGENT = 200
 _MAX_CONTEXT_CHARACTERS = 16 * 1024
 _MAX_CONTEXTUAL = 100
 _MAX_CACHED = 4_096  # about 1 kB each
@@ -92,7 +97,7 @@ class DecisionEncoder:
         method: str,
         request: CheckRequest,
         number: int,
-        results: CheckResults | AuthzError,
+        results: CheckResults | AuthzError | str,
         rate: float,
         *,
         is_masked: bool = False,
@@ -104,7 +109,8 @@ class DecisionEncoder:
         Args:
             method: The name of the RPC, such as ``Check``.
             number: The index of the question in the request.
-            rate: The share of such checks that is recorded.
+            results: The answers, or why there are none; see ``failure_of``.
+            rate: The share of such checks that is recorded; 0 if this one was not sampled.
             is_masked: Whether a part of the context is left out of the record.
         """
         question = request.questions[number]
@@ -117,7 +123,7 @@ class DecisionEncoder:
             text += f',"arguments":{_list_text(question.arguments)}'
         version = request.schema_version
         cost = ""
-        if isinstance(results, AuthzError):
+        if isinstance(results, AuthzError | str):
             text += _outcome_text(results, is_masked=is_masked)
         else:
             answer = results.answers[number]
@@ -168,6 +174,41 @@ class _CachedAnswerText:
         )
 
 
+def current_call_text() -> str:
+    """Return the fields of a record that describe the current call."""
+    call = current_call()
+    span = current_span()
+    trace_id = span.trace_id if span else ""
+    return call_text(call.headers or NO_HEADERS, call.caller, request_id=call.request_id, trace_id=trace_id)
+
+
+def call_text(call: CallHeaders, caller: Caller, *, request_id: str = "", trace_id: str = "") -> str:
+    """Return the fields of a record that describe a call.
+
+    An id that is not given is taken from the call's headers.
+    """
+    header = call.header
+    text = _caller_text(caller.name, getattr(call, "peer", ""), (header("user-agent") or "")[:_MAX_AGENT])
+    if not request_id:
+        request_id = usable_id(header(REQUEST_ID))
+    if request_id:
+        text += f',"request_id":{quoted(request_id)}'
+    if not trace_id:
+        trace_id = _trace_id(header("traceparent"))
+    if trace_id:
+        text += f',"trace_id":"{trace_id}"'
+    return text
+
+
+def failure_of(code: str, error: Exception | None) -> AuthzError | str:
+    """Return the error to record for a call that ended with this status, before its checks were answered."""
+    if isinstance(error, AuthzError):
+        return error
+    # The text of an unexpected exception may quote anything.
+    reason = "the caller left, or its deadline passed" if code == "CANCELLED" else "the call ended without an answer"
+    return f"{code}: {reason}"
+
+
 def context_text(context: Context, mask: Sequence[str]) -> str:
     """Return the fields of a record that hold the context.
 
@@ -197,6 +238,18 @@ def is_masked_text(text: str) -> bool:
     return text.startswith(_MASKED)
 
 
+@lru_cache(1_000)
+def _caller_text(name: str, address: str, agent: str) -> str:
+    known = {"key_id": name, "address": address, "agent": agent}
+    return f',"caller":{json.dumps({key: value for key, value in known.items() if value}, separators=(",", ":"))}'
+
+
+def _trace_id(traceparent: str | None) -> str:
+    """Return the trace id of a ``traceparent`` header, sampled or not; empty if there is none."""
+    parent = TraceParent.parse(traceparent) if traceparent else None
+    return parent.trace_id if parent else ""
+
+
 def _is_long(data: Mapping[str, Any]) -> bool:
     """Return whether the data is certainly too long as text, and stop counting as soon as it is."""
     characters = 0
@@ -214,10 +267,12 @@ def _is_long(data: Mapping[str, Any]) -> bool:
     return characters > _MAX_CONTEXT_CHARACTERS
 
 
-def _outcome_text(outcome: Verdict | AuthzError, *, is_masked: bool) -> str:
+def _outcome_text(outcome: Verdict | AuthzError | str, *, is_masked: bool) -> str:
     """Return the field for a verdict, or for an error with the code and message that clients get."""
     if isinstance(outcome, Verdict):
         return f',"can":"{RESULT_NAMES[outcome]}"'
+    if isinstance(outcome, str):
+        return f',"error":{quoted(outcome)}'
     if is_masked and isinstance(outcome, RuleFailed):
         # A rule's error may quote parts of a masked value, or values derived from it, so it cannot be redacted.
         outcome = _MASKED_FAILURE

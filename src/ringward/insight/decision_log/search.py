@@ -10,7 +10,7 @@ from typing import Protocol
 from google.protobuf import json_format
 
 from ringward.convert import RESULTS
-from ringward.model.decision_log import DecisionQuery
+from ringward.model.decision_log import SLOW_MARK, DecisionQuery
 from ringward.proto.base.v1.base_pb2 import CheckResult
 from ringward.proto.ringward.v1.insight_pb2 import Decision
 
@@ -61,6 +61,8 @@ class LineFilter:
                 texts.append(f'"{name}":{quoted(f"{value}:")}'.removesuffix('"'))
         if query.only_failed:
             texts.append(',"error":"')
+        if query.only_slow:
+            texts.append(SLOW_MARK)
         self._texts = [text.encode() for text in texts]
         self._since = _time_text(query.since) if query.since else b""
         self._until = _time_text(query.until) if query.until else b""

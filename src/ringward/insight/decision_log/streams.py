@@ -88,6 +88,7 @@ def _query(request: DecisionsRequest) -> DecisionQuery:
         id=request.id,
         verdict=VERDICTS.get(request.can),
         only_failed=request.failed,
+        only_slow=request.slow,
         permission=request.permission,
         entity=request.entity,
         subject=request.subject,

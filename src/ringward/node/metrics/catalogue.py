@@ -8,6 +8,7 @@ from typing import Any
 
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health, NodeStatus
+from ringward.api.observation.loop_meter import LoopMeter
 from ringward.api.tls import ListenerTls
 from ringward.cluster.watch.tails import Tails
 from ringward.node.cluster import zone_of
@@ -58,7 +59,7 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
     declare_watching(metrics, parts.tails)
     declare_health(metrics, parts.health)
     declare_findings(metrics, parts.own_verdict)
-    declare_loop(metrics, measured.lags_s)
+    declare_loop(metrics, measured.lags_s, parts.meter)
     declare_memory(metrics, parts.collector)
     declare_listeners(metrics, parts.host, parts.tls)
     declare_telemetry(metrics, parts.export_queues, stderr_lines_lost)
@@ -66,6 +67,11 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
         "ringward_traces_left_out_total",
         "Sampled calls that were not traced because the node was busy.",
         lambda: parts.trace_limit.left_out if parts.trace_limit else 0,
+    )
+    metrics.counter(
+        "ringward_slow_checks_left_out_total",
+        "Slow checks that decisions.keep_slow did not record because of its limits.",
+        lambda: parts.slow_checks.left_out if parts.slow_checks else 0,
     )
     declare_build(
         metrics,
@@ -129,9 +135,14 @@ def declare_health(metrics: Metrics, health: Health) -> None:
     )
 
 
-def declare_loop(metrics: Metrics, lags_s: Histogram) -> None:
+def declare_loop(metrics: Metrics, lags_s: Histogram, meter: LoopMeter) -> None:
     """Declare the metrics of the event loop."""
     metrics.histogram("ringward_event_loop_lag_seconds", "Delay of the event loop.", lambda: lags_s)
+    metrics.counter(
+        "ringward_event_loop_saturated_seconds_total",
+        "Time in which the event loop had none to spare, because it worked, waited for a core or was paused.",
+        lambda: meter.totals().saturated_s,
+    )
     metrics.gauge("ringward_event_loop_tasks", "Tasks of the event loop.", lambda: len(asyncio.all_tasks()))
 
 

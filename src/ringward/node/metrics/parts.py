@@ -12,6 +12,8 @@ from typing import Any
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health
 from ringward.api.limits.admission import AdmissionControl
+from ringward.api.observation.loop_meter import LoopMeter
+from ringward.api.observation.slow_calls import SlowCheckKeeper
 from ringward.api.tls import ListenerTls
 from ringward.cluster.peers.node_info import NodeState
 from ringward.cluster.watch.tails import Tails
@@ -47,6 +49,8 @@ class MeasuredParts:
     export_queues: ExportQueues
     collector: ShortCollections
     load: LoadReporter
+    meter: LoopMeter
+    slow_checks: SlowCheckKeeper | None
     trace_limit: BusyLimit | None
 
     def own_verdict(self) -> ClusterVerdict:

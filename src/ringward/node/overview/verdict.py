@@ -10,6 +10,7 @@ from copy import deepcopy
 
 from ringward.api.health import NodeStatus
 from ringward.node import activity
+from ringward.node.overview.bottlenecks import with_bottlenecks
 from ringward.node.overview.call_findings import call_findings
 from ringward.node.overview.kinds import SEVERITIES
 from ringward.node.overview.lease_findings import lease_findings
@@ -43,6 +44,7 @@ def verdict_of(nodes: Sequence[ClusterNode], *, with_causes: bool) -> ClusterVer
         *_of_load(reporting),
         *_of_unknowns(reporting),
     ]
+    findings = with_bottlenecks(findings, reporting)
     findings.sort(key=lambda finding: SEVERITIES.index(finding.severity))
     if not with_causes:
         for finding in findings:
@@ -105,7 +107,7 @@ def _of_load(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
         severity="degraded",
         kind="checks_slow",
         text="more than one check or lookup in a hundred takes over a second",
-        advice="Look at the database, and at the slow calls in the node's log.",
+        advice="The slow calls in the node's log show where the time went.",
     )
     yield from about(
         [node for node in nodes if _is_cpu_high(node.load)],

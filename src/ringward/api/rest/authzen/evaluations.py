@@ -99,6 +99,11 @@ class AuthzenEvaluator:
         began_s = perf_counter()
         if isinstance(request, CheckRequest):
             return self.single.encode(await self.single.results(request, began_s))
+        if self._bulk.slow is not None:
+            # All steps at once, since the call may end before it reaches some.
+            for step in request.steps:
+                if isinstance(step, CheckRequest):
+                    self._bulk.note_asked(step)
         # Wait for one head read, which then serves all steps.
         arrived = await self.single.batches.run(request.tenant, lambda arrived: arrived)
         decisions: list[bytes] = []
