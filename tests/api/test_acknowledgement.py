@@ -97,7 +97,7 @@ async def test_every_rpc_that_needs_more_than_a_reading_role_waits_once_before_i
     reading = (Role.CHECK, Role.READ, Role.INSIGHT)
     writes = {name for name in RPCS if REQUIREMENTS[name].role not in reading and ".Lease/" not in name}
     for name, rpc in RPCS.items():
-        waits = ["wait"] if name in {*writes, "/ringward.v1.Undo/Plan"} else []
+        waits = ["wait"] if name in {*writes, "/ringward.v1.Undo/Plan", "/ringward.v1.Cascade/Plan"} else []
         responses = ["response"] * (2 if rpc.descriptor.server_streaming else 1)
         assert await steps_of(name) == ["handle", *waits, *responses], name
 

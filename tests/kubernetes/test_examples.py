@@ -83,7 +83,8 @@ def merged(first: Object, second: Object) -> Object:
 def test_a_node_starts_from_each_example(release: Release, example: str, tmp_path: Path) -> None:
     pod = start(release, tmp_path, *EXAMPLES[example])
     assert release.log(pod).count("node started") == 1
-    assert ("\nringward_garbage_collection_enabled 1" in release.read(pod)) == (example in ("aurora", "retention"))
+    collects = example in ("aurora", "checklist", "retention")
+    assert ("\nringward_garbage_collection_enabled 1" in release.read(pod)) == collects
 
 
 def test_a_node_starts_from_the_defaults_and_a_database(release: Release, tmp_path: Path) -> None:

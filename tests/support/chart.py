@@ -17,7 +17,7 @@ from tests.support.forking import ROOT
 from tests.support.patience import PATIENCE_S
 
 CHART = ROOT / "helm" / "ringward"
-ADD_ONS = {"failover": "three-az", "retention": "three-az"}
+ADD_ONS = {"checklist": "three-az", "failover": "three-az", "retention": "three-az"}
 """The files in values/ that cannot be installed alone, each with one that it can follow."""
 
 EXAMPLES = {

@@ -1,0 +1,143 @@
+"""The guide's twelve nodes under real systemd, behind HAProxy with TLS, through restarts and losses."""
+
+import json
+import time
+from collections import Counter
+
+import pytest
+
+from tests.deploy.systemd.callers import TENANTS, Callers
+from tests.deploy.systemd.installation import CHECK, RESTART, empty_machines
+from tests.deploy.systemd.machines import until
+from tests.support.page_steps import matches, steps_of
+
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(1200), pytest.mark.alone]
+
+NODES = 12
+
+
+@pytest.fixture(scope="module")
+def installed():
+    with empty_machines() as installation:
+        installation.follow_the_guide()
+        yield installation
+
+
+@pytest.fixture
+def site(installed):
+    wait_until_complete(installed)
+    return installed
+
+
+@pytest.fixture(scope="module")
+def callers(installed):
+    wait_until_complete(installed)
+    first = installed.machines[0]
+    made = Callers(first.run("cat /etc/ringward/ca.crt"), first.run("cat ~/ringward/admin.key").strip())
+    made.write_data()
+    return made
+
+
+def wait_until_complete(site):
+    def all_see_all():
+        return [len(node.get("members", ())) for node in site.cluster("status")] == [NODES] * NODES
+
+    until(lambda: len(site.balanced()) == 2 * NODES, "HAProxy uses all nodes")
+    until(all_see_all, "all nodes see each other")
+
+
+def property_of(machine, node, name):
+    return machine.run(f"systemctl show --value --property {name} ringward@{node}").strip()
+
+
+def log_of(machine, node):
+    lines = machine.run(f"journalctl --unit ringward@{node} --output cat").splitlines()
+    return [json.loads(line) for line in lines if line.startswith("{")]
+
+
+def test_the_guide_ends_with_a_healthy_cluster_and_an_allowed_check(site):
+    export, status, *commands = steps_of(f"```console\n{CHECK}```\n".replace("10.0.0.1:", "$first:"))
+
+    def does_as_shown(command):
+        return matches(command.shown, site.machines[0].run(f"first=10.0.0.1; {export.script}\n{command.script}"))
+
+    # The verdict covers the last minute, in which another test may have caused a fault.
+    until(lambda: does_as_shown(status), "the verdict is healthy")
+    assert [each.script for each in commands if not does_as_shown(each)] == []
+
+
+def test_each_machine_is_a_zone_and_nodes_forward_to_each_other(site, callers):
+    zones = {zone["zone"]: len(zone["members"]) for zone in site.cluster("zones")}
+    assert zones == {machine.address: 4 for machine in site.machines}
+    for tenant in TENANTS:
+        owners = (site.cluster(f"owner {tenant} document:1 view user:{user}")["owners"][0] for user in range(30))
+        first = next(owners)
+        assert any(owner["zone"] != first["zone"] for owner in owners), f"{tenant} is on one machine"
+    with callers.running():
+        pass
+    assert sum(node["requests"]["answered_for_peers"] for node in site.cluster("status")) > 0
+    assert (callers.wrong, callers.failed) == ([], [])
+
+
+def test_a_node_has_its_share_and_neither_privileges_nor_the_files_of_root(site):
+    machine = site.machines[0]
+    pid = property_of(machine, 2, "MainPID")
+    status = dict(line.split(":\t", 1) for line in machine.run(f"cat /proc/{pid}/status").splitlines() if ":\t" in line)
+    user = status["Uid"].split()[0]
+    assert (user != "0", int(status["CapBnd"], 16), status["Seccomp"], status["NoNewPrivs"]) == (True, 0, "2", "1")
+    as_user = f"setpriv --reuid {user} --regid {user} --clear-groups"
+    assert "Permission denied" in machine.attempt(f"{as_user} cat /etc/ringward/secrets/tls.key").stderr
+    assert "Read-only" in machine.attempt(f"nsenter --mount --target {pid} touch /etc/ringward/new").stderr
+    divided = next(line for line in log_of(machine, 2) if line["event"] == "divided the memory")
+    assert divided["source"].endswith("divided by 4 instances")
+
+
+@pytest.mark.usefixtures("callers")
+def test_a_revoked_key_is_refused_without_a_restart(site):
+    machine = site.machines[0]
+    keys = "--file /etc/ringward/keys.yaml"
+    key = machine.run(f"/opt/ringward/bin/ringward key create shop --role check --tenant '*' {keys}").strip()
+    node = "--address 10.0.0.1:3502 --tls-ca /etc/ringward/ca.crt --tls-name ringward.internal"
+    check = f"/opt/ringward/bin/ringward check user:u1 view document:1 --tenant {TENANTS[0]} --token {key} {node}"
+    until(lambda: machine.attempt(check).returncode == 0, "the new key works")
+    machine.run(f"/opt/ringward/bin/ringward key revoke shop {keys}")
+    until(lambda: machine.attempt(check).returncode == 2, "the revoked key is refused")
+
+
+def test_restarting_every_node_fails_no_call(site, callers):
+    before = {(each.name, node): property_of(each, node, "MainPID") for each in site.machines for node in range(1, 5)}
+    with callers.running():
+        for machine in site.machines:
+            machine.run(RESTART)
+    assert (callers.wrong, callers.failed) == ([], [])
+    for machine in site.machines:
+        for node in range(1, 5):
+            assert property_of(machine, node, "MainPID") not in ("0", before[machine.name, node])
+
+
+def test_a_killed_node_comes_back_and_only_its_calls_in_progress_fail(site, callers):
+    machine = site.machines[1]
+    pid = property_of(machine, 1, "MainPID")
+    with callers.running():
+        # A killed process keeps its connections until the kernel has freed its memory.
+        machine.run(f"kill -KILL {pid}; while [ -e /proc/{pid} ]; do sleep 0.01; done")
+        killed_s = time.monotonic()
+        until(lambda: property_of(machine, 1, "NRestarts") == "1", "systemd starts it again")
+        wait_until_complete(site)
+    assert (callers.wrong, [each for each in callers.failed if each.began_s > killed_s]) == ([], [])
+
+
+def test_a_lost_machine_fails_only_the_calls_that_were_sent_to_it_and_rejoins_after_its_boot(site, callers):
+    lost = site.machines[2]
+    with callers.running():
+        lost.plug(is_connected=False)
+        lost.power_off()
+        until(lambda: not any("/m3-" in server for server in site.balanced()), "HAProxy has noticed")
+        noticed_s = time.monotonic()
+        until(lambda: len(site.cluster("zones")) == 2, "the other nodes have noticed")
+        lost.plug(is_connected=True)
+        lost.boot()
+        wait_until_complete(site)
+    assert (callers.wrong, [each for each in callers.failed if each.began_s > noticed_s]) == ([], [])
+    # A caller whose call fails early may send one more to the machine before HAProxy notices.
+    assert max(Counter(each.caller for each in callers.failed).values(), default=0) <= 2, callers.failed
