@@ -86,7 +86,6 @@ services:
     image: haproxy:3.2-alpine
     command: [haproxy, -W, -db, -f, /usr/local/etc/haproxy/haproxy.cfg]
     stop_signal: SIGUSR1 # finish what is under way
-    environment: {PLAIN_TEXT: "1", COMPOSE: "1"} # haproxy.cfg then balances node-1 to node-3, without TLS
     volumes: ["./haproxy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
     networks: [inside, outside]
     ports:

@@ -7,7 +7,6 @@ the first node of a machine. The other nine nodes in the files of deploy/ are no
 import os
 import re
 import ssl
-import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -23,7 +22,11 @@ from tests.support.processes import OwnProcess, free_port
 from tests.support.programs import ROOT
 
 DEPLOYED = ("envoy", "haproxy", "nginx")
-BALANCERS = (*DEPLOYED, "local-haproxy", "local-traefik")
+BALANCERS = [(name, True) for name in DEPLOYED] + [
+    (name, False) for name in (*DEPLOYED, "local-haproxy", "local-traefik")
+]
+"""Each balancer, and whether its file has TLS."""
+
 NODE_NAME = "ringward.internal"
 HOSTS = {name: f"127.0.1.{name}" for name in "123"}
 USUAL_PORTS = ("3476", "3478", "8404", "9464")
@@ -86,10 +89,8 @@ def running_balancer(name, ports, folder, tls, edit=str):
 
 def _write_deployed(name, folder, tls):
     file, command = _COMMANDS[name]
-    (folder / file).write_text((ROOT / "deploy" / name / file).read_text())
-    if not tls:
-        readme = (ROOT / "deploy/README.md").read_text().partition("### Without TLS")[2]
-        subprocess.run(re.search(rf"^sed .* {file}$", readme, re.MULTILINE)[0], shell=True, check=True, cwd=folder)
+    source = file.replace(".", "-tls.") if tls else file
+    (folder / file).write_text((ROOT / "deploy" / name / source).read_text())
     return [*command, str(folder / file)]
 
 

@@ -1,6 +1,6 @@
 """One set of tests for every balancer that we configure: Envoy, HAProxy, nginx, and those of the local cluster.
 
-The files in deploy/ are tested with TLS on both sides. The local cluster has none.
+The files in deploy/ are tested with and without TLS. The local cluster has none.
 """
 
 import asyncio
@@ -50,9 +50,12 @@ MEMBER = {
 }
 
 
-@pytest.fixture(params=BALANCERS)
-def name(request):
-    return request.param
+each_balancer = pytest.mark.parametrize(("name", "has_tls"), BALANCERS)
+
+
+@pytest.fixture
+def has_tls():
+    return True
 
 
 @pytest.fixture
@@ -62,8 +65,8 @@ def ports():
 
 
 @pytest.fixture
-def tls(name, tmp_path):
-    return Tls(tmp_path) if name in DEPLOYED else None
+def tls(has_tls, tmp_path):
+    return Tls(tmp_path) if has_tls else None
 
 
 @pytest.fixture
@@ -187,7 +190,8 @@ async def test_every_node_answers_checks_through_tls(balancer, fleet, ports, che
 
 
 @pytest.mark.parametrize(
-    ("name", "transport"), [*((name, "auto") for name in BALANCERS), *((name, "grpcio") for name in DEPLOYED)]
+    ("name", "has_tls", "transport"),
+    [*((*each, "auto") for each in BALANCERS), *((name, True, "grpcio") for name in DEPLOYED)],
 )
 async def test_a_rolling_restart_fails_no_check(name, balancer, fleet, ports, tls, session, checks_pass):
     answers = Counter()
@@ -217,7 +221,7 @@ async def test_a_rolling_restart_fails_no_check(name, balancer, fleet, ports, tl
     assert not any(node.events("a call was refused for its :authority") for node in fleet.nodes)
 
 
-@pytest.mark.parametrize("name", [name for name in BALANCERS if name != "nginx"])  # which has no health checks
+@pytest.mark.parametrize(("name", "has_tls"), [each for each in BALANCERS if each[0] != "nginx"])  # no health checks
 @pytest.mark.usefixtures("fleet")
 async def test_the_only_node_that_reaches_the_database_gets_all_checks(balancer, links, checks_pass):
     with balancer():
@@ -228,6 +232,7 @@ async def test_the_only_node_that_reaches_the_database_gets_all_checks(balancer,
 
 
 @pytest.mark.usefixtures("fleet")
+@each_balancer
 async def test_a_check_passes_beside_many_watches(balancer, new_channel, checks_pass):
     """A node takes 1 024 calls on each connection."""
     with balancer():
@@ -244,6 +249,7 @@ async def test_a_check_passes_beside_many_watches(balancer, new_channel, checks_
 
 
 @pytest.mark.usefixtures("fleet")
+@each_balancer
 async def test_long_headers_and_bad_requests_fail_no_check(balancer, session, channel, checks_pass):
     with balancer():
         await eventually(checks_pass)
@@ -318,6 +324,7 @@ def stand_ins(balancer, ports, tls, passes):
     return running
 
 
+@each_balancer
 async def test_a_call_goes_to_the_last_node_if_the_others_refuse_connections(stand_ins, passes):
     """That is the time between their crash and the next health check."""
     async with stand_ins() as nodes:
@@ -330,6 +337,7 @@ async def test_a_call_goes_to_the_last_node_if_the_others_refuse_connections(sta
 
 
 @pytest.mark.parametrize("path", WRITES)
+@each_balancer
 async def test_a_write_that_a_node_has_read_is_never_sent_again(stand_ins, passes, path):
     async with stand_ins() as nodes:
         for number in range(2 * len(HOSTS)):
@@ -341,6 +349,7 @@ async def test_a_write_that_a_node_has_read_is_never_sent_again(stand_ins, passe
         assert await passes(path, b"last")
 
 
+@each_balancer
 async def test_only_nginx_repeats_a_check_that_a_node_has_read(name, stand_ins, passes):
     async with stand_ins() as nodes:
         for path in READS:
@@ -349,6 +358,7 @@ async def test_only_nginx_repeats_a_check_that_a_node_has_read(name, stand_ins, 
             assert outcome == ((True, 2) if name == "nginx" else (False, 1)), path
 
 
+@each_balancer
 async def test_a_stream_that_a_node_refuses_is_answered_at_most_once(name, stand_ins, passes):
     """A node refuses the streams that cross its GOAWAY."""
     repeated = {"envoy": (READS[0], WRITES[0]), "nginx": (READS[0],)}.get(name, ())
@@ -359,19 +369,13 @@ async def test_a_stream_that_a_node_refuses_is_answered_at_most_once(name, stand
             assert outcome == ((True, 2) if path in repeated else (False, 1)), path
 
 
+@each_balancer
 async def test_the_largest_error_of_an_older_node_reaches_the_client(stand_ins, channel):
     async with stand_ins() as nodes:
         nodes.faults.append(Fault.LARGE_ERROR)
         with pytest.raises(grpc.aio.AioRpcError) as refused:
             await channel.unary_unary(READS[0])(b"check", timeout=PATIENCE_S)
     assert (refused.value.code(), len(refused.value.details())) == (grpc.StatusCode.NOT_FOUND, LARGEST_ERROR_BYTES)
-
-
-@pytest.mark.parametrize(("name", "tls"), [(name, None) for name in DEPLOYED])
-async def test_the_commands_of_the_readme_turn_tls_off(stand_ins, passes):
-    async with stand_ins():
-        for path in (*READS, *WRITES):
-            assert await passes(path, b"plain")
 
 
 # --- TLS faults and lost machines ---
@@ -404,7 +408,7 @@ def all_up_except(name, ports):
         else:
             rows = csv.DictReader((await get(f"{page}/;csv")).splitlines())
             up = (row for row in rows if row["status"].startswith("UP") and row["svname"] != "BACKEND")
-            found = [(row["# pxname"], row["svname"][1]) for row in up]
+            found = [(row["# pxname"], re.search(r"\d", row["svname"])[0]) for row in up]
         return sorted((node, {"grpc": "3478", "rest": "3476"}[backend]) for backend, node in found)
 
     async def wait(*down):
@@ -496,7 +500,12 @@ async def test_calls_on_a_lost_machine_end_and_new_ones_pass(name, stand_ins, pa
             call.cancel()
 
 
-def test_the_statistics_of_haproxy_are_on_loopback_except_in_compose():
-    text = (ROOT / "deploy/haproxy/haproxy.cfg").read_text()
-    outside_compose = re.sub(r"\.if defined\(COMPOSE\).*?\.(else|endif)", "", text, flags=re.DOTALL)
-    assert re.findall(r"bind (\S*):8404", outside_compose) == ["127.0.0.1"]
+@pytest.mark.parametrize(("name", "has_tls"), [("haproxy", False)])
+async def test_the_plain_file_marks_the_nodes_down_if_they_expect_tls(balancer, ports, all_up_except, tmp_path):
+    async with StandInNodes(ports, Tls(tmp_path)).running():
+        with balancer():
+            await all_up_except(*((node, usual) for node in HOSTS for usual in API_PORTS))
+
+
+def test_the_statistics_of_haproxy_with_tls_are_on_loopback():
+    assert re.findall(r"bind (\S*):8404", (ROOT / "deploy/haproxy/haproxy-tls.cfg").read_text()) == ["127.0.0.1"]
