@@ -81,8 +81,8 @@ async def every_call(caller):
             token = (await caller.succeed(write, request_id="cleanup-17"))["snap_token"]
             for question in in_the_past(CALLS.values(), tenant, token):
                 yield question
-        elif name == "undoApply":
-            plan = await caller.succeed(CALLS["undoPlan"]._replace(tenant=tenant))
+        elif name in ("undoApply", "cascadeApply"):
+            plan = await caller.succeed(CALLS[name.replace("Apply", "Plan")]._replace(tenant=tenant))
             yield call.having(plan_id=plan["summary"]["plan_id"])
         else:
             yield call
