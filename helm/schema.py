@@ -27,6 +27,7 @@ SET_BY_CHART = (
     "database.engine",
     "database.password_file",
     "distributed.advertise",
+    "distributed.cluster_key_file",
     "distributed.enabled",
     "distributed.forward",
     "distributed.port",
@@ -43,10 +44,12 @@ SET_BY_CHART = (
     "server.http.enabled",
     "server.http.port",
     "server.http.tls.",
+    "server.instance",
+    "server.instances",
     "server.name_override",
     "server.rate_limit",
 )
-"""Settings that have chart values of their own, so ``config`` may not set them. A final dot makes a prefix."""
+"""Settings that the chart or its own values decide, so ``config`` may not set them. A final dot makes a prefix."""
 
 _TEXT: Schema = {"type": "string"}
 _STRING_MAP: Schema = {"type": "object", "additionalProperties": {"type": "string"}}

@@ -69,7 +69,7 @@ class MemberTracker:
         self.ring = Ring.of(self.members)
         self.is_engine_connected = False
         self._me = me.member
-        self._backend = backend
+        self.backend = backend
         self._nodes = nodes
         self._is_zonal = is_zonal
         self._chance = chance
@@ -197,7 +197,7 @@ class MemberTracker:
             # ``announce`` does not return while it works, so an attempt counts as a success once it has lasted.
             success = asyncio.get_running_loop().call_later(_STEADY_S, lambda: retries.succeeded(_now_s()))
             try:
-                await self._backend.announce(self._me)
+                await self.backend.announce(self._me)
                 reason = "the backend ended it"
             except AuthzError as error:
                 reason = str(error)
@@ -213,7 +213,7 @@ class MemberTracker:
         while True:
             was_connected = False
             try:
-                async with aclosing(self._backend.views()) as views:
+                async with aclosing(self.backend.views()) as views:
                     async for view in views:
                         retries.succeeded(_now_s())
                         was_connected = self.is_engine_connected = True

@@ -16,6 +16,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanag
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
+from typing import NamedTuple
 
 import structlog
 
@@ -78,11 +79,25 @@ class SerfSettings:
     absence_s: float = 300.0
 
 
+class FailedJoin(NamedTuple):
+    """An address that the node's own agent cannot join, so that the cluster may be split.
+
+    Attributes:
+        is_rejected: Whether an agent there has refused twice in a row. Otherwise none was reached since the start.
+    """
+
+    reason: str
+    is_rejected: bool
+
+
 class SerfMembership:
     """Lists the agents that are alive and have the tags of the cluster, as the node's own agent knows them.
 
     After a network partition each side lists its own members. They find each other again once the network allows it:
     agents that nodes start never stop trying to join the addresses they were given.
+
+    Attributes:
+        failed_joins: By address. An agent that was joined and then lost is left out, since its node is missed anyway.
     """
 
     def __init__(self, settings: SerfSettings) -> None:
@@ -90,6 +105,9 @@ class SerfMembership:
         self._start_is_over = asyncio.Event()
         self._failing_since_s: dict[str, float] = {}  # by address to join
         self._warned_of: set[str] = set()
+        self._ever_joined: set[str] = set()
+        self._last_rejected: set[str] = set()
+        self.failed_joins: dict[str, FailedJoin] = {}
 
     def __repr__(self) -> str:
         return f"<SerfMembership {self._settings.shown}>"
@@ -180,21 +198,37 @@ class SerfMembership:
             async with self._connected() as rpc:
                 await rpc.join(address, within_s=_JOINING_S)
         except Unavailable as error:
-            self._log_failed_join(address, " ".join(str(error).split()))
+            # Serf wraps the cause in a list of errors: "1 error occurred: * Failed to join …".
+            reason = " ".join(str(error).split()).rpartition("occurred: * ")[2]
+            is_rejected = reason.startswith("Failed to join") and "dial tcp" not in reason
+            self._log_failed_join(address, reason, is_rejected=is_rejected)
+            self._note_failed_join(address, reason, is_rejected=is_rejected)
         else:
+            self._ever_joined.add(address)
+            self._last_rejected.discard(address)
+            self.failed_joins.pop(address, None)
             self._warned_of.discard(address)
             if self._failing_since_s.pop(address, None) is not None:
                 log.info("joined a serf agent", address=address)
 
-    def _log_failed_join(self, address: str, reason: str) -> None:
+    def _note_failed_join(self, address: str, reason: str, *, is_rejected: bool) -> None:
+        # An agent that stops during a join looks like one that rejects it, but only once.
+        is_rejected_again = is_rejected and address in self._last_rejected
+        if is_rejected:
+            self._last_rejected.add(address)
+        else:
+            self._last_rejected.discard(address)
+        if is_rejected_again or address not in self._ever_joined:
+            self.failed_joins[address] = FailedJoin(reason, is_rejected_again)
+        else:
+            self.failed_joins.pop(address, None)
+
+    def _log_failed_join(self, address: str, reason: str, *, is_rejected: bool) -> None:
         """Log a failed join, with at most one warning for an address."""
-        # Serf wraps the cause in a list of errors: "1 error occurred: * Failed to join …".
-        reason = reason.rpartition("occurred: * ")[2]
         if address not in self._failing_since_s:
             self._failing_since_s[address] = _now_s()
             log.info("waiting for a serf agent", address=address, reason=reason)
         # Hosts start in any order, so one that accepts no connection is given time. One that rejects us is not.
-        is_rejected = reason.startswith("Failed to join") and "dial tcp" not in reason
         is_overdue = _now_s() - self._failing_since_s[address] >= self._settings.absence_s
         if (is_rejected or is_overdue) and address not in self._warned_of:
             self._warned_of.add(address)

@@ -262,6 +262,19 @@ async def test_a_wrong_key_is_warned_of_on_both_sides(node: Node, other: Node) -
             await wait_until(lambda: {"serf agent", CANNOT_JOIN} <= set(warnings_in(events)))
 
 
+async def test_an_address_counts_as_failed_until_it_has_been_joined_once(node: Node, other: Node) -> None:
+    two = other.membership(f"join={node.gossip}")
+    with capture_logs() as events:
+        async with announced(two, BEN):
+            await wait_until(lambda: bool(two.failed_joins))
+            assert [each.is_rejected for each in two.failed_joins.values()] == [False]
+            async with announced(node.membership(), ANN):
+                await wait_until(lambda: not two.failed_joins)
+            events.clear()
+            await wait_until(lambda: "waiting for a serf agent" in str(events))
+            assert two.failed_joins == {}
+
+
 @pytest.mark.parametrize(("absence_s", "expected"), [(300, []), (0, [CANNOT_JOIN])])
 async def test_only_a_long_absence_is_warned_of(node: Node, absence_s: float, expected: list[str]) -> None:
     settings = serf_settings(ServiceUrl.parse(node.url(f"join=127.0.0.1:{free_port()}")))

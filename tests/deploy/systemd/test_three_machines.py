@@ -115,6 +115,26 @@ def test_restarting_every_node_fails_no_call(site, callers):
             assert property_of(machine, node, "MainPID") not in ("0", before[machine.name, node])
 
 
+def test_reloading_the_balancer_fails_no_call(site, callers):
+    for _ in range(3):
+        with callers.running():
+            site.balancer.run("systemctl reload haproxy")
+        assert (callers.wrong, callers.failed) == ([], [])
+
+
+def test_a_node_with_another_gossip_key_says_that_the_cluster_is_split(site):
+    machine = site.machines[2]
+    key = "/etc/ringward/secrets/gossip-key"
+    status = "/opt/ringward/bin/ringward cluster status --address 10.0.0.3:5002 -c /etc/ringward/config.yaml"
+    machine.run(f"mv {key} ~/gossip-key; openssl rand -base64 32 >{key}; systemctl restart ringward@2")
+    try:
+        until(lambda: "so the cluster is split" in machine.run(status), "the verdict names the split")
+    finally:
+        machine.run(f"mv ~/gossip-key {key}; systemctl restart ringward@2")
+    wait_until_complete(site)
+    assert "so the cluster is split" not in machine.run(status)
+
+
 def test_a_killed_node_comes_back_and_only_its_calls_in_progress_fail(site, callers):
     machine = site.machines[1]
     pid = property_of(machine, 1, "MainPID")

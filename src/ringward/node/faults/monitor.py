@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 
 from ringward.api.health import NodeStatus
+from ringward.cluster.membership.serf import FailedJoin, SerfMembership
 from ringward.node import activity
 from ringward.node.decision_log import DecisionLog
 from ringward.node.faults.credentials import certificate_findings, key_findings
@@ -84,6 +85,8 @@ class FaultMonitor:
                 text="the membership backend cannot be reached, so new nodes are not noticed",
                 advice="Look at the backend in distributed.address. The node's log has the reason.",
             )
+        if cluster and isinstance(backend := cluster.member_tracker.backend, SerfMembership):
+            yield from _of_failed_joins(backend.failed_joins)
         limit = self._parts.admission.cluster_limit
         if limit and limit.is_unreachable:
             yield ClusterFinding(
@@ -169,3 +172,23 @@ class FaultMonitor:
         losses = Counter({signal: queue.counts.lost for signal, queue in self._parts.export_queues.items()})
         losses[_LOG_LINES] = stderr_lines_lost()
         return losses
+
+
+def _of_failed_joins(failed: Mapping[str, FailedJoin]) -> Iterator[ClusterFinding]:
+    if reasons := sorted(join.reason for join in failed.values() if join.is_rejected):
+        yield ClusterFinding(
+            severity="degraded",
+            kind="join_failing",
+            text="a serf agent rejects this node, so the cluster is split",
+            cause="; ".join(reasons),
+            advice="Give all nodes the same gossip key.",
+        )
+    elif failed:
+        # Only a note, since the list may name a machine that is gone for good.
+        yield ClusterFinding(
+            severity="note",
+            kind="join_failing",
+            text="an address to join was never reached, so the cluster may be split",
+            cause="; ".join(sorted(join.reason for join in failed.values())),
+            advice="Look at join= in distributed.address, and at the firewall.",
+        )

@@ -57,6 +57,7 @@ FINDING_KINDS: Mapping[str, tuple[str, ...]] = {
     "memory_high": _DEGRADED,
     "owner_silent": _DEGRADED,
     "membership_backend_lost": _DEGRADED,
+    "join_failing": ("degraded", "note"),
     "rate_limit_not_shared": _DEGRADED,
     "decisions_lost": _DEGRADED,
     "telemetry_lost": _DEGRADED,
