@@ -7,9 +7,9 @@ But a backend that can't be reached must raise, so that its last list is not tak
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Mapping
 from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol, runtime_checkable
 
 from ringward.cluster.member import Member
 
@@ -33,6 +33,26 @@ class Membership(Protocol):
         The list includes this node once it is listed. A member that can't be parsed is left out, with a warning that
         names it. The generator never ends by itself, so close it to stop. Raises as ``announce``.
         """
+
+
+class FailedJoin(NamedTuple):
+    """An address that the node's own agent cannot join, so that the cluster may be split.
+
+    Attributes:
+        is_rejected: Whether an agent there has refused twice in a row. Otherwise none was reached since the start.
+    """
+
+    reason: str
+    is_rejected: bool
+
+
+@runtime_checkable
+class JoinsAgents(Protocol):
+    """A backend that finds the others by joining a list of addresses, as serf does."""
+
+    @property
+    def failed_joins(self) -> Mapping[str, FailedJoin]:
+        """The addresses that it cannot join."""
 
 
 @dataclass(frozen=True, slots=True)

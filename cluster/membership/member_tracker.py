@@ -18,7 +18,7 @@ from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.member import Member, MembershipCounts
 from ringward.cluster.membership.absences import Absence
-from ringward.cluster.membership.base import Membership
+from ringward.cluster.membership.base import FailedJoin, JoinsAgents, Membership
 from ringward.cluster.membership.member_table import MemberTable
 from ringward.cluster.peers.node_info import NodeInfo, PeerRefused
 from ringward.model.backoff import Backoff
@@ -69,7 +69,7 @@ class MemberTracker:
         self.ring = Ring.of(self.members)
         self.is_engine_connected = False
         self._me = me.member
-        self.backend = backend
+        self._backend = backend
         self._nodes = nodes
         self._is_zonal = is_zonal
         self._chance = chance
@@ -179,6 +179,10 @@ class MemberTracker:
         self._table.use_database(database, _now_s())
         self._has_event.set()
 
+    def failed_joins(self) -> Mapping[str, FailedJoin]:
+        """Return the addresses that the backend cannot join."""
+        return self._backend.failed_joins if isinstance(self._backend, JoinsAgents) else {}
+
     def leave(self) -> None:
         """Withdraw this node from the backend and from its own ring."""
         self._table.leave()
@@ -197,7 +201,7 @@ class MemberTracker:
             # ``announce`` does not return while it works, so an attempt counts as a success once it has lasted.
             success = asyncio.get_running_loop().call_later(_STEADY_S, lambda: retries.succeeded(_now_s()))
             try:
-                await self.backend.announce(self._me)
+                await self._backend.announce(self._me)
                 reason = "the backend ended it"
             except AuthzError as error:
                 reason = str(error)
@@ -213,7 +217,7 @@ class MemberTracker:
         while True:
             was_connected = False
             try:
-                async with aclosing(self.backend.views()) as views:
+                async with aclosing(self._backend.views()) as views:
                     async for view in views:
                         retries.succeeded(_now_s())
                         was_connected = self.is_engine_connected = True

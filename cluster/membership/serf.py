@@ -16,11 +16,11 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanag
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
-from typing import NamedTuple
 
 import structlog
 
 from ringward.cluster.member import Member, member_from_texts, member_to_texts
+from ringward.cluster.membership.base import FailedJoin
 from ringward.cluster.membership.serf_agent import AgentSettings, running_agent
 from ringward.cluster.membership.serf_rpc import SerfMember, SerfRpc, connected
 from ringward.cluster.service_url import ServiceUrl, joined_address
@@ -77,17 +77,6 @@ class SerfSettings:
     reply_s: float = 5.0
     poll_s: float = 10.0
     absence_s: float = 300.0
-
-
-class FailedJoin(NamedTuple):
-    """An address that the node's own agent cannot join, so that the cluster may be split.
-
-    Attributes:
-        is_rejected: Whether an agent there has refused twice in a row. Otherwise none was reached since the start.
-    """
-
-    reason: str
-    is_rejected: bool
 
 
 class SerfMembership:

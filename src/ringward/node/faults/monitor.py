@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 
 from ringward.api.health import NodeStatus
-from ringward.cluster.membership.serf import FailedJoin, SerfMembership
+from ringward.cluster.membership.base import FailedJoin
 from ringward.node import activity
 from ringward.node.decision_log import DecisionLog
 from ringward.node.faults.credentials import certificate_findings, key_findings
@@ -85,8 +85,8 @@ class FaultMonitor:
                 text="the membership backend cannot be reached, so new nodes are not noticed",
                 advice="Look at the backend in distributed.address. The node's log has the reason.",
             )
-        if cluster and isinstance(backend := cluster.member_tracker.backend, SerfMembership):
-            yield from _of_failed_joins(backend.failed_joins)
+        if cluster:
+            yield from _of_failed_joins(cluster.member_tracker.failed_joins())
         limit = self._parts.admission.cluster_limit
         if limit and limit.is_unreachable:
             yield ClusterFinding(
