@@ -97,6 +97,28 @@ async def test_a_call_in_progress_ends_before_the_relay_does() -> None:
     await channel.close()
 
 
+@pytest.mark.parametrize("iterations", range(5))  # the event loop needs several to hand a socket to its protocol
+async def test_a_client_that_connects_just_before_the_end_is_answered(iterations: int) -> None:
+    response = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+
+    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(response)
+
+    with socket.socket() as client:
+        async with (
+            serving(answer) as port,
+            Relay(RelayRoute("127.0.0.1", 0, "127.0.0.1", port), Recorder()).serving() as own,
+        ):
+            client.connect(("127.0.0.1", own))
+            client.sendall(b"GET /healthz HTTP/1.1\r\n\r\n")
+            for _ in range(iterations):
+                await asyncio.sleep(0)
+        client.setblocking(False)
+        async with asyncio.timeout(PATIENCE_S / 3):
+            assert await asyncio.get_running_loop().sock_recv(client, 1000) == response
+
+
 async def test_a_forwarding_loop_is_detected(capsys: pytest.CaptureFixture[str]) -> None:
     print_library_logs()
     port = free_port()

@@ -9,21 +9,24 @@ import socket
 import ssl
 from collections import deque
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Protocol, cast
 
+from ringward.api.rest.listener import BACKLOG, HttpListener, OpenConnections
 from ringward.shadow.http1_observer import Http1Observer
 from ringward.shadow.http2_observer import PREFACE, Http2Observer
 from ringward.shadow.observed import ComparisonQueue
+from ringward.transport.open_files import max_open_files
 
 _log = logging.getLogger(__name__)
 
-_CAN_SHARE = hasattr(socket, "SO_REUSEPORT") or None  # for ``reuse_port``, whose default is None
+_CAN_SHARE = hasattr(socket, "SO_REUSEPORT")
 _TLS_HANDSHAKE = 0x16
 _SNIFF_BYTES = 4  # the client's first bytes, which identify the protocol; every request is at least this long
 
 _GRACE_S = 10.0  # for calls in progress at shutdown
+_HANDSHAKE_GRACE_S = 1.0  # for TLS handshakes in progress at shutdown
 _CONNECT_TIMEOUT_S = 2.0  # for each address of the target but the last
 _POLL_S = 0.05
 _PORTS_KEPT = 250
@@ -102,7 +105,6 @@ class Relay:
         self._route = route
         self._queue = queue
         self._connections: set[_RelayedConnection] = set()
-        self._is_ending = False
         self._is_reachable = True
         self._has_warned_of_tls = False
         self._own_ports: deque[int] = deque(maxlen=_PORTS_KEPT)  # local ports of recent connections to the target
@@ -118,29 +120,34 @@ class Relay:
             OSError: The port cannot be bound.
         """
         route = self._route
-        loop = asyncio.get_running_loop()
+        if not route.shares_port:
+            await _ensure_free(route.host or None, route.port)
         async with asyncio.TaskGroup() as group:
+            accepted = OpenConnections()
 
             def begin(connection: _RelayedConnection) -> None:
-                if self._is_ending:
-                    connection.client.abort()
-                    return
+                accepted.remove(connection.client)  # from here on, the relay decides when it closes
                 self._connections.add(connection)
                 connection.closed.add_done_callback(lambda _: self._connections.discard(connection))
                 connection.opening = group.create_task(self._open(connection))
                 connection.opening.add_done_callback(connection.on_side_closed)
 
-            def accept() -> _RelaySide:
-                return _RelayedConnection(self._observer_for, begin, self._queue).client
-
-            host = route.host or None
-            if not route.shares_port:
-                await _ensure_free(host, route.port)
-            server = await loop.create_server(accept, host, route.port, ssl=route.listen_tls, reuse_port=_CAN_SHARE)
+            # The event loop's own server would reset or leak the clients that connect just before it closes.
+            sockets = await _listening_sockets(route.host or None, route.port)
+            listeners = [
+                HttpListener(
+                    each,
+                    lambda: _RelayedConnection(self._observer_for, begin, self._queue).client,
+                    connections=accepted,
+                    max_connections=max_open_files(),
+                    ssl_context=route.listen_tls,
+                )
+                for each in sockets
+            ]
             try:
-                yield server.sockets[0].getsockname()[1]
+                yield sockets[0].getsockname()[1]
             finally:
-                server.close()
+                await asyncio.gather(*(listener.close(_HANDSHAKE_GRACE_S) for listener in listeners))
                 await self._drain()
 
     async def _open(self, connection: _RelayedConnection) -> None:
@@ -205,7 +212,6 @@ class Relay:
             for connection in tuple(self._connections):
                 connection.end()
             await asyncio.sleep(_POLL_S)
-        self._is_ending = True
         left = tuple(self._connections)
         for connection in left:
             connection.abort()
@@ -224,6 +230,28 @@ async def _ensure_free(host: str | None, port: int) -> None:
         hint = "to take the place of a `ringward shadow` that listens there, give --take-over"
         raise OSError(error.errno, f"port {port} is in use; {hint}") from error
     probe.close()
+
+
+async def _listening_sockets(host: str | None, port: int) -> list[socket.socket]:
+    """Listen on each address of the host, or of this machine if there is no host. A later relay may share the port."""
+    loop = asyncio.get_running_loop()
+    found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    sockets = []
+    with ExitStack() as opened:
+        for family, *_, address in dict.fromkeys(found):
+            try:
+                listener = socket.create_server(address, family=family, backlog=BACKLOG, reuse_port=_CAN_SHARE)
+            except OSError as error:
+                # A machine without IPv6 may still resolve a name to an IPv6 address.
+                if error.errno not in {errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL}:
+                    raise
+                continue
+            sockets.append(opened.enter_context(listener))
+            listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # connections inherit it
+        opened.pop_all()
+    if not sockets:
+        raise OSError(errno.EADDRNOTAVAIL, f"cannot listen on {host}:{port}: this machine has no such address")
+    return sockets
 
 
 class _RelayedConnection:
