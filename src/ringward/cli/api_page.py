@@ -44,7 +44,8 @@ _INTRODUCTION = """\
 
 A node serves REST on port 3476 and gRPC on 3478, with the same fields. The package `base.v1` is Permify's API, and
 `ringward.v1` has Ringward's additions. To begin, see [a first write and check](../guides/languages.md) and the
-[conventions](#conventions).
+[conventions](#conventions). [Concepts](../concepts.md) and the [glossary](glossary.md) explain the terms. On this page,
+a *tuple* is the same as a relationship, and a name such as Data.Write means the gRPC method Write of the service Data.
 
 ## Index
 
@@ -62,55 +63,85 @@ To try a call, send its JSON example as the request body. The tenant `t1` exists
 curl localhost:3476/v1/tenants/t1/schemas/list -H "Authorization: Bearer $RINGWARD_TOKEN" --json '{"page_size": 20}'
 ```
 
-The examples build on those of [schemas/write](#post-schemaswrite), [data/write](#post-datawrite) and
-[bundle/write](#post-bundlewrite), so send these first. Watching needs the [setting](configuration.md)
-`service.watch.enabled`, and reading decisions needs a [decision log](../guides/decision-log.md). In the examples of
-`past`, `undo` and `cascade/apply`, put in a time, a request id and a plan id from your own node.
+The examples need the schema, the data and the bundle from the examples of [schemas/write](#post-schemaswrite),
+[data/write](#post-datawrite) and [bundle/write](#post-bundlewrite), so send those three first. To watch changes, turn
+on the [setting](configuration.md) `service.watch.enabled`. To read decisions, turn on the
+[decision log](../guides/decision-log.md). In the examples of `past`, `undo` and `cascade/apply`, replace the time, the
+request id and the plan id with values from your own node.
 
-- **Authentication.** If the node [requires a key](../guides/secure-a-node.md) or an OIDC token, send it as above, or as
-  gRPC metadata. Each call names the [role](security.md#roles) that it needs.
+- **Authentication.** If the node [requires a key](../guides/secure-a-node.md) or an OIDC token, send it in the header
+  `Authorization`, as in the example above, or as gRPC metadata. The section of each call names the
+  [role](security.md#roles) that the caller needs.
 - **Fields.** A field that is left out counts as empty. In gRPC, the parameters of the path are fields of the request.
   In JSON, an int64 or uint64 is a string, and a date-time has the form `2030-01-31T12:00:00Z`. See also
   [valid ids](compatibility.md#ids-and-names) and [limits](limits.md).
-- **Unknown fields.** Over REST, writes, Explain and Count refuse unknown fields, except that the writes of `base.v1`
-  accept [harmless ones](compatibility.md#rest). Other calls ignore unknown fields, unless they
-  look like a misspelt field of the context, such as `tupels`, or `value` in place of `data`. Values for rules belong
-  in `context.data`. No call reads the query string, or a name in camel case such as `pageSize`.
-- **Misspelt filters.** A call of `ringward.v1` refuses every unknown key inside `filter`, unless the key is a comment,
-  such as `_comment`, or its value is null or empty. It also refuses an unknown enum value in a filter. Elsewhere in the
-  body, and in the query string, it refuses the names that it recognizes as a filter or a safeguard. Examples are
-  `id_prefix` for `entity_id_prefix`, `dryRun` for `dry_run`, and `?ends_at=…`. At any depth, it also refuses its own
-  fields in camel case, such as `metadata.snapToken`, except `tenantId`, and numbers and booleans that are not
-  safeguards. A recognized name is accepted if the right field is set too.
-  **Names that it does not recognize are ignored and logged**, so a read with such a name returns unfiltered rows.
-- **Warnings.** If a node ignores a JSON field, a query parameter or a `Ringward-` header, it logs
-  `a part of a request is ignored` with the name. It logs each name once an hour, and at most 100 names an hour. Over
-  gRPC it does not notice unknown fields, and notices unknown metadata only in writes.
-- **Consistency.** A call without a snap token sees every acknowledged write.
-  [With a token](../design/consistency.md#snap-tokens), it sees the data as of the write that returned the token, by
-  default. A header lets a call [accept stale answers](../design/consistency.md#accept-stale-answers).
-- **Pages.** Repeat the request with the `continuous_token` of the response, until that token is empty.
-- **Streams.** Over REST, each message is one line, `{"result": …}`. If a stream fails after it has begun, the status is
-  still 200 and the last line is `{"error": …}`. If it fails earlier, that line comes with the error's status.
+- **Names.** Write the names of JSON fields as this page shows them: `page_size`, not `pageSize`. Send all fields in the
+  body, because no call reads the query string. Values for rules belong in `context.data`. See
+  [unknown fields](#unknown-fields) for what happens to a name that a call does not have.
+- **Consistency.** A call without a snap token sees every acknowledged write. By default, a call
+  [with a snap token](../design/consistency.md#snap-tokens) sees the data as of the write that returned the token. With
+  the header `ringward-max-staleness`, a call [accepts stale answers](../design/consistency.md#accept-stale-answers).
+- **Pages.** To get the next page of a list, repeat the request with the `continuous_token` of the response. The token
+  is empty on the last page.
+- **Streams.** Over REST, each message is one line, `{"result": …}`. If a stream fails after it has begun, the HTTP
+  status is still 200, and the last line is `{"error": …}`. If a stream fails before it has begun, the response has the
+  HTTP status of the error, and `{"error": …}` is its only line.
 - **Deadlines.** Over REST, the header `Grpc-Timeout: 500m` ends a call after 500 milliseconds.
+
+### Unknown fields
+
+Over REST, a node refuses a request with an unknown field if ignoring the field could do harm. The rules depend on the
+call:
+
+- **Writes refuse unknown fields.** The calls `permissions/explain`, `relationships/count`, `past`, `undo/plan`,
+  `cascade/plan` and `/v1/lease/set` refuse them too. As an exception, the writes of `base.v1` accept some
+  [harmless fields](compatibility.md#rest).
+- **Every call refuses what looks like a misspelt field of the context**, such as `tupels` for `tuples`, or `value` in
+  place of `data`.
+- **The calls of `ringward.v1` refuse a misspelt filter**, as the next list describes.
+
+A call of `ringward.v1` refuses the following:
+
+- Any unknown key inside `filter`. The exceptions are a comment, such as `_comment`, and a key whose value is null or
+  empty.
+- An unknown enum value in a filter.
+- A name, anywhere in the body or in the query string, that the node recognizes as meant to narrow the call or to make
+  it safer. Examples are `id_prefix` for `entity_id_prefix`, `dryRun` for `dry_run`, and `?ends_at=…`. The node accepts
+  such a name if the request also sets the correct field.
+- One of the call's own fields written in camel case, at any depth, such as `metadata.snapToken`. This rule does not
+  apply to `tenantId`, or to numbers and booleans such as `pageSize`. A number or boolean that makes the call safer,
+  such as `dryRun`, is still refused by the previous rule.
+
+**All other unknown fields are ignored.** If you misspell a filter in a way that the node does not recognize, a read
+returns unfiltered rows.
+
+When a node ignores a JSON field, a query parameter or a `Ringward-` header, it logs the warning
+`a part of a request is ignored` with the ignored name. The node logs each name once an hour for each method, and logs
+at most 100 such warnings an hour. Over gRPC, the node does not detect unknown fields, and it detects unknown metadata
+only in writes.
 
 ### Errors
 
-A denied check is not an error, and has the status 200. A failed call has one of the statuses below. Its body has the
-gRPC `code` and a `message`, and `details[0].metadata.explanation` says what went wrong. A write that timed out may
-still have been committed. [The runbook](alerts.md) has the remedies for common errors.
+A denied check is not an error, and has the HTTP status 200. A failed call has one of the statuses in the second table
+below. The body of an error has the gRPC `code` and a `message`, and `details[0].metadata.explanation` says what went
+wrong. A write that timed out may still have been committed. [The runbook](alerts.md) has the remedies for common
+errors.
 
-A 404 also has `details[0].metadata.code`. That is `OUTSIDE_SCHEMA` if the schema lacks the type or permission of a
-check, lookup or filter, and `OTHER` in all other cases, such as a tenant without a schema.
+An error with the status 404 also has the field `details[0].metadata.code`. Its value is `OUTSIDE_SCHEMA` if the schema
+lacks the type or permission of a check, lookup or filter. The value is `OTHER` in all other cases, such as a tenant
+without a schema.
 
-Since 0.8.0, nodes also send that code when they refuse a snap token, a page token's snapshot or a past moment:
+Since 0.8.0, nodes also set `details[0].metadata.code` when they cannot read the snapshot that a request asks for,
+whether by a snap token, by a `continuous_token` or by a past time:
 
 | code | cause |
 |--|--|
-| `TOKEN_LOST` | The token includes writes that the database lacks, as after a failover or a restore. |
-| `TOKEN_FOREIGN` | It comes from another database. |
-| `TOKEN_ERASED` | Its tenant was deleted since, or a subject was erased. |
-| `TOKEN_EXPIRED` | Its state was collected or reset. On PostgreSQL, a read says this for `TOKEN_ERASED` too. |"""
+| `TOKEN_LOST` | The snapshot includes writes that the database no longer has, as after a failover or a restore. |
+| `TOKEN_FOREIGN` | The token comes from another database. |
+| `TOKEN_ERASED` | After the snapshot, the tenant was deleted or one of its subjects was erased. |
+| `TOKEN_EXPIRED` | Garbage collection has removed the snapshot, or the tables were reset by SQL. |
+
+On PostgreSQL, a read reports `TOKEN_EXPIRED` in place of `TOKEN_ERASED`."""
 
 
 class _DocumentedCall(NamedTuple):

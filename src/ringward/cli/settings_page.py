@@ -33,23 +33,33 @@ database:
   uri: postgres://ringward:secret@db.example.com/ringward
 ```
 
-- **File**: `--config FILE`, or else `config/config.yaml` in the working directory, or else `config/config.yml`.
-  An unknown key is an error. A `config.yml` with none of the sections below is ignored with a warning, and so are the
-  other files that Permify looks for, such as `config/config.json`. To read no file, pass `--config /dev/null`.
-- **Environment**: an unknown `{ENV_PREFIX}` variable is an error, and an empty one counts as not set.
-  [The variables that point client commands at a node](commands.md#choose-the-node) are no error: a node ignores them.
-  The prefix `{COMPATIBLE_ENV_PREFIX}` works too, with lower priority. Telemetry also reads
+- **File**: a node reads the file that you name with `--config FILE`. Without that flag, it reads `config/config.yaml`
+  in the working directory or, if that file is missing, `config/config.yml`. To read no file, pass `--config /dev/null`.
+  An unknown key is an error. If `config/config.yml` has none of Ringward's top-level keys, such as `server` or
+  `database`, the node ignores the file and warns. The node also ignores, with a warning, the other files that Permify
+  looks for, such as `config/config.json`.
+- **Environment**: an unknown variable that begins with `{ENV_PREFIX}` is an error, and an empty variable counts as not
+  set. A node ignores [the variables that point client commands at a node](commands.md#choose-the-node), such as
+  `{ENV_PREFIX}ADDRESS`. You can also write each variable with the prefix `{COMPATIBLE_ENV_PREFIX}`. If a variable is
+  set with both prefixes, the `{ENV_PREFIX}` value applies. Telemetry also reads
   [the `OTEL_*` variables](../guides/tracing.md#the-otel_-variables).
-- **Flags**: the flag for `{ENV_PREFIX}LOG_LEVEL` is `--log-level`. The tables name those that don't follow this rule,
-  and `ringward serve --help` lists all.
-- **Settings that don't apply** cause a warning, such as `metrics.port` without `metrics.enabled`.
-- **Other commands** check only the settings that they use, so a node's file works for them without that node's
-  variables. `cluster` uses the peer port, its key and its certificates. `migrate`, `repair` and `lease` use the
-  connections to the writer. For these commands, an unknown key in a section that they don't use causes only a warning.
+- **Flags**: a flag is named after its variable. For example, the flag for `{ENV_PREFIX}LOG_LEVEL` is `--log-level`.
+  Where a flag has a different name, the tables give it in parentheses. `ringward serve --help` lists all flags.
+- **Settings that don't apply** cause a warning. For example, the node warns if you set `metrics.port` but not
+  `metrics.enabled`.
+- **Commands other than `serve`** validate only the settings that they use. You can therefore give them a node's
+  configuration file without also setting that node's environment variables. `ringward cluster` uses the settings for
+  calls between nodes: the port, the cluster key and the certificates. `ringward migrate`, `ringward repair` and
+  `ringward lease` use the settings for connections to PostgreSQL's primary. For these four commands, an unknown key in
+  a section that the command doesn't use causes only a warning.
 - **Durations** have units: `30s`, `15m`, `1h30m`.
-- **Sizes** are `10MiB`, `512kB` or a number of bytes; `5%` is a share of the memory that the process may use.
+- **Sizes** have a unit, as in `10MiB` or `512kB`, or are a number of bytes. A percentage, such as `5%`, refers to the
+  memory that the process may use.
 - **Switches** are `true` or `false`; a flag without a value means `true`.
-- **Lists** are separated by commas. In the file they may be YAML lists, and a flag may be repeated.
+- **Lists** are separated by commas. In the file, you can also write a YAML list. On the command line, you can also
+  repeat the flag for each item.
+
+The [glossary](glossary.md) explains terms such as snap token and tenant index.
 """
 
 _WITHOUT_EFFECT = """\

@@ -23,41 +23,45 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.rate_limit_redis",
-        "redis://… server through which all nodes share server.rate_limit; if empty, each node has its own limit.",
+        "URL of a Redis server, such as redis://host:6379, through which all nodes share one server.rate_limit. If "
+        "empty, each node applies the limit by itself.",
         env="RATE_LIMIT_REDIS",
         secrecy=Secrecy.ADDRESS,
     ),
     Setting(
         "server.max_concurrent_requests",
-        "Maximum number of calls in progress at once; 0 means no limit. "
-        "The default is lowered to fit server.max_request_memory.",
+        "Maximum number of calls in progress at once; 0 means no limit. The node lowers the default if that many calls "
+        "would not fit into server.max_request_memory.",
         ValueKind.INTEGER,
         "10000",
     ),
     Setting(
         "server.memory_limit",
-        "Memory that the node may use, as a size or a share; 0 means the limit of its cgroup, or else of the machine.",
+        "Memory that the node may use, as a size such as 2GiB or as a percentage. 0 means the memory limit of the "
+        "node's cgroup or, if there is none, the machine's memory.",
         ValueKind.SIZE,
         "0",
     ),
     Setting(
         "server.instances",
-        "Number of nodes on this machine, which share server.memory_limit and database.max_connections equally.",
+        "Number of nodes that run on this machine. Each of them gets an equal part of server.memory_limit and of "
+        "database.max_connections.",
         ValueKind.INTEGER,
         "1",
         minimum=1,
     ),
     Setting(
         "server.instance",
-        "Which of those nodes this is. Instance 2 adds 1 to each port, and so on. If given, the machine is the default "
-        "zone.",
+        "Number of this node on its machine. Instance 2 adds 1 to each port, instance 3 adds 2, and so on. If you set "
+        "this, distributed.zone defaults to the node's host.",
         ValueKind.INTEGER,
         "1",
         minimum=1,
     ),
     Setting(
         "server.max_request_memory",
-        "Memory budget for requests in progress. The default is lowered if the caches and the tenant index leave less.",
+        "Memory budget for requests in progress. The node lowers the default if less memory remains after the budgets "
+        "of the caches and the tenant index.",
         ValueKind.SIZE,
         "384MiB",
         minimum=2**20,
@@ -70,7 +74,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.max_connection_age",
-        "Age at which a client must open a new connection, so that it finds new nodes; 0s means never.",
+        "Age of a connection at which the client must open a new one, so that clients also reach nodes that were added "
+        "later; 0s means never.",
         ValueKind.DURATION,
         "5m0s",
     ),
@@ -86,21 +91,23 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.drain_delay",
-        "How long a node keeps serving after it is told to stop, so that load balancers notice first.",
+        "How long a node keeps serving after it is told to stop, so that load balancers have time to stop sending it "
+        "calls.",
         ValueKind.DURATION,
         "0s",
     ),
     Setting(
         "server.stop_with_stdin",
-        "Stop when standard input ends, so that a node never outlives the test run that holds the other end of the "
-        "pipe.",
+        "Stop the node when its standard input is closed. A test can start the node with a pipe as its input, so that "
+        "the node stops when the test process ends.",
         ValueKind.SWITCH,
         "false",
     ),
     Setting("server.grpc.port", "Port for gRPC; 0 picks a free one.", ValueKind.PORT, "3478"),
     Setting(
         "server.grpc.transport",
-        "Implementation of gRPC: native (the fastest), grpcio or auto. auto selects native if it is installed.",
+        "Implementation of gRPC: native (the fastest), grpcio or auto. With auto, the node uses native if it is "
+        "installed, and grpcio otherwise.",
         default="auto",
         choices=("auto", "native", "grpcio"),
     ),
@@ -113,7 +120,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.grpc.tls.client_ca",
-        "File with the CA for certificates of gRPC clients; if empty, clients need none.",
+        "File with the CA that must have signed the certificates of gRPC clients. If empty, clients need no "
+        "certificate.",
         flag="grpc-tls-client-ca-path",
     ),
     Setting("server.http.enabled", "Serve the REST API.", ValueKind.SWITCH, "true"),
@@ -140,29 +148,32 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.http.tls.client_ca",
-        "File with the CA for certificates of REST clients; if empty, clients need none.",
+        "File with the CA that must have signed the certificates of REST clients. If empty, clients need no "
+        "certificate.",
         flag="http-tls-client-ca-path",
     ),
     Setting(
         "server.http.cors_allowed_origins",
-        "Web origins that may call from browsers, such as https://app.example.com or https://*.example.com, or *.",
+        "Web origins that may call the REST API from a browser, such as https://app.example.com or "
+        "https://*.example.com; * allows all origins.",
         ValueKind.LIST,
         "*",
     ),
     Setting(
         "server.http.cors_allowed_headers",
-        "Request headers that those origins may send; * means all.",
+        "Request headers that a browser may send from the origins in server.http.cors_allowed_origins; * allows all "
+        "headers.",
         ValueKind.LIST,
         "*",
     ),
     Setting(
         "server.http.public_url",
-        "Public URL of the REST API, for AuthZEN's discovery document. If empty, the document is served only at "
-        "localhost.",
+        "URL at which clients reach the REST API, for the links in AuthZEN's discovery document. If empty, only "
+        "requests addressed to localhost get that document.",
     ),
     Setting(
         "server.http.console",
-        "Serve the read-only console at /console. Its users see what their keys allow.",
+        "Serve the read-only web console at /console. Each user of the console sees only what their API key allows.",
         ValueKind.SWITCH,
         "false",
     ),
@@ -173,10 +184,10 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.SWITCH,
         "false",
     ),
-    Setting("profiler.port", "Port for profiles; empty means 6060, 0 picks a free one."),
+    Setting("profiler.port", "Port of the profiler. Empty means 6060, and 0 picks a free port."),
     Setting(
         "profiler.token",
-        "Token or password for the profiler; without one it listens on 127.0.0.1 only.",
+        "Token or password for the profiler. If empty, the profiler listens on 127.0.0.1 only.",
         secrecy=Secrecy.WHOLE,
     ),
     # metrics and health for operations
@@ -201,7 +212,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "logger.slow_calls",
-        "Log calls that take at least this long, with the time of each stage; 0s means none.",
+        "Log each call that takes at least this long, with the time that the call spent in each stage; 0s turns this "
+        "off.",
         ValueKind.DURATION,
         "1s",
     ),
@@ -209,8 +221,10 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("logger.exporter", f"How logs are sent: {_OTLP_EXPORTERS}.", default="otlp"),
     Setting("logger.endpoint", "Address of the log collector."),
     Setting("logger.insecure", "Send logs unencrypted.", ValueKind.SWITCH, "false"),
-    Setting("logger.urlpath", "Path at the log collector.", env="LOG_URL_PATH"),
-    Setting("logger.headers", "Headers sent with logs, name:value each.", ValueKind.LIST, secrecy=Secrecy.WHOLE),
+    Setting("logger.urlpath", "URL path to which logs are sent at the collector.", env="LOG_URL_PATH"),
+    Setting(
+        "logger.headers", "Headers sent with logs, each in the form name:value.", ValueKind.LIST, secrecy=Secrecy.WHOLE
+    ),
     Setting("logger.protocol", "Protocol to the log collector: http or grpc.", default="http"),
     Setting("logger.service_name", "Name of this service in sent logs.", default="ringward"),
     # authn
@@ -224,37 +238,43 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("authn.oidc.audience", "Audience that the tokens must name."),
     Setting(
         "authn.oidc.client_ids",
-        "Clients whose tokens need no audience, such as access tokens of Amazon Cognito.",
+        "Ids of the OIDC clients whose tokens are accepted without an audience. Access tokens of Amazon Cognito, for "
+        "example, have no audience.",
         ValueKind.LIST,
     ),
     Setting(
         "authn.oidc.roles_claim",
         "Claim that lists a token's roles, such as scope or realm_access.roles. If empty, every token has all roles "
-        "except insight.",
+        "except the role insight.",
     ),
-    Setting("authn.oidc.tenants_claim", "Claim that lists a token's tenants, such as org_id; empty allows all."),
+    Setting(
+        "authn.oidc.tenants_claim",
+        "Claim that lists the tenants that a token may use, such as org_id. If empty, every token may use all tenants.",
+    ),
     Setting(
         "authn.oidc.role_prefix",
-        "Prefix of the role names in the claim that authn.oidc.roles_claim names.",
+        "Prefix of the role names in a token's roles claim (authn.oidc.roles_claim). With the default, ringward:check "
+        "gives the role check.",
         default="ringward:",
     ),
     Setting(
         "authn.oidc.enforce_expiry",
-        "Refuse tokens without exp, and end streams when their token expires.",
+        "Refuse tokens that have no expiry time (the claim exp), and end a stream when its token expires.",
         ValueKind.SWITCH,
         "false",
     ),
     Setting("authn.oidc.refresh_interval", "How often the issuer's keys are fetched.", ValueKind.DURATION, "15m0s"),
     Setting(
         "authn.oidc.backoff_interval",
-        "A token signed with an unknown key makes the node fetch the issuer's keys again. Such fetches are limited "
-        "per period of this length.",
+        "A token signed with an unknown key makes the node fetch the issuer's keys again. "
+        "authn.oidc.backoff_max_retries limits such fetches in a period of this length.",
         ValueKind.DURATION,
         "12s",
     ),
     Setting(
         "authn.oidc.backoff_max_retries",
-        "How many more fetches may follow the first within authn.oidc.backoff_interval.",
+        "How many more times the node may fetch the issuer's keys because of an unknown key, after the first such "
+        "fetch within authn.oidc.backoff_interval.",
         ValueKind.INTEGER,
         "5",
         env="AUTHN_OIDC_BACKOFF_RETRIES",
@@ -262,22 +282,24 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "authn.oidc.backoff_frequency",
-        "Shortest pause between those fetches; 0s spreads them evenly over authn.oidc.backoff_interval.",
+        "Shortest pause between two fetches of the issuer's keys that are caused by an unknown key; 0s spreads the "
+        "allowed fetches evenly over authn.oidc.backoff_interval.",
         ValueKind.DURATION,
         "0s",
     ),
     Setting("authn.oidc.valid_methods", "Signature methods accepted in tokens.", ValueKind.LIST, "RS256,HS256"),
     Setting(
         "authn.oidc.clock_skew",
-        "How far the issuer's clock may differ; expired tokens are accepted for that long.",
+        "How far the issuer's clock may differ from the node's clock. A token is still accepted for this long after it "
+        "has expired.",
         ValueKind.DURATION,
         "30s",
     ),
     # insight
     Setting(
         "insight.keys",
-        "Preshared keys that have every role, including insight, which is needed for explanations and the decision "
-        "log.",
+        "Preshared keys that have every role, including the role insight. A caller needs that role to explain checks "
+        "and to read the decision log.",
         ValueKind.LIST,
         secrecy=Secrecy.WHOLE,
     ),
@@ -290,7 +312,7 @@ SETTINGS: tuple[Setting, ...] = (
         default="file",
         choices=("file", "otlp", "postgres"),
     ),
-    Setting("decisions.path", "File of the decision log; each node needs its own.", default="decisions.jsonl"),
+    Setting("decisions.path", "File of the decision log; each node needs its own file.", default="decisions.jsonl"),
     Setting(
         "decisions.max_size_mb", "Size at which the file is rotated, in megabytes.", ValueKind.INTEGER, "100", minimum=1
     ),
@@ -309,19 +331,21 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "decisions.rules",
-        "Fractions to record for particular checks, each as TENANT:PERMISSION:FRACTION. * matches any name, and the "
-        "first matching rule applies.",
+        "Fractions of particular checks to record, each as TENANT:PERMISSION:FRACTION, such as acme:delete:1. * "
+        "matches any name, and the first matching rule applies.",
         ValueKind.LIST,
     ),
     Setting(
         "decisions.keep_slow",
-        "Record checks that are slow by logger.slow_calls, whatever the fractions and rules.",
+        "Also record checks that take at least as long as logger.slow_calls, even if the sampling fractions and "
+        "decisions.rules would leave them out.",
         ValueKind.SWITCH,
         "false",
     ),
     Setting(
         "decisions.mask",
-        "Fields of the context's data that are not recorded, such as ip or user.email; * for all.",
+        "Fields of a request's context.data that are left out of the records, such as ip or user.email; * leaves out "
+        "all fields.",
         ValueKind.LIST,
     ),
     Setting(
@@ -333,15 +357,15 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "decisions.when_full",
-        "What happens when the queue is full: drop discards the oldest records, and wait delays checks. Either way, a"
-        " crash loses the queued records.",
+        "What happens when the queue of records is full: drop discards the oldest records, and wait delays checks. "
+        "With either value, a crash loses the queued records.",
         default="drop",
         choices=("drop", "wait"),
     ),
     Setting(
         "decisions.durable",
-        "Answer a recorded check only after its record is committed to the file or table. If that fails, the check "
-        "fails.",
+        "Answer a check that is to be recorded only after its record is committed to the file or table. If the record "
+        "cannot be committed, the check fails.",
         ValueKind.SWITCH,
         "false",
     ),
@@ -350,13 +374,19 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("tracer.exporter", f"How traces are sent: zipkin, jaeger, signoz, gcp, {_OTLP_EXPORTERS}."),
     Setting("tracer.endpoint", "Address of the trace collector."),
     Setting("tracer.insecure", "Send traces unencrypted.", ValueKind.SWITCH, "false"),
-    Setting("tracer.urlpath", "Path at the trace collector.", env="TRACER_URL_PATH"),
-    Setting("tracer.headers", "Headers sent with traces, name:value each.", ValueKind.LIST, secrecy=Secrecy.WHOLE),
+    Setting("tracer.urlpath", "URL path to which traces are sent at the collector.", env="TRACER_URL_PATH"),
+    Setting(
+        "tracer.headers",
+        "Headers sent with traces, each in the form name:value.",
+        ValueKind.LIST,
+        secrecy=Secrecy.WHOLE,
+    ),
     Setting("tracer.protocol", "Protocol to the trace collector: http or grpc.", default="http"),
     Setting("tracer.service_name", "Name of this service in traces.", default="ringward"),
     Setting(
         "tracer.sampler",
-        "Which calls are traced: parent (as the caller decided, else by the ratio), ratio, always or never.",
+        "Which calls are traced: always, never, ratio (the fraction tracer.sample_ratio) or parent (follow the "
+        "caller's decision, and use the ratio if there is none).",
         default="parent",
         choices=("parent", "ratio", "always", "never"),
     ),
@@ -368,8 +398,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "tracer.busy_limit",
-        "The most calls a second that a busy node traces; 0 for no limit, which is the default if a sampler or a ratio "
-        "is given.",
+        "Maximum calls per second that a node traces while checks are queuing up; 0 means no limit. If you set "
+        "tracer.sampler or tracer.sample_ratio, the default is 0.",
         ValueKind.INTEGER,
         "100",
         minimum=0,
@@ -379,8 +409,13 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("meter.exporter", f"How metrics are sent: {_OTLP_EXPORTERS}.", default="otlp"),
     Setting("meter.endpoint", "Address of the metrics collector."),
     Setting("meter.insecure", "Send metrics unencrypted.", ValueKind.SWITCH, "false"),
-    Setting("meter.urlpath", "Path at the metrics collector.", env="METER_URL_PATH"),
-    Setting("meter.headers", "Headers sent with metrics, name:value each.", ValueKind.LIST, secrecy=Secrecy.WHOLE),
+    Setting("meter.urlpath", "URL path to which metrics are sent at the collector.", env="METER_URL_PATH"),
+    Setting(
+        "meter.headers",
+        "Headers sent with metrics, each in the form name:value.",
+        ValueKind.LIST,
+        secrecy=Secrecy.WHOLE,
+    ),
     Setting("meter.interval", "Seconds between two exports of metrics.", ValueKind.INTEGER, "300", minimum=1),
     Setting("meter.protocol", "Protocol to the metrics collector: http or grpc.", default="http"),
     Setting("meter.service_name", "Name of this service in metrics.", default="ringward"),
@@ -400,7 +435,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.watch.heartbeat_interval",
-        "How long a watch stream may be silent before it gets an empty message.",
+        "How long a watch stream may be silent before the node sends an empty message on it.",
         ValueKind.DURATION,
         "30s",
         minimum=1,
@@ -414,8 +449,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.schema.max_size",
-        "Maximum size of a schema that is written or tried as a draft, up to 2MiB. It does not apply to schemas that "
-        "are already stored.",
+        "Maximum size of a schema that is written or tried as a draft. You can raise the limit to 2MiB. It does not "
+        "apply to schemas that are already stored.",
         ValueKind.SIZE,
         "512KiB",
         minimum=1024,
@@ -423,15 +458,16 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.schema.cache.number_of_counters",
-        "How many schema versions stay compiled in memory; with 0, only service.schema.cache.max_size limits them.",
+        "Maximum number of compiled schema versions that stay in memory. With 0, only service.schema.cache.max_size "
+        "limits their number.",
         ValueKind.INTEGER,
         "0",
         minimum=0,
     ),
     Setting(
         "service.schema.cache.max_size",
-        "Memory budget for compiled schemas, not counting the largest one. The default is lowered to fit the memory "
-        "the node may use.",
+        "Memory budget for compiled schemas. The largest schema does not count towards the budget. The node lowers the "
+        "default if it has little memory.",
         ValueKind.SIZE,
         "10%",
     ),
@@ -463,68 +499,69 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.permission.cache.max_cost",
-        "Memory budget for cached answers, as a size or as a share of the memory the node may use.",
+        "Memory budget for cached answers, as a size or as a percentage of the memory that the node may use.",
         ValueKind.SIZE,
         "2%",
     ),
     Setting(
         "service.permission.index.max_size",
-        "Memory budget for the tenant index, which holds relationships and attributes; 0 turns it off. "
-        "The default is lowered to fit the memory the node may use.",
+        "Memory budget for the tenant index, the in-memory copy of relationships and attributes; 0 turns it off. A "
+        "node with little memory lowers the default.",
         ValueKind.SIZE,
         "50%",
     ),
     Setting(
         "service.snap_tokens",
-        "What checks and lookups with a snap token read. at-snapshot (or exact): the data as of that write, "
-        "without later revocations. at-least-as-new: the newest data.",
+        "With at-snapshot (or exact), a check or lookup with a snap token sees the data as of the token, and no later "
+        "revocation. With at-least-as-new, it sees all writes.",
         default="at-snapshot",
         choices=("at-snapshot", "at-least-as-new", "exact"),
     ),
     Setting(
         "service.max_staleness",
-        "How stale an answer may be if the call has neither a snap token nor the header ringward-max-staleness; 0s "
-        "means never stale.",
+        "How old the data behind an answer may be if the call has neither a snap token nor the header "
+        "ringward-max-staleness. With 0s, answers are never stale.",
         ValueKind.DURATION,
         "0s",
         minimum=0,
     ),
     Setting(
         "service.max_outage_staleness",
-        "How old an answer may be while the writable database cannot be reached; 0s means that calls fail.",
+        "How old the data behind an answer may be while the node cannot reach the database server that accepts writes. "
+        "With 0s, calls fail during such an outage.",
         ValueKind.DURATION,
         "0s",
         minimum=0,
     ),
     Setting(
         "service.preload",
-        "Tenants to load into memory at the start: ids, prefixes such as acme-*, or *. In a cluster, a node loads "
-        "those that are placed on it.",
+        "Tenants to load into memory at start-up: ids, prefixes such as acme-*, or * for all. In a cluster, a node "
+        "loads only the listed tenants that are assigned to it.",
         ValueKind.LIST,
     ),
     # database
     Setting(
         "database.engine",
-        "Where data is stored: sqlite (one file), memory (lost at exit) or postgres. A PostgreSQL URI implies "
-        "postgres.",
+        "Where data is stored: sqlite (one file), memory (lost at exit) or postgres. If you give a PostgreSQL URI, the "
+        "default is postgres.",
         default="sqlite",
         choices=("sqlite", "memory", "postgres"),
     ),
     Setting(
         "database.uri",
-        "postgres://… URI of the database. For sqlite, the path of its file, by default ringward/ringward.db in your "
-        "user's data folder.",
+        "postgres://… URI of the database. With the engine sqlite, this is the path of the database file, by default "
+        "ringward/ringward.db in your user's data folder.",
         secrecy=Secrecy.ADDRESS,
     ),
     Setting(
         "database.writer.uri",
-        "PostgreSQL server for writes, if database.uri is not given.",
+        "URI of the PostgreSQL server that accepts writes. It is used if database.uri is not set.",
         secrecy=Secrecy.ADDRESS,
     ),
     Setting(
         "database.reader.uri",
-        "PostgreSQL read replica, used for a read if it has caught up with the read's snapshot. Needs "
-        "database.writer.uri.",
+        "URI of a PostgreSQL read replica. A read uses the replica only if the replica has all the writes that the "
+        "read must see. You must also set database.writer.uri.",
         secrecy=Secrecy.ADDRESS,
     ),
     Setting(
@@ -534,7 +571,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("database.auto_migrate", "Migrate PostgreSQL's tables when a node starts.", ValueKind.SWITCH, "true"),
     Setting(
         "database.max_connections",
-        "Maximum number of connections to each PostgreSQL server; 0 means database.max_open_connections.",
+        "Maximum number of connections to each PostgreSQL server. With 0, the value of database.max_open_connections "
+        "applies.",
         ValueKind.INTEGER,
         "0",
         minimum=0,
@@ -568,7 +606,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("database.min_connections", "Minimum number of connections kept open.", ValueKind.INTEGER, "0", minimum=0),
     Setting(
         "database.min_idle_connections",
-        "Another name of database.min_connections; the larger value counts.",
+        "Another name for database.min_connections. The larger of the two values applies.",
         ValueKind.INTEGER,
         "1",
         minimum=0,
@@ -604,7 +642,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.group_commit",
-        "Commit concurrent writes to a tenant in one transaction. They then share a snap token and a Watch message.",
+        "Commit concurrent writes to a tenant in one transaction. Writes that are committed together return the same "
+        "snap token, and Watch reports them in one message.",
         ValueKind.SWITCH,
         "true",
     ),
@@ -617,7 +656,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.garbage_collection.enabled",
-        "Delete old versions of data. Needs database.garbage_collection.window.",
+        "Permanently remove old versions of data, that is, deleted or replaced relationships and attributes. You must "
+        "also set database.garbage_collection.window.",
         ValueKind.SWITCH,
         "false",
     ),
@@ -635,7 +675,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.garbage_collection.window",
-        "How long old versions of data are kept, and therefore how long a snap token's snapshot can be read.",
+        "How long old versions of data are kept. The snapshot that a snap token names can be read for this long.",
         ValueKind.DURATION,
         "0s",
     ),
@@ -649,48 +689,57 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("distributed.enabled", "Run as a member of a cluster.", ValueKind.SWITCH, "false"),
     Setting(
         "distributed.address",
-        "How the other nodes are found: a URL that begins with serf, consul, redis, kubernetes, dns or static.",
+        "How this node finds the other nodes: a URL whose scheme is serf, consul, redis, kubernetes, dns or static.",
         secrecy=Secrecy.ADDRESS,
     ),
     Setting("distributed.port", "Port for calls between nodes.", ValueKind.PORT, "5000"),
-    Setting("distributed.advertise", "host:port at which other nodes reach this one; also its name in the cluster."),
+    Setting(
+        "distributed.advertise",
+        "Address at which other nodes reach this node, as host:port. The address is also the node's name in the "
+        "cluster.",
+    ),
     Setting("distributed.zone", "Availability zone of this node."),
     Setting(
         "distributed.weight",
-        "This node's share of the cluster's work, relative to the other nodes' weights: 1 to 100.",
+        "Weight of this node, from 1 to 100. A node with weight 2 gets about twice as much of the cluster's work as a "
+        "node with weight 1.",
         ValueKind.INTEGER,
         "1",
         minimum=1,
     ),
     Setting(
         "distributed.scope",
-        "Which nodes form a ring: cluster (all of them) or zone (those of each zone).",
+        "Which nodes divide the work among themselves on one hash ring. With cluster, all nodes form one ring. With "
+        "zone, each availability zone has its own ring.",
         default="cluster",
         choices=("cluster", "zone"),
     ),
     Setting(
         "distributed.forward",
-        "Which checks go to the node that owns them: all, costly (those that cost more to answer than to forward), "
-        "or auto (all, unless the node is busy).",
+        "Which checks a node forwards to the node responsible for them: all, costly (only if answering costs more than "
+        "forwarding) or auto (all, unless the node is busy).",
         default="auto",
         choices=("auto", "all", "costly"),
     ),
     Setting(
         "distributed.warm_up",
-        "How long a starting node may spend loading tenants into memory before it serves, also outside a cluster; 0s "
-        "turns the warm-up off.",
+        "How long a starting node may spend loading tenants into memory before it serves calls; 0s turns this warm-up "
+        "off. It also applies to a node without a cluster.",
         ValueKind.DURATION,
         "1m0s",
     ),
     Setting(
         "distributed.cluster_key",
-        "Secret with which nodes authenticate each other; without it, the first preshared key is used.",
+        "Secret with which nodes authenticate each other. If empty, the first key in authn.preshared.keys is used.",
         secrecy=Secrecy.WHOLE,
     ),
-    Setting("distributed.cluster_key_file", "File with distributed.cluster_key; it is read at the start."),
+    Setting(
+        "distributed.cluster_key_file",
+        "File that contains the value of distributed.cluster_key. It is read when the node starts.",
+    ),
     Setting("distributed.tls.enabled", "Encrypt calls between nodes with TLS.", ValueKind.SWITCH, "false"),
-    Setting("distributed.tls.cert", "File with the certificate of this node for other nodes."),
-    Setting("distributed.tls.key", "File with the private key of that certificate, unencrypted."),
+    Setting("distributed.tls.cert", "File with the certificate that this node presents to other nodes."),
+    Setting("distributed.tls.key", "File with the unencrypted private key for distributed.tls.cert."),
     Setting("distributed.tls.client_ca", "File with the CA that signed the certificates of all nodes."),
     Setting(
         "distributed.partition_count",
