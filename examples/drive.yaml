@@ -1,16 +1,16 @@
-# A drive like those you know: people in groups in groups, documents in folders in folders.
+# A file-sharing service with nested groups of users, and documents in nested folders.
 #
 #   ringward validate examples/drive.yaml     checks every assertion below
 #   ringward quickstart                       serves this data and asks the first questions over gRPC
 #
 # Relationships read from left to right: `folder:plans#viewer@group:sales#member` says that
-# viewers of the folder `plans` are all who are members of the group `sales`.
+# all members of the group `sales` are viewers of the folder `plans`.
 
 schema: |
   entity user {}
 
   entity group {
-    // a group has people and whole other groups as members
+    // a group contains users and other groups
     relation member @user @group#member
   }
 
@@ -24,7 +24,7 @@ schema: |
     relation editor @user @group#member
     relation viewer @user @group#member
 
-    // what you may do in a folder you may do in the folders inside it
+    // a folder inherits the permissions of its parent
     permission edit = owner or editor or parent.edit
     permission view = viewer or edit or parent.view
   }
@@ -41,14 +41,14 @@ schema: |
     attribute opens integer
     attribute closes integer
 
-    // whoever is blocked is out, whatever else they are (except the owner)
+    // a blocked user is denied, unless the user is the owner
     permission edit = owner or ((editor or folder.edit) not blocked)
     permission view = owner or ((public or viewer or edit or folder.view) not blocked)
 
-    // confidential: seeing it is not enough, one must work in its department too
+    // to export a document, a user must also work in its department
     permission export = view and department.employee
 
-    // printing is for those who may view, and only in office hours; the hour comes with the question
+    // printing is allowed to viewers, and only in office hours; the request's context has the hour
     permission print = view and in_office_hours(opens, closes)
   }
 
@@ -63,7 +63,7 @@ relationships:
   - group:staff#member@group:sales#member
   - group:staff#member@user:cem
 
-  # the department finance has one person and nobody else
+  # ben is the only employee of the finance department
   - department:finance#employee@user:ben
 
   # company > plans > year_2027
@@ -73,13 +73,13 @@ relationships:
   - folder:plans#editor@group:sales#member
   - folder:year_2027#parent@folder:plans
 
-  # the budget lies at the bottom of it; ana may not touch it
+  # the budget is in the innermost folder; ana is blocked from it
   - document:budget#folder@folder:year_2027
   - document:budget#owner@user:eva
   - document:budget#department@department:finance
   - document:budget#blocked@user:ana
 
-  # the handbook lies nowhere and is public, but not for a guest who misbehaved
+  # the handbook is in no folder; it is public, but one user is blocked
   - document:handbook#owner@user:dora
   - document:handbook#blocked@user:troll
 
@@ -107,7 +107,7 @@ scenarios:
           view: true
           edit: true
       - entity: folder:company
-        subject: user:ben # rights go down, never up
+        subject: user:ben # a folder inherits nothing from its subfolders
         assertions:
           view: true
           edit: false
