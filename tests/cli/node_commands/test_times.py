@@ -33,6 +33,14 @@ def test_options_give_times_and_a_plain_write_clears_them(ringward):
     assert stored(ringward) == ROWS[:1]
 
 
+@pytest.mark.parametrize("command", [("write",), ("apply", "--write")])
+def test_a_row_whose_end_has_passed_is_deleted_with_a_warning(ringward, command):
+    assert "has passed" not in ringward("data", *command, ROWS[0]).stderr
+    warning = ringward("data", *command, f"{ANN} until 2001-01-01T00:00Z").stderr
+    assert f"the end of {ANN} has passed" in warning
+    assert stored(ringward) == []
+
+
 @pytest.mark.parametrize(
     ("words", "message"),
     [

@@ -1,11 +1,13 @@
-"""Warns of likely mistakes: a ``%`` or ``*`` that is no wildcard, and a deletion that keeps or widens access.
+"""Warns of likely mistakes in writes and deletions.
 
+They are a ``%`` or ``*`` that is no wildcard, an end that has passed, and a deletion that keeps or widens access.
 Most warnings need further reads. They are left out if the caller may not read the schema or the data.
 """
 
 from __future__ import annotations
 
 import shlex
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import astuple
@@ -57,8 +59,13 @@ def unmatched_wildcards(node: NodeClient, patterns: Sequence[DataPattern]) -> li
     return []
 
 
-def written_warnings(node: NodeClient, items: Iterable[DataItem]) -> Iterator[str]:
-    """Yield a warning for each relation in which the items have a ``*`` that the latest schema takes as a plain id."""
+def written_warnings(node: NodeClient, items: Sequence[DataItem]) -> Iterator[str]:
+    """Yield warnings for written items whose end has passed, or whose ``*`` the latest schema takes as a plain id."""
+    now_s = time.time()
+    ended = [item.key for item in items if isinstance(item, Relationship) and item.period.has_ended(now_s)]
+    if ended:
+        others = f" and of {len(ended) - 1} more" if len(ended) > 1 else ""
+        yield f"the end of {ended[0]}{others} has passed; such a relationship is deleted instead of written"
     if rows := _one_per_relation(items):
         with suppress(CallFailed):  # the items are written already
             schema = read_schema(node)
