@@ -1,7 +1,7 @@
 """Three nodes go from a release to the current code and back, one at a time and under load, and lose nothing.
 
 The steps are those of docs/reference/upgrades.md. The read lease is on wherever the releases allow it.
-Temporary grants start and end throughout.
+Temporary grants start and end throughout. The old release first gives another tenant a long past.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from ringward.convert import tuple_from_proto
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.postgres.admin.readiness import APPLIED_STEPS, step_files
-from tests.integration.cluster import temporary_grants
+from tests.integration.cluster import aged_tenant, temporary_grants
 from tests.integration.cluster.temporary_grants import temporary_grants_on
 from tests.support.client import TENANT
 from tests.support.cluster_load import BALANCED, SCHEMA, client_of, load_on
@@ -272,6 +272,8 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
         async with client_of(fleet["o"].client_address) as client:
             await client.write_schema(SCHEMA)
             beginning = await client.write()
+        aged = aged_tenant.AgedTenant()
+        await aged.fill(fleet["o"].client_address)
 
         async with watching(target, beginning) as watched:
             async with (
@@ -279,6 +281,7 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
                 temporary_grants_on(target) as grants,
             ):
                 await upgrade(rollout, uri, load, grants)
+                await aged.ensure_whole(fleet["c"].client_address)
                 await roll_back(rollout, release, load)
 
             load.ensure_exact()
@@ -287,5 +290,7 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
         assert watched == expected
         await ensure_stored(rollout, expected)
         await ensure_schedule_kept(rollout, grants)
+        await aged.ensure_whole(fleet["z"].client_address)
+        assert await recorded_changes(rollout, "--tenant", aged_tenant.TENANT) == aged.changes
         assert not fleet.troubles()
     databases.remove(database)
