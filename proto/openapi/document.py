@@ -21,7 +21,8 @@ _ABOUT = """\
 May this subject do this to that entity? Write a schema, write relationships, and ask.
 
 - Every path below a tenant takes its `tenant_id`; `t1` is there from the start.
-- A field that is left out counts as empty. Writes and Explain refuse unknown fields; other calls ignore them.
+- A field that is left out counts as empty. Writes refuse unknown fields, and so do Explain, Count, Lease.Set,
+  and the calls of Past, Undo and Cascade. Other calls ignore unknown fields.
 - A write answers with a snap token. A request with that token sees the state after that write, one without sees the
   newest state.
 - Errors have the number of a gRPC code, the contract's name of the error as message, and an explanation in `details`.

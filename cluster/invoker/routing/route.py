@@ -33,7 +33,7 @@ RouteReason = Literal[
     "uncertain_time",
     "outage",
 ]
-"""Why a call takes its route. Metrics and spans show these values, and docs/design/scaling.md explains them."""
+"""Why a call takes its route. Metrics and spans show these values, and docs/reference/scaling.md lists them."""
 
 _MAX_LAG_S = 2.0  # of a holder that follows the database, behind this node's last head read
 

@@ -4,7 +4,7 @@ All steps of one call run in one transaction, which holds an advisory lock from 
 start at once, one migrates, and the others wait and find it done. A step that fails leaves everything as it was before
 the first one. And behind pgbouncer in transaction mode the lock stays with the connection that does the work.
 
-Only steps 11 to 13 share no transaction with the steps before them. Each waits for all readers of a table, and some
+Only steps 11 to 14 share no transaction with the steps before them. Each waits for all readers of a table, and some
 of those would be waiting for the locks of the other steps. Earlier releases run with and without them.
 
 Alembic stores the current version; ``ringward.migrations`` also stores when each step was applied. Between
