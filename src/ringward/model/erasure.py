@@ -194,7 +194,7 @@ class PastErasure(NamedTuple):
 
     Attributes:
         value: None up to release 0.5.0, which kept bans without any entry; ``traces`` up to 0.7.0; then the trace,
-            and after 0.8.0 also the shapes of the removed rows.
+            and since 0.9.0 also the shapes of the removed rows.
     """
 
     time: datetime

@@ -144,7 +144,7 @@ def _as_filtered(decisions: Iterable[pb.Decision], request: pb.DecisionsRequest)
     """Yield the records, and give up if the node has ignored the filter for slow checks."""
     for decision in decisions:
         if request.slow and not decision.slow:
-            give_up("this node cannot search for slow checks; ask a node of a release after 0.8.0", code=FAILED)
+            give_up("this node cannot search for slow checks; ask a node of 0.9.0 or later", code=FAILED)
         yield decision
 
 
