@@ -9,9 +9,9 @@ import pytest
 from ringward.transport import grpcio_bursts
 from ringward.transport.grpcio import GrpcioTransport
 from ringward.transport.grpcio_bursts import BurstGate
-from tests.api.fake_pipeline import CHECK, OK, FakePipeline, check, count_of, has, serving
+from tests.api.fake_pipeline import CHECK, OK, FakePipeline, check, count_of, has, message_of, serving
 from tests.support import http2
-from tests.support.eventually import eventually
+from tests.support.eventually import eventually, wait_until
 from tests.support.patience import NEVER_S, PATIENCE_S
 
 
@@ -20,16 +20,52 @@ def no_timer(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(grpcio_bursts, "MAX_HOLD_S", NEVER_S)
 
 
+class CountingGate(BurstGate):
+    accepted = 0
+    read = 0
+
+    def accept(self) -> int:
+        self.accepted += 1
+        return super().accept()
+
+    async def wait(self, number: int) -> None:
+        self.read += 1
+        await super().wait(number)
+
+
 @pytest.mark.usefixtures("no_timer")
-async def test_queued_checks_share_head_reads() -> None:
+async def test_accepted_checks_start_together_and_share_a_head_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    gate = CountingGate()
+    monkeypatch.setattr("ringward.transport.grpcio.BurstGate", lambda: gate)
     pipeline = FakePipeline()
-    calls = range(100)
+    calls = range(5)
     async with serving(pipeline, transport=GrpcioTransport()) as (wire, onlooker, admission):
-        await wire.send(*(check(2 * n + 1, "cached", entity=n) for n in calls))
+        # Await each step, since the operating system decides how soon grpcio's thread hands over the next call.
+        for n in calls:
+            await wire.send(http2.head(2 * n + 1, http2.request(CHECK)))
+            await wait_until(lambda n=n: gate.accepted > n)
+        for n in calls:
+            assert onlooker.begun == 0
+            request = message_of("cached", tenant="t1", entity=n).SerializeToString()
+            await wire.send(http2.data(2 * n + 1, http2.message(request)))
+            await wait_until(lambda n=n: gate.read > n)
         assert [count_of(await wire.answer(2 * n + 1)) for n in calls] == list(calls)
-    assert len(pipeline.readings) < len(calls) / 3
+    assert pipeline.readings == [{"t1"}]
     assert onlooker.codes == ["OK"] * len(calls)
     assert admission.calls.taken == 0
+
+
+@pytest.mark.usefixtures("no_timer")
+async def test_a_burst_waits_for_the_iterations_that_grpcio_needs_to_accept_a_queued_call() -> None:
+    gate = BurstGate()
+    gate.accept()  # a call in progress, so that the next is no lone caller
+    calls = []
+    for _ in range(10):
+        calls.append(asyncio.create_task(gate.wait(gate.accept())))
+        for _ in range(5):  # one to start the task, and four for grpcio
+            await asyncio.sleep(0)
+        assert not any(call.done() for call in calls)
+    await asyncio.wait_for(asyncio.gather(*calls), PATIENCE_S)
 
 
 @pytest.mark.usefixtures("no_timer")
