@@ -53,12 +53,14 @@ _ENTITY, _TYPE, _ACTION, _DECISION = map(_reference, ("Entity", "EntityType", "A
 _PROPERTIES = {
     "type": "object",
     "description": "Values for rules. A rule reads the property `role` as `context.data.subject_role`, "
-    "`context.data.resource_role` or `context.data.action_role`, depending on which object has it.",
+    "`context.data.resource_role` or `context.data.action_role`, depending on whether the subject, the resource or the "
+    "action has the property.",
 }
 _CONTEXT = {"type": "object", "description": "Values for rules. A rule reads the key `ip` as `context.data.ip`."}
 _RESPONSE_CONTEXT = {
     "type": "object",
-    "description": "If an error, such as an unknown type, caused a denial or an empty result, `error` describes it.",
+    "description": "If an error, such as an unknown type, caused a denial or an empty result, `context.error` in the "
+    "response describes the error.",
 }
 _PARTS = {"subject": _ENTITY, "action": _ACTION, "resource": _ENTITY}
 _SEMANTICS = {
@@ -70,7 +72,11 @@ SCHEMAS: Mapping[str, Schema] = {
     f"authzen.{name}": {"description": description, **schema}
     for name, description, schema in (
         ("Entity", "A subject or a resource.", _object({"type": _STRING, "id": _STRING}, properties=_PROPERTIES)),
-        ("EntityType", "The type to search; an id is ignored.", _object({"type": _STRING}, properties=_PROPERTIES)),
+        (
+            "EntityType",
+            "The type of the subjects or resources to search for. If you also send an `id`, it is ignored.",
+            _object({"type": _STRING}, properties=_PROPERTIES),
+        ),
         ("Action", "A permission or a relation.", _object({"name": _STRING}, properties=_PROPERTIES)),
         (
             "Decision",
@@ -120,18 +126,33 @@ def _endpoints() -> Iterator[_AuthzenEndpoint]:
     question = {"subject": _ANA, "action": _VIEW, "resource": _PLAN}
     yield _AuthzenEndpoint("evaluation", "Decides one check", _object(_PARTS, context=_CONTEXT), _DECISION, question)
     item = _object({}, **_PARTS, context=_CONTEXT)
-    items = {**_array(item), "maxItems": 1000, "description": "The checks. Omitted fields default to those above."}
+    items = {
+        **_array(item),
+        "maxItems": 1000,
+        "description": "The checks. If an item omits a field, the top-level field of the same name applies.",
+    }
     yield _AuthzenEndpoint(
         "evaluations",
-        "Decides several checks. If `evaluations` is empty, it decides the top-level fields as one check",
+        "Decides several checks. If `evaluations` is empty, the top-level fields form one check, and the response is "
+        "a single decision instead of a list",
         _object({}, **item["properties"], evaluations=items, options=_object({}, evaluations_semantic=_SEMANTICS)),
         {"oneOf": [_object({"evaluations": _array(_DECISION)}), _DECISION]},
         {**question, "evaluations": [{}, {"subject": {"type": "user", "id": "troll"}}]},
     )
-    yield _search("subject", "Lists the subjects that are allowed", _ENTITY, {**question, "subject": {"type": "user"}})
+    yield _search(
+        "subject",
+        "Lists the subjects that may perform an action on a resource",
+        _ENTITY,
+        {**question, "subject": {"type": "user"}},
+    )
     documents = {**question, "resource": {"type": "document"}}
-    yield _search("resource", "Lists the resources on which a subject is allowed", _ENTITY, documents)
-    yield _search("action", "Lists the permissions that a subject has", _ACTION, {"subject": _ANA, "resource": _PLAN})
+    yield _search("resource", "Lists the resources on which a subject may perform an action", _ENTITY, documents)
+    yield _search(
+        "action",
+        "Lists the permissions that a subject has on a resource",
+        _ACTION,
+        {"subject": _ANA, "resource": _PLAN},
+    )
 
 
 def authzen_paths() -> dict[str, dict[str, Any]]:
@@ -157,7 +178,7 @@ def _discovery() -> dict[str, Any]:
     return {
         "operationId": "authzenConfiguration",
         "tags": [TAG["name"]],
-        "summary": "Lists the URLs of the endpoints",
+        "summary": "Lists the URLs of the AuthZEN endpoints",
         "security": [{}],
         "parameters": [_TENANT],
         "responses": {

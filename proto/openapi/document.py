@@ -312,11 +312,14 @@ def _health() -> dict[str, Any]:
     return {
         "operationId": "health",
         "tags": ["Health"],
-        "summary": "Tells whether the node takes requests and its store works",
-        "description": "If not, the status is 503. The call needs no token, and no limit applies to it.",
+        "summary": "Tells whether the node can answer requests",
+        "description": "If the node cannot, for example because its database does not respond, the HTTP status is 503. "
+        "The call needs no API key or token, and no limit applies to it.",
         "security": [{}],
         "responses": {
-            "200": state(["SERVING", "DEGRADED"], "A degraded node cannot reach its store and gives stale answers."),
-            "503": state(["NOT_SERVING"], "Its store does not work, or the node is on its way out."),
+            "200": state(
+                ["SERVING", "DEGRADED"], "A degraded node cannot reach its database, and gives stale answers."
+            ),
+            "503": state(["NOT_SERVING"], "The node's database does not work, or the node is shutting down."),
         },
     }

@@ -49,11 +49,12 @@ a *tuple* is the same as a relationship, and a name such as Data.Write means the
 
 ## Index
 
-Paths without a leading slash are below `/v1/tenants/{tenant_id}/`. The method is POST unless another is shown."""
+A path without a leading slash is relative to `/v1/tenants/{tenant_id}/`. For example, `permissions/check` stands for
+`/v1/tenants/{tenant_id}/permissions/check`. The method is POST unless another is shown."""
 
 _CONVENTIONS = """\
-These paths need no key: `/livez` and `/readyz` for [probes](../guides/operations.md#health-and-stopping), `/console`,
-`/openapi.json`, and `/docs`, where you can try each call in a browser.
+A node also serves the [probes](../guides/operations.md#health-and-stopping) `/livez` and `/readyz`, and the paths
+`/console`, `/openapi.json` and `/docs`. None of them needs an API key. At `/docs`, you can try each call in a browser.
 
 ## Conventions
 
@@ -76,11 +77,12 @@ request id and the plan id with values from your own node.
   In JSON, an int64 or uint64 is a string, and a date-time has the form `2030-01-31T12:00:00Z`. See also
   [valid ids](compatibility.md#ids-and-names) and [limits](limits.md).
 - **Names.** Write the names of JSON fields as this page shows them: `page_size`, not `pageSize`. Send all fields in the
-  body, because no call reads the query string. Values for rules belong in `context.data`. See
-  [unknown fields](#unknown-fields) for what happens to a name that a call does not have.
-- **Consistency.** A call without a snap token sees every acknowledged write. By default, a call
-  [with a snap token](../design/consistency.md#snap-tokens) sees the data as of the write that returned the token. With
-  the header `ringward-max-staleness`, a call [accepts stale answers](../design/consistency.md#accept-stale-answers).
+  body, because no call reads the query string. Put the values that your schema's rules read into `context.data`. See
+  [unknown fields](#unknown-fields) for what happens if you send a field that the call does not have.
+- **Consistency.** A data write returns a [snap token](../design/consistency.md#snap-tokens), a string that names the
+  state of the data (the *snapshot*) just after that write. A call without a snap token sees every acknowledged write.
+  By default, a call with a snap token sees the data as of the write that returned the token. With the header
+  `ringward-max-staleness`, a call [accepts stale answers](../design/consistency.md#accept-stale-answers).
 - **Pages.** To get the next page of a list, repeat the request with the `continuous_token` of the response. The token
   is empty on the last page.
 - **Streams.** Over REST, each message is one line, `{"result": …}`. If a stream fails after it has begun, the HTTP
@@ -105,9 +107,10 @@ A call of `ringward.v1` refuses the following:
 - Any unknown key inside `filter`. The exceptions are a comment, such as `_comment`, and a key whose value is null or
   empty.
 - An unknown enum value in a filter.
-- A name, anywhere in the body or in the query string, that the node recognizes as meant to narrow the call or to make
-  it safer. Examples are `id_prefix` for `entity_id_prefix`, `dryRun` for `dry_run`, and `?ends_at=…`. The node accepts
-  such a name if the request also sets the correct field.
+- A misspelt or misplaced field that was evidently meant to narrow the call or to make it safer. Examples are
+  `id_prefix` in place of `entity_id_prefix`, `dryRun` in place of `dry_run`, and `?ends_at=…` in the query string. The
+  node looks for such names in the whole body and in the query string. It accepts such a name if the request also sets
+  the correct field.
 - One of the call's own fields written in camel case, at any depth, such as `metadata.snapToken`. This rule does not
   apply to `tenantId`, or to numbers and booleans such as `pageSize`. A number or boolean that makes the call safer,
   such as `dryRun`, is still refused by the previous rule.
@@ -139,9 +142,17 @@ whether by a snap token, by a `continuous_token` or by a past time:
 | `TOKEN_LOST` | The snapshot includes writes that the database no longer has, as after a failover or a restore. |
 | `TOKEN_FOREIGN` | The token comes from another database. |
 | `TOKEN_ERASED` | After the snapshot, the tenant was deleted or one of its subjects was erased. |
-| `TOKEN_EXPIRED` | Garbage collection has removed the snapshot, or the tables were reset by SQL. |
+| `TOKEN_EXPIRED` | Garbage collection has removed the snapshot, or the tables were reset by SQL, as with TRUNCATE. |
 
-On PostgreSQL, a read reports `TOKEN_EXPIRED` in place of `TOKEN_ERASED`."""
+On PostgreSQL, a read reports `TOKEN_EXPIRED` in place of `TOKEN_ERASED`.
+
+A failed call has one of these HTTP statuses:"""
+
+_COMMON_FIELDS_INTRODUCTION = """\
+### Common fields
+
+Many requests and responses have the fields below, which are described only here. The section of a call or type lists
+the names of its common fields, followed by the link "common"."""
 
 
 class _DocumentedCall(NamedTuple):
@@ -173,7 +184,7 @@ def api_page(document: Schema) -> str:
             calls[operation["tags"][0]].append(_DocumentedCall(method.upper(), path, operation))
     types = _Types(document)
     parts = [_INTRODUCTION, "\n".join(_index(calls)), _CONVENTIONS, "\n".join(_errors(document))]
-    parts += ["### Common fields", *types.common_tables()]
+    parts += [_COMMON_FIELDS_INTRODUCTION, *types.common_tables()]
     for tag in document["tags"]:
         parts += [f"## {tag['name']}", tag["description"]]
         parts += [part for call in calls[tag["name"]] for part in _section(call, types)]

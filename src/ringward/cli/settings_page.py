@@ -45,8 +45,8 @@ database:
   [the `OTEL_*` variables](../guides/tracing.md#the-otel_-variables).
 - **Flags**: a flag is named after its variable. For example, the flag for `{ENV_PREFIX}LOG_LEVEL` is `--log-level`.
   Where a flag has a different name, the tables give it in parentheses. `ringward serve --help` lists all flags.
-- **Settings that don't apply** cause a warning. For example, the node warns if you set `metrics.port` but not
-  `metrics.enabled`.
+- **A setting that your other settings make ineffective** causes a warning. For example, the node warns if you set
+  `metrics.port` but not `metrics.enabled`.
 - **Commands other than `serve`** validate only the settings that they use. You can therefore give them a node's
   configuration file without also setting that node's environment variables. `ringward cluster` uses the settings for
   calls between nodes: the port, the cluster key and the certificates. `ringward migrate`, `ringward repair` and
@@ -59,7 +59,9 @@ database:
 - **Lists** are separated by commas. In the file, you can also write a YAML list. On the command line, you can also
   repeat the flag for each item.
 
-The [glossary](glossary.md) explains terms such as snap token and tenant index.
+A [snap token](../design/consistency.md#snap-tokens) is a string that a write returns, and that names the state of the
+data just after that write. The [tenant index](../design/scaling.md#the-tenant-index) is a node's in-memory copy of the
+relationships and attributes. The [glossary](glossary.md) explains further terms.
 """
 
 _WITHOUT_EFFECT = """\

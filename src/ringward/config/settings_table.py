@@ -30,8 +30,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.max_concurrent_requests",
-        "Maximum number of calls in progress at once; 0 means no limit. The node lowers the default if that many calls "
-        "would not fit into server.max_request_memory.",
+        "Maximum number of calls in progress at once; 0 means no limit. If unset, the limit is lowered to the number "
+        "of calls that fit into server.max_request_memory.",
         ValueKind.INTEGER,
         "10000",
     ),
@@ -52,16 +52,16 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.instance",
-        "Number of this node on its machine. Instance 2 adds 1 to each port, instance 3 adds 2, and so on. If you set "
-        "this, distributed.zone defaults to the node's host.",
+        "Which of a machine's nodes this is, from 1. Instance 2 adds 1 to each port, instance 3 adds 2, and so on. If "
+        "set, distributed.zone defaults to the node's host.",
         ValueKind.INTEGER,
         "1",
         minimum=1,
     ),
     Setting(
         "server.max_request_memory",
-        "Memory budget for requests in progress. The node lowers the default if less memory remains after the budgets "
-        "of the caches and the tenant index.",
+        "Memory budget for requests in progress. If you don't set it, the budget is lowered to fit into the memory "
+        "that the caches and the tenant index leave free.",
         ValueKind.SIZE,
         "384MiB",
         minimum=2**20,
@@ -74,8 +74,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.max_connection_age",
-        "Age of a connection at which the client must open a new one, so that clients also reach nodes that were added "
-        "later; 0s means never.",
+        "How long a client may keep a connection before it must open a new one; 0s means no limit. Reconnecting lets "
+        "clients reach nodes that were added later.",
         ValueKind.DURATION,
         "5m0s",
     ),
@@ -168,8 +168,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.http.public_url",
-        "URL at which clients reach the REST API, for the links in AuthZEN's discovery document. If empty, only "
-        "requests addressed to localhost get that document.",
+        "URL at which clients reach the REST API. AuthZEN's discovery document links to this URL. If empty, discovery "
+        "works only for clients that call localhost.",
     ),
     Setting(
         "server.http.console",
@@ -187,13 +187,15 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("profiler.port", "Port of the profiler. Empty means 6060, and 0 picks a free port."),
     Setting(
         "profiler.token",
-        "Token or password for the profiler. If empty, the profiler listens on 127.0.0.1 only.",
+        "Secret that a client of the profiler must send, as a token or as a password. If empty, the profiler listens "
+        "on 127.0.0.1 only.",
         secrecy=Secrecy.WHOLE,
     ),
     # metrics and health for operations
     Setting(
         "metrics.enabled",
-        "Serve /metrics, /livez and /readyz on a separate port, which clients should not reach.",
+        "Serve /metrics, /livez and /readyz on a separate port, metrics.port. Don't expose that port to the clients "
+        "of the API.",
         ValueKind.SWITCH,
         "false",
     ),
@@ -238,14 +240,14 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("authn.oidc.audience", "Audience that the tokens must name."),
     Setting(
         "authn.oidc.client_ids",
-        "Ids of the OIDC clients whose tokens are accepted without an audience. Access tokens of Amazon Cognito, for "
-        "example, have no audience.",
+        "Ids of the OIDC clients whose tokens are accepted even if the tokens name no audience. Access tokens of "
+        "Amazon Cognito, for example, name no audience.",
         ValueKind.LIST,
     ),
     Setting(
         "authn.oidc.roles_claim",
         "Claim that lists a token's roles, such as scope or realm_access.roles. If empty, every token has all roles "
-        "except the role insight.",
+        "except insight (explanations and audit).",
     ),
     Setting(
         "authn.oidc.tenants_claim",
@@ -266,15 +268,15 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("authn.oidc.refresh_interval", "How often the issuer's keys are fetched.", ValueKind.DURATION, "15m0s"),
     Setting(
         "authn.oidc.backoff_interval",
-        "A token signed with an unknown key makes the node fetch the issuer's keys again. "
-        "authn.oidc.backoff_max_retries limits such fetches in a period of this length.",
+        "A token signed with an unknown key makes the node fetch the issuer's keys again. This is the period in which "
+        "authn.oidc.backoff_max_retries limits such fetches.",
         ValueKind.DURATION,
         "12s",
     ),
     Setting(
         "authn.oidc.backoff_max_retries",
-        "How many more times the node may fetch the issuer's keys because of an unknown key, after the first such "
-        "fetch within authn.oidc.backoff_interval.",
+        "Limits how often tokens with an unknown key make the node fetch the issuer's keys. The default, 5, allows 1 "
+        "+ 5 such fetches in each authn.oidc.backoff_interval.",
         ValueKind.INTEGER,
         "5",
         env="AUTHN_OIDC_BACKOFF_RETRIES",
@@ -282,8 +284,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "authn.oidc.backoff_frequency",
-        "Shortest pause between two fetches of the issuer's keys that are caused by an unknown key; 0s spreads the "
-        "allowed fetches evenly over authn.oidc.backoff_interval.",
+        "Minimum pause before a token with an unknown key makes the node fetch keys once more. 0s spreads the allowed "
+        "fetches evenly over authn.oidc.backoff_interval.",
         ValueKind.DURATION,
         "0s",
     ),
@@ -331,8 +333,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "decisions.rules",
-        "Fractions of particular checks to record, each as TENANT:PERMISSION:FRACTION, such as acme:delete:1. * "
-        "matches any name, and the first matching rule applies.",
+        "Sampling rules, each as TENANT:PERMISSION:FRACTION. acme:delete:1 records every check of delete in the "
+        "tenant acme. * matches any name; the first match applies.",
         ValueKind.LIST,
     ),
     Setting(
@@ -357,15 +359,15 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "decisions.when_full",
-        "What happens when the queue of records is full: drop discards the oldest records, and wait delays checks. "
-        "With either value, a crash loses the queued records.",
+        "What to do if the queue of records is full. drop: discard the oldest records. wait: delay checks until there "
+        "is room. A crash loses the queued records either way.",
         default="drop",
         choices=("drop", "wait"),
     ),
     Setting(
         "decisions.durable",
-        "Answer a check that is to be recorded only after its record is committed to the file or table. If the record "
-        "cannot be committed, the check fails.",
+        "Commit a check's record to the file or table before answering the check. If the commit fails, the check "
+        "fails. Checks that are not recorded are not affected.",
         ValueKind.SWITCH,
         "false",
     ),
@@ -385,8 +387,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("tracer.service_name", "Name of this service in traces.", default="ringward"),
     Setting(
         "tracer.sampler",
-        "Which calls are traced: always, never, ratio (the fraction tracer.sample_ratio) or parent (follow the "
-        "caller's decision, and use the ratio if there is none).",
+        "Which calls are traced: always, never, ratio or parent. ratio traces the fraction tracer.sample_ratio. "
+        "parent follows the caller's choice if any, else the ratio.",
         default="parent",
         choices=("parent", "ratio", "always", "never"),
     ),
@@ -466,8 +468,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.schema.cache.max_size",
-        "Memory budget for compiled schemas. The largest schema does not count towards the budget. The node lowers the "
-        "default if it has little memory.",
+        "Memory budget for compiled schemas. The largest schema does not count towards the budget. If you don't set "
+        "it, a node with little memory uses a smaller budget.",
         ValueKind.SIZE,
         "10%",
     ),
@@ -492,7 +494,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.permission.cache.number_of_counters",
-        "Maximum number of cached answers to checks. Cached intermediate results (sub-checks) are not counted.",
+        "Maximum number of cached answers to checks. Cached intermediate results, such as a folder's answer within a "
+        "check of a document, are not counted.",
         ValueKind.INTEGER,
         "1000000",
         minimum=1,
@@ -505,29 +508,29 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.permission.index.max_size",
-        "Memory budget for the tenant index, the in-memory copy of relationships and attributes; 0 turns it off. A "
-        "node with little memory lowers the default.",
+        "Memory budget for the tenant index, the in-memory copy of relationships and attributes; 0 turns it off. If "
+        "unset, a node with little memory uses a smaller budget.",
         ValueKind.SIZE,
         "50%",
     ),
     Setting(
         "service.snap_tokens",
-        "With at-snapshot (or exact), a check or lookup with a snap token sees the data as of the token, and no later "
-        "revocation. With at-least-as-new, it sees all writes.",
+        "What a check or lookup with a snap token sees. at-snapshot (alias exact): the data as of the token, missing "
+        "later revocations. at-least-as-new: the newest data.",
         default="at-snapshot",
         choices=("at-snapshot", "at-least-as-new", "exact"),
     ),
     Setting(
         "service.max_staleness",
-        "How old the data behind an answer may be if the call has neither a snap token nor the header "
-        "ringward-max-staleness. With 0s, answers are never stale.",
+        "How far out of date an answer may be; 0s means not at all. This applies to calls that send neither a snap "
+        "token nor the header ringward-max-staleness.",
         ValueKind.DURATION,
         "0s",
         minimum=0,
     ),
     Setting(
         "service.max_outage_staleness",
-        "How old the data behind an answer may be while the node cannot reach the database server that accepts writes. "
+        "How far out of date an answer may be while the node cannot reach the database server that accepts writes. "
         "With 0s, calls fail during such an outage.",
         ValueKind.DURATION,
         "0s",
@@ -649,7 +652,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.watch_buffer_size",
-        "How many recent transactions of each watched tenant are kept in memory.",
+        "How many of a tenant's recent transactions a node keeps in memory while clients watch the tenant's changes.",
         ValueKind.INTEGER,
         "100",
         minimum=1,
@@ -675,7 +678,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.garbage_collection.window",
-        "How long old versions of data are kept. The snapshot that a snap token names can be read for this long.",
+        "How long deleted or replaced data is kept. For this long, a call with an old snap token can still read the "
+        "data as it was when the token was returned.",
         ValueKind.DURATION,
         "0s",
     ),
@@ -716,8 +720,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "distributed.forward",
-        "Which checks a node forwards to the node responsible for them: all, costly (only if answering costs more than "
-        "forwarding) or auto (all, unless the node is busy).",
+        "Which checks a node forwards to the node responsible for them. all: every check. costly: only expensive "
+        "checks. auto: like all, but fewer while the node is busy.",
         default="auto",
         choices=("auto", "all", "costly"),
     ),
