@@ -81,9 +81,7 @@ def test_a_certificate_that_cannot_be_used_is_one_line_and_exit_code_1(tmp_path:
     result = finished("serve", *arguments, "--grpc-tls-cert-path=no.pem", "--grpc-tls-key-path=no.key", home=tmp_path)
 
     assert result.returncode == 1
-    memory, error = result.stderr.splitlines()
-    assert "divided the memory" in memory
-    assert error == "error: cannot read no.pem: no such file or directory"
+    assert result.stderr == "error: cannot read no.pem: no such file or directory\n"
 
 
 def test_a_taken_port_is_one_line_and_exit_code_1(tmp_path: Path) -> None:

@@ -149,7 +149,6 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
     log = structlog.get_logger()
     if configuration.file:
         log.info("read the configuration file", path=str(configuration.file))
-    log.info("divided the memory", **describe_memory(configuration.values, configuration.memory))
     for warning in configuration.warnings:
         log.warning(warning)
     if not HAS_CEL:
@@ -168,6 +167,8 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
         # The banner would corrupt output that is read as JSON lines.
         if configuration.text("logger.output") != "json":
             say(describe_node(node, settings))
+        # Not before the start: a start that fails prints only its error.
+        log.info("divided the memory", **describe_memory(configuration.values, configuration.memory))
         if openness := open_to_all(configuration.values):
             log.warning(openness)
         log.info(
