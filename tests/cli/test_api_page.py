@@ -45,8 +45,8 @@ def test_a_shared_request_stands_under_its_first_call_and_is_linked_from_others(
 
 def test_a_common_field_is_described_once_and_named_in_its_messages() -> None:
     assert TEXT.count("A version returned by a schema write; empty means the newest.") == 1
-    assert "\nAlso `metadata.schema_version` ([common](#common-fields))." in TEXT
-    assert "\nRequest: `page_size`, `continuous_token` ([common](#common-fields))." in TEXT
+    assert "\nThe request also has these [common fields](#common-fields): `metadata.schema_version`." in TEXT
+    assert "\nThe request has only these [common fields](#common-fields): `page_size`, `continuous_token`." in TEXT
 
 
 def test_a_common_name_with_another_meaning_keeps_its_description() -> None:

@@ -152,7 +152,7 @@ _COMMON_FIELDS_INTRODUCTION = """\
 ### Common fields
 
 Many requests and responses have the fields below, which are described only here. The section of a call or type lists
-the names of its common fields, followed by the link "common"."""
+only the names of its common fields."""
 
 
 class _DocumentedCall(NamedTuple):
@@ -302,8 +302,9 @@ class _Types:
         common = ", ".join(f"`{field.name}`" for field in fields if self._is_common(field))
         parts = [_field_table(label, own)] if own else []
         if common:
-            opening = "Also" if own else f"{label.capitalize()}:"
-            parts.append(f"{opening} {common} ([common](#common-fields)).")
+            subject = "type" if label == "fields" else label
+            opening = f"The {subject} also has" if own else f"The {subject} has only"
+            parts.append(f"{opening} these [common fields](#common-fields): {common}.")
         return "\n\n".join(parts)
 
     def _is_common(self, field: _FieldRow) -> bool:
