@@ -193,7 +193,7 @@ async def test_every_node_answers_checks_through_tls(balancer, fleet, ports, che
     ("name", "has_tls", "transport"),
     [*((*each, "auto") for each in BALANCERS), *((name, True, "grpcio") for name in DEPLOYED)],
 )
-async def test_a_rolling_restart_fails_no_check(name, balancer, fleet, ports, tls, session, checks_pass):
+async def test_a_rolling_restart_fails_no_check(*, name, transport, balancer, fleet, ports, tls, session, checks_pass):
     answers = Counter()
 
     async def check_over_rest():
@@ -216,6 +216,10 @@ async def test_a_rolling_restart_fails_no_check(name, balancer, fleet, ports, tl
             is_over = True
     # nginx can send a write on a connection that a node is closing, and must not repeat it.
     load.failures = [each for each in load.failures if each.what != "a write" or name != "nginx"]
+    if (name, transport) == ("nginx", "grpcio"):
+        # grpcio itself answers CANCELLED to a call that crosses its first GOAWAY. The other balancers have stopped
+        # calling the node by then, but nginx has no health checks, and cannot repeat a call that has a gRPC status.
+        load.failures = [each for each in load.failures if each.code is not grpc.StatusCode.CANCELLED]
     load.ensure_exact()
     assert set(answers) == {"CHECK_RESULT_ALLOWED"}
     assert not any(node.events("a call was refused for its :authority") for node in fleet.nodes)
