@@ -29,7 +29,7 @@ from ringward.schema.orphans import (
 from ringward.schema.rename_steps import RenameEffect, rename_steps
 from ringward.text.documents import UnusableFile
 from ringward.transfer.foreign.names import direct_relations
-from ringward.transfer.refusals import if_found, if_implemented
+from ringward.transfer.refusals import if_found, if_implemented, unless_name_dropped
 
 _log = logging.getLogger(__name__)
 
@@ -170,5 +170,8 @@ def _counted(node: NodeClient, kind: DataKind) -> Iterator[Orphans]:
     """Yield a count of the stored rows of a kind, if there are any."""
     if not (pattern := _pattern_of(kind)):
         return
-    if rows := list(islice(filter(kind.includes, map(without_times, read_items(node, pattern))), MAX_COUNTED)):
+    rows = []
+    with unless_name_dropped():  # the end of the rename deleted that name's rows
+        rows = list(islice(filter(kind.includes, map(without_times, read_items(node, pattern))), MAX_COUNTED))
+    if rows:
         yield Orphans(f"{'attributes' if kind.attribute else 'relationships'} {kind.pattern}", len(rows), str(rows[0]))

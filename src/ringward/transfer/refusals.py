@@ -32,6 +32,12 @@ def if_found() -> _SuppressFailure:
     return _SuppressFailure(lambda error: error.code is grpc.StatusCode.NOT_FOUND)
 
 
+def unless_name_dropped() -> _SuppressFailure:
+    """Suppress the failure of a read of stored rows whose filter has a name that a rename has dropped."""
+    reasons = {"ERROR_CODE_RELATION_DEFINITION_NOT_FOUND", "ERROR_CODE_ATTRIBUTE_DEFINITION_NOT_FOUND"}
+    return _SuppressFailure(lambda error: error.reason in reasons)
+
+
 def if_schema_exists() -> _SuppressFailure:
     """Suppress the failure of a call for a tenant without a schema."""
     # Permify gives the reason only in the message.

@@ -78,6 +78,30 @@ def test_dropping_the_clause_says_what_is_deleted(cli, text, effect):
     assert effect in cli("schema", "write", "-", "--fail-on-orphans", stdin=text).stderr
 
 
+@pytest.mark.parametrize("command", [("schema", "diff"), ("schema", "write"), ("import", "--schema", "write")])
+def test_the_clause_of_a_finished_rename_comes_back_without_a_warning(cli, tmp_path, command):
+    cli("schema", "write", "-", stdin=LIVE)
+    cli("schema", "write", "-", stdin=NEW)
+    (file := tmp_path / "schema.perm").write_text(LIVE)
+    output = cli(*command, str(file)).output
+    assert COPY in output
+    assert "was dropped" not in output
+    assert "revive" not in output
+
+
+def test_a_name_that_a_rename_dropped_can_be_declared_again(cli):
+    cli("schema", "write", "-", stdin=LIVE)
+    cli("schema", "write", "-", stdin=NEW)
+    assert "was dropped" not in cli("schema", "diff", "-", stdin=BOTH).output
+    assert "was dropped" not in cli("schema", "write", "-", stdin=BOTH).output
+
+
+def test_a_diff_refuses_the_old_schema_after_a_finished_rename(cli):
+    cli("schema", "write", "-", stdin=LIVE)
+    cli("schema", "write", "-", stdin=NEW)
+    assert "would ignore the rows of doc#banned" in cli("schema", "diff", "-", stdin=OLD, code=2).stderr
+
+
 def test_a_diff_refuses_to_drop_both_names(cli):
     cli("schema", "write", "-", stdin=LIVE)
     assert "doc#blocked to banned must end first" in cli("schema", "diff", "-", stdin=NEITHER, code=2).stderr
