@@ -186,6 +186,10 @@ def main() -> None:
                 asyncio.run(provide(name))
             except Exception as error:  # rattler's errors have no base class of their own
                 print(f"warning: {name} is not installed, and can't be fetched: {error}", file=sys.stderr)
+    # rattler's threads may still be using Python objects, and would crash the process if the interpreter shut down.
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os._exit(0)
 
 
 if __name__ == "__main__":

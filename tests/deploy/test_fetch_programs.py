@@ -20,7 +20,8 @@ from tests.support.programs import ROOT
 pytestmark = pytest.mark.slow
 
 FETCH = """
-import pathlib, sys
+import atexit, os, pathlib, sys
+atexit.register(os._exit, 70)  # a shutdown of the interpreter crashes only sometimes, so always make it fail
 sys.prefix = {folder!r}
 import fetch_programs
 fetch_programs.CHANNEL = {channel!r}
