@@ -94,3 +94,21 @@ def test_a_read_that_ends_at_the_first_polls_after_a_pause_was_not_the_databases
 def test_a_head_read_counts_as_queueing_only_as_far_as_the_node_delayed_it(times, head_s, queue_s):
     waits_s = attributed_waits_s({"head": 4, "queue": 1, "lock": 7}, times)
     assert waits_s == {"head": head_s, "queue": queue_s, "lock": 7}
+
+
+def test_calls_that_time_out_together_share_one_reading_of_the_threads_statistics():
+    async def story():
+        readings = []
+        clock = asyncio.get_running_loop().time
+        meter = LoopMeter(clock=clock, cpu_s=lambda: readings.append(clock()) or clock())
+        async with kept_running(meter.run):
+            await asyncio.sleep(1.05)
+            readings.clear()
+            saturated_s = [meter.during_last(1).saturated_s for _ in range(1000)]
+            await asyncio.sleep(0.03)
+            saturated_s.append(meter.during_last(1).saturated_s)
+            return readings, saturated_s
+
+    readings, saturated_s = leaping(story())
+    assert len(readings) == 2
+    assert saturated_s == pytest.approx([1] * 1001)

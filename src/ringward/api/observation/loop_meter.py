@@ -21,6 +21,7 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
+from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
@@ -30,6 +31,7 @@ SAMPLE_S = 0.1
 
 _MIN_SATURATED_SHARE = 0.8
 _MAX_SAMPLES = 600
+_REUSED_FOR_S = 0.01  # how long lookups share one reading of the present
 _POLLS = 8  # more than the iterations of a head read that has to prepare its statement
 _POLL_S = 0.001  # so that a healthy database has time to reply in between
 _SCHEDULER_STATISTICS = Path("/proc/thread-self/schedstat")
@@ -76,6 +78,7 @@ class LoopMeter:
         self._statistics = statistics
         self._descriptor: int | None = None
         self._samples: deque[_LoopSample] = deque(maxlen=_MAX_SAMPLES)
+        self._present = _LoopSample(-inf, 0.0, LoopTimes())
         self._is_database_late = False
 
     async def run(self) -> None:
@@ -106,7 +109,7 @@ class LoopMeter:
         """Return the times of a period that ends now, as far as the last minute's samples cover it."""
         if not self._samples:
             return LoopTimes()
-        now = self._sample_now()
+        now = self._recent_sample()
         since_s = max(now.at_s - length_s, self._samples[0].at_s)
         position = bisect_right(self._samples, since_s, key=lambda sample: sample.at_s)
         before = self._samples[position - 1]
@@ -126,6 +129,17 @@ class LoopMeter:
                 return False
             await asyncio.sleep(_POLL_S)
         return self._head_read() is read
+
+    def _recent_sample(self) -> _LoopSample:
+        """Return the totals up to about now.
+
+        A reading takes two system calls, and releases the GIL. On an overloaded node, thousands of calls time out each
+        second, and a reading for each of them would keep the node from catching up.
+        """
+        is_outdated = self._clock() - self._present.at_s >= _REUSED_FOR_S
+        if is_outdated or self._present.at_s < self._samples[-1].at_s:
+            self._present = self._sample_now()
+        return self._present
 
     def _sample_now(self) -> _LoopSample:
         last = self._samples[-1]
