@@ -146,7 +146,7 @@ def _curves(rows: Sequence[ResultRow], machine: str) -> Drawing:
             own = [row for row in rows if system_text(row) == system and name in figures_of(row)]
             _plot_curve(axes, own, name, colour=colour, marker=marker)
         axes.set(xscale="log", yscale="log", xlabel="requests a second")
-        axes.set_xticks(rates, map(size_text, rates))
+        axes.set_xticks(rates, map(size_text, rates), rotation=45)
         axes.yaxis.set_major_locator(LogLocator(subs=(1, 3)))
         axes.yaxis.set_major_formatter(lambda value, _: size_text(value))
         axes.minorticks_off()
