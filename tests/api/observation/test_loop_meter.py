@@ -112,3 +112,16 @@ def test_calls_that_time_out_together_share_one_reading_of_the_threads_statistic
     readings, saturated_s = leaping(story())
     assert len(readings) == 2
     assert saturated_s == pytest.approx([1] * 1001)
+
+
+def test_a_reading_is_not_shared_across_the_end_of_a_sample():
+    async def story():
+        clock = asyncio.get_running_loop().time
+        meter = LoopMeter(clock=clock, cpu_s=clock)
+        async with kept_running(meter.run):
+            await asyncio.sleep(0.097)
+            meter.during_last(1)
+            await asyncio.sleep(0.006)
+            return meter.during_last(1).saturated_s
+
+    assert leaping(story()) == pytest.approx(0.103)

@@ -137,7 +137,9 @@ class LoopMeter:
         second, and a reading for each of them would keep the node from catching up.
         """
         is_outdated = self._clock() - self._present.at_s >= _REUSED_FOR_S
-        if is_outdated or self._present.at_s < self._samples[-1].at_s:
+        # A reading from before the last sample only estimated the times that this sample has since measured.
+        is_before_last_sample = self._present.at_s < self._samples[-1].at_s
+        if is_outdated or is_before_last_sample:
             self._present = self._sample_now()
         return self._present
 
