@@ -19,6 +19,7 @@ also returns the horizon and its own snapshot, the *view*. Advisory locks let on
     snapshots.py, horizon.py, position.py    snapshots, and SQL for the state of the server
     epochs.py, sequences.py, truncation.py   notice what a restore, logical replication or a TRUNCATE has done
     lease_fence.py                           refuses the writes of earlier releases while there is a read lease
+    row_security.py                          keeps row-level security from hiding rows
     sizes.py                                 measures the tables and estimates their rows, for metrics
     settings.py, errors.py                   settings, and the translation of the driver's errors
 

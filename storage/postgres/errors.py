@@ -22,6 +22,7 @@ from ringward.model.errors import (
     StorageReadOnly,
     Unavailable,
 )
+from ringward.storage.postgres.row_security import ROW_SECURITY_FAULT
 from ringward.storage.postgres.sequences import sequence_behind
 
 
@@ -158,6 +159,12 @@ def is_pooler_full(error: BaseException) -> bool:
     return _POOLER_FULL.search(str(error)) is not None
 
 
+def is_row_security(error: BaseException | None) -> bool:
+    """Return whether a statement with ``row_security = off`` failed because a policy applies to it."""
+    # The SQLSTATE is that of any missing privilege, and the message may be translated.
+    return getattr(error, "server_source_function", None) == "check_enable_rls"
+
+
 def writer_read_only() -> StorageReadOnly:
     """Return the error for a read that needs the newest state, and has found the writer read-only."""
     return StorageReadOnly(
@@ -220,6 +227,8 @@ def _store_error(error: BaseException, *, place: str, code: ErrorCode) -> Storag
 
 
 def _failure(error: BaseException, cause: str) -> str:
+    if is_row_security(error):
+        return ROW_SECURITY_FAULT
     by_text = (text for pattern, text in _FAILURES_BY_TEXT if re.search(pattern, cause))
     by_type = (text for kind, text in _FAILURES if isinstance(error, kind))
     return next(chain(by_text, by_type), "")

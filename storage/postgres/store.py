@@ -54,6 +54,7 @@ from ringward.storage.postgres.read.timed_scan import PostgresTimedScanner
 from ringward.storage.postgres.read.times import PostgresTimeReader
 from ringward.storage.postgres.read.versions import PostgresVersionReader
 from ringward.storage.postgres.rename_fence import RENAME_LOG
+from ringward.storage.postgres.row_security import row_security_problem
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.sizes import measure_tables
 from ringward.storage.postgres.snapshots import raised
@@ -164,6 +165,7 @@ class PostgresStorage:
         pools = await Pools.open(settings)
         try:
             await ensure_ready(pools.writer.fetch)
+            await _ensure_replica_shows_all_rows(pools)
             store = cls(pools, settings, clock)
             ((store.mark, id_offset),) = await pools.writer.fetch(_MARK)
             store._heads.mark_usable(id_offset)
@@ -310,3 +312,16 @@ class PostgresStorage:
 
     def __repr__(self) -> str:
         return f"PostgresStorage({self._pools!r}, {self._heads!r})"
+
+
+async def _ensure_replica_shows_all_rows(pools: Pools) -> None:
+    """Raise StorageFailed if row-level security applies on the replica, whose URI may name another role."""
+    # A replica that cannot be asked does not stop a start. If its reads fail later, the writer answers.
+    if pools.reader is pools.writer or not pools.reader.counts.opened:
+        return
+    try:
+        problem = await row_security_problem(pools.reader.fetch)
+    except (Unavailable, StorageFailed):
+        return
+    if problem:
+        raise StorageFailed(f"on the replica, {problem}")

@@ -24,6 +24,7 @@ OVERRIDDEN = frozenset(
         "jit",
         "max_parallel_workers_per_gather",
         "plan_cache_mode",
+        "row_security",
         "tcp_keepalives_count",
         "tcp_keepalives_idle",
         "tcp_keepalives_interval",

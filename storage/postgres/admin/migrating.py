@@ -34,7 +34,7 @@ from sqlalchemy.pool import NullPool
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, StorageFailed, Unavailable
 from ringward.storage.postgres.admin import readiness
 from ringward.storage.postgres.admin.readiness import NEWER_TABLES, ensure_server_supported
-from ringward.storage.postgres.errors import translated
+from ringward.storage.postgres.errors import is_row_security, translated
 from ringward.storage.postgres.pool.connection import READ_ONLY_IN_RECOVERY
 from ringward.storage.postgres.pool.sessions import MAINTENANCE
 from ringward.storage.postgres.rename_fence import RENAMING_TENANTS
@@ -366,7 +366,7 @@ def _translated(error: DBAPIError) -> AuthzError:
     cause = error.orig.__cause__ if error.orig else None
     if isinstance(cause, asyncpg.LockNotAvailableError):
         return Unavailable("another node is migrating the database, or something else holds its tables, for too long")
-    if isinstance(cause, asyncpg.InsufficientPrivilegeError):
+    if isinstance(cause, asyncpg.InsufficientPrivilegeError) and not is_row_security(cause):
         return StorageFailed(
             "the user of the database may not do what a migration needs; it must own the schema ringward"
         )

@@ -1,7 +1,7 @@
 """Connects to the database before a node serves, and checks that it can be used.
 
-The checks cover the version of the server, the version of the tables, the server's counter of transaction ids, and the
-sequences.
+The checks cover the version of the server, row-level security, the version of the tables, the server's counter of
+transaction ids, and the sequences.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from ringward.storage.postgres.errors import DRIVER_ERRORS, LoginFailed, cause_o
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import MAINTENANCE, Opener
+from ringward.storage.postgres.row_security import row_security_problem
 from ringward.storage.postgres.sequences import Fetch, ensure_sequences
 from ringward.storage.postgres.settings import PostgresSettings, place_of
 
@@ -61,15 +62,12 @@ Rows whose transaction is no longer listed were collected, so they lie behind th
 _UNSAFE_SETTINGS = """
     SELECT current_setting('synchronous_commit') = 'off' AS synchronous_commit,
            current_setting('session_replication_role') = 'replica' AS session_replication_role,
-           EXISTS (SELECT FROM pg_class WHERE relnamespace = 'ringward'::regnamespace AND row_security_active(oid))
-               AS row_security,
            (SELECT source IN ('user', 'database user') FROM pg_settings WHERE name = 'search_path') AS search_path
 """
 _RISKS = {
     "synchronous_commit": "a crash of the database can lose acknowledged revocations; turn the setting on",
     "session_replication_role": "changes are missing from the history; set it to origin",
-    "row_security": "policies on Ringward's tables can hide bans; disable them, or give the node's role BYPASSRLS",
-    "search_path": (  # of the role; the configuration warns of one in the address
+    "search_path": (  # of the role; the configuration refuses one in the address
         "the role's search_path separates nothing: all nodes on this database share the tables in the schema ringward,"
         " so each deployment needs a database of its own"
     ),
@@ -88,6 +86,7 @@ async def ensure_ready(fetch: Fetch, *, min_step: int | None = None) -> None:
     ensure_server_supported(int(server))
     if encoding not in ("UTF8", "SQL_ASCII"):  # both keep the bytes of UTF-8, and so their order
         log.warning("ids beyond ASCII need a database with the encoding UTF8", encoding=encoding)
+    await _ensure_no_row_security(fetch)
     await _ensure_tables(fetch, min_step)
     (unsafe,) = await fetch(_UNSAFE_SETTINGS)
     for setting, risk in _RISKS.items():
@@ -154,6 +153,11 @@ def newest_step(required: int, applied: Iterable[Sequence[Any]]) -> int:
 def migration_advice(current: int) -> str:
     """Return the message for tables that are at an earlier migration than this version's."""
     return f"the database is at migration {current} of {max(step_files())}; run `ringward migrate up`"
+
+
+async def _ensure_no_row_security(fetch: Fetch) -> None:
+    if problem := await row_security_problem(fetch):
+        raise StorageFailed(problem)
 
 
 async def _ensure_tables(fetch: Fetch, min_step: int | None) -> None:
@@ -228,9 +232,10 @@ def _with_cause(error: BaseException, settings: PostgresSettings) -> AuthzError:
 async def is_migrated(settings: PostgresSettings) -> bool:
     """Return whether the tables are of this version.
 
-    Raises as ``open_connection``.
+    Raises as ``open_connection``, and StorageFailed if row-level security applies to them.
     """
     async with _fetching(settings) as fetch:
+        await _ensure_no_row_security(fetch)
         return await has_current_tables(fetch)
 
 

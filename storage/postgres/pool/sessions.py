@@ -35,6 +35,7 @@ SESSION_SETTINGS = {
     "jit": "off",  # compiling costs more than the longest of our statements takes
     "max_parallel_workers_per_gather": "0",  # starting workers costs more too
     "plan_cache_mode": "force_generic_plan",  # our plans do not depend on the values; planning each time costs 1 ms
+    "row_security": "off",  # a policy fails the statement, instead of hiding rows; see row_security.py
 }
 
 _FOR_STATEMENTS = {
@@ -45,6 +46,7 @@ _FOR_STATEMENTS = {
 _FOR_TRANSACTIONS = {
     "client_min_messages": "warning",  # only a warning says that no standby has confirmed a commit
     "lock_timeout": "0",  # writes queue for their locks, and end stalled holders meanwhile
+    "row_security": "off",
 }
 _LATER_S = 1.0  # how long after our own time limit the server ends a statement
 _IDLE_MS = 10_000  # the server would keep the transaction of a node that has disappeared, and its locks, for hours

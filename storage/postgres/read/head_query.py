@@ -44,6 +44,7 @@ from ringward.storage.postgres.read.lease import LEASE, parse_lease
 from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.read.unseen import unseen_transactions
 from ringward.storage.postgres.rename_fence import RENAME_LOG
+from ringward.storage.postgres.row_security import HIDES_ROWS, rows_hidden
 from ringward.storage.postgres.snapshots import (
     LIVE,
     is_possible,
@@ -110,7 +111,8 @@ SELECT {WRITABLE_TIMELINE}, {POSITION}, snapshot::text, id_offset::text, {CLOCK}
     recorded.id, {FILES}, {_HEAD}, 0::bigint
 FROM {HORIZON}
 LEFT JOIN (SELECT id, epoch, concurrent FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS recorded ON true
-UNION ALL SELECT {SCHEMA_TRIGGER}, {LEASE}, NULL, NULL, NULL, NULL, {NEWEST_SCHEMA_WRITE}, NULL, {_SCHEMAS}, 0
+UNION ALL SELECT {SCHEMA_TRIGGER}, {LEASE}, {HIDES_ROWS}::text, NULL, NULL, NULL,
+    {NEWEST_SCHEMA_WRITE}, NULL, {_SCHEMAS}, 0
 """  # noqa: S608 - names are constants
 _CHANGED_TENANTS = f"""
 SELECT tenant, writes::text, NULL, NULL, NULL, NULL, NULL, NULL, {_CHANGED}, 0 FROM {WRITES_BY_TENANT}
@@ -254,6 +256,9 @@ class HeadRows:
         self._rows: dict[tuple[int, int], list[Any]] = {}  # the driver types columns as Any
         for key, group in groupby(rows, _kind_and_place):
             self._rows.setdefault(key, []).extend(group)
+        (of_schemas,) = self._rows[_SCHEMAS, 0]
+        if of_schemas[2] == "true":
+            raise rows_hidden()
         if (_HEAD, 0) not in self._rows:
             raise StorageFailed("the database has lost its horizon; restore it from a backup", ErrorCode.DATASTORE)
         (self._head,) = self._rows[_HEAD, 0]
@@ -265,7 +270,6 @@ class HeadRows:
         self._truncated_from = inf  # the place of the first tenant that may lack rows
         if counts[_TUPLE] + counts[_ATTRIBUTE] > max_rows:
             self._truncated_from = max(place for kind, place in self._rows if kind in (_TUPLE, _ATTRIBUTE))
-        (of_schemas,) = self._rows[_SCHEMAS, 0]
         self._newest_schema_write: int = of_schemas[6] or 0
         self.schema_trigger: str = of_schemas[0] or ""
         self._lease, self.is_lease_suspended = parse_lease(of_schemas[1])

@@ -21,18 +21,19 @@ import asyncpg
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.row_security import HIDES_ROWS, rows_hidden
 from ringward.storage.postgres.snapshots import newest_seen, raised, snapshot_of, wire_of
 
 # The proof is the first row, in which all columns of the statement are null: the join finds nothing, as the planner
-# knows. It costs about 20 µs, and nothing per row.
+# knows. It costs about 20 µs, and nothing per row. ``is_complete`` is null if row-level security may hide rows.
 _PROVEN = """
 WITH answer AS MATERIALIZED ({statement}),
 proof AS MATERIALIZED (
     SELECT pg_current_snapshot() AS view, pg_is_in_recovery() AS is_standby, {horizon} AS horizon, id_offset,
-        NOT pg_is_in_recovery() OR (
+        CASE WHEN NOT {hides_rows} THEN NOT pg_is_in_recovery() OR (
             pg_snapshot_xmin(pg_current_snapshot()) > {newest}::xid8
             AND EXISTS (SELECT FROM ringward.transactions WHERE id = {newest}::xid8)
-        ) AS is_complete,
+        ) END AS is_complete,
         {more} AS more
     FROM {horizon_table}
 )
@@ -106,6 +107,8 @@ async def ask(pool: Pool, query: SnapshotQuery, id_offset: int) -> SnapshotResul
         arguments = (*arguments, [xid - id_offset for xid in query.snapshot.erasures])
     text = _proven(query.statement, 2 + len(arguments), query.more, crosses_erasures)
     proof, *rows = await pool.fetch(text, wire_of(stored), *arguments, newest_seen(stored))
+    if proof["is_complete_"] is None:
+        raise rows_hidden()
     view = snapshot_of(proof["view_"])
     # A standby does not know which transactions are in progress, so only ids below its xmin count as seen.
     if proof["is_standby_"]:
@@ -124,7 +127,7 @@ async def ask(pool: Pool, query: SnapshotQuery, id_offset: int) -> SnapshotResul
 @lru_cache(maxsize=1024)
 def _proven(statement: str, newest: int, more: str, crosses_erasures: bool) -> str:
     whole = _PROVEN.replace("{newest}", f"${newest}").replace("{more}", more)
-    whole = whole.replace("{horizon_table}", HORIZON)
+    whole = whole.replace("{horizon_table}", HORIZON).replace("{hides_rows}", HIDES_ROWS)
     if crosses_erasures:
         whole = whole.replace("{horizon}", _HORIZON_ACROSS_ERASURES.replace("{erasures}", f"${newest - 1}"))
     whole = whole.replace("{horizon}", _HORIZON_OF_TENANT if _OF_TENANT in statement else "snapshot")

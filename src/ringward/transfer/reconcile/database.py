@@ -18,7 +18,7 @@ from typing import Protocol, TypeVar
 
 from ringward.config.postgres_uri import is_postgres_address
 from ringward.config.postgres_warnings import foreign_uri
-from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of
+from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of, is_row_security
 from ringward.storage.postgres.pool.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
 from ringward.transfer.files.columns import Cells
@@ -176,9 +176,8 @@ class _Postgres:
         try:
             self._runner.run(wait())
         except DRIVER_ERRORS as error:
-            # The SQLSTATE is that of any missing privilege, and the message may be translated.
-            is_policy = getattr(error, "server_source_function", None) == "check_enable_rls"
-            raise ReadFailed(f"{self._place}: {cause_of(error)}{_ROW_SECURITY_HINT * is_policy}") from error
+            hint = _ROW_SECURITY_HINT if is_row_security(error) else ""
+            raise ReadFailed(f"{self._place}: {cause_of(error)}{hint}") from error
         return results.pop()
 
 

@@ -6,7 +6,6 @@ from structlog.testing import capture_logs
 
 from ringward.storage.postgres.admin.readiness import ensure_ready
 
-ROW_SECURITY = "ALTER TABLE ringward.tuples ENABLE ROW LEVEL SECURITY"
 OTHER_ROLE = "CREATE ROLE limited IN ROLE pg_read_all_data; SET ROLE limited"
 
 
@@ -14,8 +13,6 @@ OTHER_ROLE = "CREATE ROLE limited IN ROLE pg_read_all_data; SET ROLE limited"
     ("statements", "named"),
     [
         (OTHER_ROLE, []),
-        (ROW_SECURITY, []),  # the owner sees all rows
-        (f"{ROW_SECURITY}; {OTHER_ROLE}", ["row_security"]),
         ("SET synchronous_commit = off", ["synchronous_commit"]),
         ("SET session_replication_role = replica", ["session_replication_role"]),
     ],
