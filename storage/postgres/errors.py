@@ -103,7 +103,7 @@ _FAILURES: tuple[tuple[type[BaseException], str], ...] = (
 )
 
 _FAILURES_BY_TEXT: tuple[tuple[str, str], ...] = (
-    (r"rejected SSL upgrade", "does not encrypt connections, as sslmode in its URI asks it to"),
+    (r"rejected SSL upgrade", "does not encrypt connections, although sslmode or sslrootcert=system demands it"),
     (r"connection is insecure|SSL (connection is )?required", "accepts only encrypted connections; set sslmode"),
     (r"unrecognized configuration parameter|unsupported startup parameter", _REFUSED_OPTION),
     (WRONG_LOGIN, _REFUSED_USER),

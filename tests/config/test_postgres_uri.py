@@ -28,7 +28,7 @@ def credentials(text: str) -> tuple[str | None, str | None, str | None]:
         "postgres://[fe80::1]/d",
         "postgres://u:p@h:/d",
         "postgres://u:p@%2Frun%2Fpostgresql/d",
-        "postgres://h/d?application_name=me%40home&search_path=a,b",
+        "postgres://h/d?application_name=me%40home&temp_tablespaces=a,b",
     ],
 )
 def test_a_clean_address_stays_as_it_is(uri: str) -> None:
@@ -69,7 +69,7 @@ def test_uri_options_map_to_settings() -> None:
 
 
 def test_harmless_options_are_dropped_and_listed() -> None:
-    found = PostgresUri.parse("postgres://h/d?sslmode=require&channel_binding=require&keepalives=1&gssencmode=prefer")
+    found = PostgresUri.parse("postgres://h/d?sslmode=require&channel_binding=prefer&keepalives=1&gssencmode=prefer")
     assert found == PostgresUri(
         "postgres://h/d?sslmode=require", ignored=("channel_binding", "keepalives", "gssencmode")
     )
@@ -112,16 +112,14 @@ def verified(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
 
 def test_system_cas_may_be_named_by_the_variable(verified, monkeypatch):
     monkeypatch.setenv("PGSSLROOTCERT", "system")
-    for text in ("postgres://h/d?sslmode=verify-full", "host=h dbname=d sslmode=verify-full"):
+    for text in ("postgres://h/d", "postgres://h/d?sslmode=verify-full", "host=h dbname=d sslmode=verify-full"):
         assert PostgresUri.parse(text).uri == f"postgres://h/d?{verified}"
     own = "postgres://h/d?sslmode=verify-ca&sslrootcert=/etc/ca.pem"
     assert PostgresUri.parse(own).uri == own
 
 
 def test_the_service_file_counts_before_the_variables(verified, tmp_path, monkeypatch):
-    (tmp_path / ".pg_service.conf").write_text(
-        "[public]\nsslrootcert=system\nsslmode=verify-full\n[own]\nsslrootcert=/etc/ca.pem\n"
-    )
+    (tmp_path / ".pg_service.conf").write_text("[public]\nsslrootcert=system\n[own]\nsslrootcert=/etc/ca.pem\n")
     own = "postgres://h/d?service=own&sslmode=verify-full"
     assert PostgresUri.parse("postgres://h/d?service=public").uri == f"postgres://h/d?service=public&{verified}"
     assert PostgresUri.parse(own).uri == own
@@ -137,7 +135,7 @@ def test_the_mode_may_come_from_its_variable(verified, monkeypatch):
 
 
 @pytest.mark.usefixtures("verified")
-@pytest.mark.parametrize("mode", ["require", "verify-ca"])
+@pytest.mark.parametrize("mode", ["disable", "allow", "prefer", "require", "verify-ca"])
 def test_system_cas_of_the_variable_need_the_name_verified(mode, monkeypatch):
     monkeypatch.setenv("PGSSLROOTCERT", "system")
     with pytest.raises(ValueError, match="expected sslmode to be verify-full, since PGSSLROOTCERT is system"):
@@ -145,15 +143,6 @@ def test_system_cas_of_the_variable_need_the_name_verified(mode, monkeypatch):
     monkeypatch.setenv("PGSSLMODE", mode)
     with pytest.raises(ValueError, match="expected sslmode to be verify-full"):
         PostgresUri.parse("postgres://h/d")
-
-
-@pytest.mark.usefixtures("verified")
-@pytest.mark.parametrize("query", ["", "?sslmode=disable", "?sslmode=allow", "?sslmode=prefer"])
-def test_a_mode_that_verifies_nothing_reports_the_system_cas_of_the_variable_as_ignored(query, monkeypatch):
-    monkeypatch.setenv("PGSSLROOTCERT", "system")
-    found = PostgresUri.parse(f"postgres://h/d{query}")
-    assert found.uri == f"postgres://h/d{query}"
-    assert found.ignored == ("PGSSLROOTCERT (no certificate is verified without sslmode=verify-full)",)
 
 
 def test_system_cas_do_not_replace_a_root_certificate_that_cannot_be_read(tmp_path, monkeypatch):

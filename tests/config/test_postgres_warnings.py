@@ -1,19 +1,25 @@
 """An option of the database's address works, warns or is refused."""
 
+from contextlib import closing
+
 import pytest
 
 from ringward.config.loading import load_configuration
 from ringward.config.postgres_warnings import OVERRIDDEN, foreign_uri
 from ringward.storage.postgres.pool.connection import keepalive_settings
 from ringward.storage.postgres.pool.sessions import POOLED
-from tests.support.programs import finished
+from ringward.transfer.reconcile.database import open_database
 
-SHARED = "each deployment needs a database of its own"
+REMEDY = "remove it, and the node keeps the data that it has"
 
 
-def warnings_for(uri, key="database.uri", **environment):
+def loaded(uri, key="database.uri", **environment):
     flags = {"database.writer.uri": ["postgres://w/d"]} if key == "database.reader.uri" else {}
-    return load_configuration(flags=flags | {key: [uri]}, file=None, environment=environment).warnings
+    return load_configuration(flags=flags | {key: [uri]}, file=None, environment=environment)
+
+
+def warnings_for(uri, **environment):
+    return loaded(uri, **environment).warnings
 
 
 @pytest.mark.parametrize("key", ["database.uri", "database.writer.uri", "database.reader.uri"])
@@ -24,13 +30,30 @@ def warnings_for(uri, key="database.uri", **environment):
         "postgres://h/d?options=-c%20search_path%3Dblue",
         "postgres://h/d?options=-cwork_mem%3D1MB+-csearch_path%3Dblue",
         "postgres://h/d?options=--search-path%3Dblue",
+        "postgres://h/d?options=-c+search%5C_path%3Dblue",
         "postgres://h/d?schema=blue",
+        "postgres://h/d?currentSchema=blue",
+        "postgres://h/d?Search_Path=blue",
+        "search_path=blue host=h",
+        " options=-csearch_path=blue host=h",
         "host=h dbname=d search_path=blue",
         "host=h options='-c SEARCH_PATH=blue'",
     ],
 )
-def test_a_search_path_separates_nothing(uri, key):
-    assert sum(SHARED in warning and key in warning for warning in warnings_for(uri, key)) == 1
+def test_a_search_path_stops_the_start(uri, key):
+    (problem,) = loaded(uri, key).problems
+    assert REMEDY in problem
+    assert key in problem
+
+
+def test_a_search_path_in_the_service_file_or_the_variable_stops_the_start(tmp_path, monkeypatch):
+    (tmp_path / "services").write_text("[s]\noptions=-c search_path=blue\n")
+    monkeypatch.setenv("PGSERVICEFILE", str(tmp_path / "services"))
+    (problem,) = loaded("postgres://h/d?service=s").problems
+    assert "search_path in the service file separates nothing" in problem
+    monkeypatch.setenv("PGOPTIONS", "-c search_path=blue")
+    (problem,) = loaded("postgres://h/d").problems
+    assert "search_path in PGOPTIONS separates nothing" in problem
 
 
 @pytest.mark.parametrize(
@@ -42,7 +65,6 @@ def test_a_search_path_separates_nothing(uri, key):
         ("postgres://u:hush@h/d?user=v&password=hush2", "user, password"),
         ("postgres://h/d?application_name=mine&options=-c+jit%3Don", "application_name, jit"),
         ("postgres://h/d?plan_cache_mode=force_custom_plan", "plan_cache_mode"),
-        ("postgres://h/d?connect_timeout=1#hush&sslmode=require", "everything after #"),
     ],
 )
 def test_an_option_without_effect_is_named(uri, named):
@@ -75,21 +97,25 @@ def test_the_address_of_another_programs_database_may_have_a_search_path(monkeyp
         assert name in warning
 
 
-def test_the_options_of_libpqs_variable_are_not_read():
-    (warning,) = warnings_for("postgres://h/d", PGOPTIONS="-c search_path=blue")
+@pytest.mark.parametrize(
+    ("query", "variable"),
+    [("?search_path=app", ""), ("?options=-csearch_path%3Dapp", "-c search_path=other"), ("", "-c search_path=app")],
+)
+def test_the_search_path_for_another_programs_database_takes_effect(database, query, variable, monkeypatch):
+    monkeypatch.setenv("PGOPTIONS", variable)
+    sql = "SELECT current_setting('search_path') AS path"
+    with closing(open_database(f"{database}{query}")) as application, application.snapshot():
+        application.columns(sql)
+        assert list(application.rows(sql, {})) == [("app",)]
+
+
+def test_a_node_does_not_read_the_options_of_libpqs_variable():
+    (warning,) = warnings_for("postgres://h/d", PGOPTIONS="-c work_mem=1MB")
     assert warning.startswith("PGOPTIONS: ignored")
 
 
 def test_the_overridden_settings_are_those_that_sessions_send():
     assert {*POOLED.required, *POOLED.preferred, *keepalive_settings(10)} == OVERRIDDEN
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("command", [("migrate", "status"), ("repair", "datastore", "--dry-run")])
-def test_commands_that_change_the_database_warn_too(database, tmp_path, command):
-    result = finished(*command, f"--database-uri={database}?search_path=blue", home=tmp_path)
-    assert result.returncode == 0
-    assert SHARED in " ".join(result.stderr.split())
 
 
 @pytest.mark.parametrize(

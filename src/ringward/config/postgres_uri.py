@@ -7,13 +7,12 @@ refused, so that no part of a password is taken for a host. The ``host=… user=
 from __future__ import annotations
 
 import re
-import ssl
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import NamedTuple, Self
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
+from ringward.config.postgres_protection import UNSUPPORTED, protecting_options
 from ringward.model.errors import Misconfigured
 from ringward.storage.postgres.pool.uri_options import LayeredOptions
 
@@ -38,19 +37,28 @@ class PostgresUri:
     repeated: Sequence[str] = ()
 
     @classmethod
-    def parse(cls, text: str) -> Self:
+    def parse(cls, text: str, *, is_foreign: bool = False) -> Self:
         """Parse an address.
+
+        Args:
+            is_foreign: Whether the database is another program's, whose tables may need a search path.
 
         Raises:
             ValueError: The address is invalid. The message says what is accepted, and quotes no value.
         """
         parts = _parts_of_keywords(text) if _KEYWORDS.match(text) else _parts_of_url(text)
-        options = _with_public_authorities(_read_options(parts.options))
+        options = _read_options(parts.options)
+        layers = _layers_of(parts.options)
+        replaced = dict(protecting_options(layers))
+        if not is_foreign:
+            _refuse_search_path(layers)
+        elif server_options := layers.first("options"):  # the driver reads them only from the address
+            replaced["options"] = server_options
+        for_driver = [*(option for option in options.for_driver if option[0] not in replaced), *replaced.items()]
         uri = f"{parts.scheme}://{f'{parts.user}@' if parts.user else ''}{parts.hosts}{parts.path}"
-        if options.for_driver:
-            uri += f"?{urlencode(options.for_driver, quote_via=quote, safe='/,')}"
-        ignored = (*options.ignored, "everything after #") if parts.has_fragment else options.ignored
-        return cls(uri, options.keeps_statements, options.settings, ignored, parts.repeated)
+        if for_driver:
+            uri += f"?{urlencode(for_driver, quote_via=quote, safe='/,')}"
+        return cls(uri, options.keeps_statements, options.settings, options.ignored, parts.repeated)
 
     @property
     def password_option(self) -> str:
@@ -65,6 +73,12 @@ class PostgresUri:
 def is_postgres_address(text: str) -> bool:
     """Return whether a text is meant as the address of a PostgreSQL server, even if it is invalid."""
     return _SCHEME.match(text) is not None or _KEYWORDS.match(text) is not None
+
+
+def server_settings_in(options: str) -> set[str]:
+    """Return the names of the settings in a value of the option ``options``, as the server reads them."""
+    names = _SETTING_IN_OPTIONS.findall(options.replace("\\", ""))
+    return {name.lower().replace("-", "_") for name in names}
 
 
 class _UriParts(NamedTuple):
@@ -87,7 +101,7 @@ class _UriParts(NamedTuple):
 _SCHEME = re.compile(r"(postgres|postgresql)://", re.IGNORECASE)
 _HOST = re.compile(r"(?:\[[0-9A-Fa-f:.]+(?:%\w+)?\]|[\w.~%-]*)(?::(?P<port>[0-9]*))?")
 _ESCAPE = re.compile(r"(%[0-9A-Fa-f]{2})")
-_KEYWORDS = re.compile(r"(host|hostaddr|port|dbname|user|password|passfile|service|sslmode|connect_timeout)\s*=")
+_SETTING_IN_OPTIONS = re.compile(r"(?:^|\s)(?:-c\s*|--)([\w.-]+)=")
 _KEYWORD = re.compile(r"\s*(\w+)\s*=\s*('(?:[^'\\]|\\.)*'|(?:[^\s'\\]|\\.)*)(?=\s|$)", re.ASCII | re.DOTALL)
 
 
@@ -110,6 +124,8 @@ def _parts_of_url(text: str) -> _UriParts:
             "expected a host, with a port from 1 to 65535 if it has a colon, behind user and password, in which "
             "/, ?, #, @ and % must be percent-encoded: %2F, %3F, %23, %40, %25"
         )
+    if found.has_fragment:  # options such as sslmode would be lost in it
+        raise ValueError("expected no # behind the host; in a value, write it as %23")
     return found
 
 
@@ -132,7 +148,7 @@ def _split_url(scheme: str, rest: str, at: int) -> _UriParts | None:
         at: The index of the ``@`` that ends the credentials; -1 if there are none.
     """
     user, colon, password = rest[: max(at, 0)].partition(":")
-    place, _, fragment = rest[at + 1 :].partition("#")
+    place, number_sign, _ = rest[at + 1 :].partition("#")
     place, _, query = place.partition("?")
     hosts, slash, database = place.partition("/")
     if not all(map(_is_host, hosts.split(","))):
@@ -140,7 +156,7 @@ def _split_url(scheme: str, rest: str, at: int) -> _UriParts | None:
     credentials = f"{_encoded(user)}{colon}{_encoded(password)}"
     path = _encoded(slash + database, also="/")
     options = parse_qsl(query, keep_blank_values=True)
-    return _UriParts(scheme, credentials, hosts, path, options, _repeated(options), bool(fragment))
+    return _UriParts(scheme, credentials, hosts, path, options, _repeated(options), bool(number_sign))
 
 
 def _repeated(options: Sequence[tuple[str, str]]) -> Sequence[str]:
@@ -207,13 +223,6 @@ def _hosts_of_keywords(options: dict[str, str]) -> str:
 
 _STATEMENT_MODES = ("cache_statement", "cache_describe", "describe_exec", "mode_exec", "simple_protocol")
 _PLAN_MODES = ("auto", "force_custom_plan", "disable")
-_UNVERIFIED_MODES = ("", "disable", "allow", "prefer")
-
-_AUTHORITY_FILES = (
-    "/etc/ssl/certs/ca-certificates.crt",  # Debian, Alpine
-    "/etc/pki/tls/certs/ca-bundle.crt",  # Fedora
-    "/etc/ssl/cert.pem",  # macOS
-)
 
 _SECONDS = {
     "connect_timeout": "database.connect_timeout",
@@ -232,12 +241,11 @@ _SETTINGS = {
 
 _WITHOUT_EFFECT = frozenset(
     {
-        "channel_binding",
+        *UNSUPPORTED,  # refused, unless the value demands nothing
         "connection_limit",
         "description_cache_capacity",
         "fallback_application_name",
         "gssdelegation",
-        "gssencmode",
         "keepalives",
         "keepalives_count",
         "keepalives_interval",
@@ -255,11 +263,7 @@ _WITHOUT_EFFECT = frozenset(
 _REFUSED = {
     "hostaddr": "write the address as the host",
     "replication": "it is for replicas",
-    "require_auth": "it cannot be obeyed",
-    "requirepeer": "it cannot be obeyed",
-    "requiressl": "write sslmode=require",
     "ssl": "write sslmode=require, or sslmode=disable",
-    "sslcertmode": "it cannot be obeyed",
 }
 _FOR_DRIVER = frozenset(
     {
@@ -297,6 +301,10 @@ _KNOWN_OPTIONS = (
     | _REFUSED.keys()
     | {"default_query_exec_mode", "pgbouncer", "plan_cache_mode"}
 )
+_KEYWORDS = re.compile(rf"\s*({'|'.join(sorted(_KNOWN_OPTIONS))})\s*=")
+
+_SEARCH_PATHS = frozenset({"currentschema", "current_schema", "schema", "search_path", "searchpath"})
+"""The names that drivers have for a search path, in lower case."""
 
 
 class _UriOptions(NamedTuple):
@@ -325,8 +333,9 @@ def _read_options(options: Sequence[tuple[str, str]]) -> _UriOptions:
     ignored: list[str] = []
     keeps_statements: bool | None = None
     for name, value in options:
-        _ensure_supported(name, value)
         match name:
+            case _ if name in _REFUSED:
+                raise ValueError(f"the option {name} is not accepted: {_REFUSED[name]}")
             case "default_query_exec_mode":
                 keeps_statements = _choice(name, value, _STATEMENT_MODES) == "cache_statement"
             case "pgbouncer":
@@ -345,13 +354,6 @@ def _read_options(options: Sequence[tuple[str, str]]) -> _UriOptions:
     return _UriOptions(for_driver, keeps_statements, settings, tuple(ignored))
 
 
-def _ensure_supported(name: str, value: str) -> None:
-    if name in _REFUSED:
-        raise ValueError(f"the option {name} is not accepted: {_REFUSED[name]}")
-    if (name, value) == ("gssencmode", "require"):
-        raise ValueError("gssencmode=require cannot be obeyed; use sslmode=require to encrypt")
-
-
 def _choice(name: str, value: str, choices: Sequence[str]) -> str:
     if value not in choices:
         raise ValueError(f"expected {name} to be {' or '.join(choices)}")
@@ -365,47 +367,21 @@ def _seconds(name: str, value: str) -> Mapping[str, str]:
     return {_SECONDS[name]: f"{value}s"} if int(value) > 0 else {}
 
 
-def _with_public_authorities(options: _UriOptions) -> _UriOptions:
-    """Replace sslrootcert=system, which the driver does not know, by the file of the system's certificate authorities.
-
-    As in pgx, sslmode=verify-full trusts these authorities too if no other is configured. As in libpq, trusting them
-    requires verify-full, which checks the host's name: anybody can get a certificate from them.
-    """
-    given = dict(options.for_driver)
+def _layers_of(options: Sequence[tuple[str, str]]) -> LayeredOptions:
     try:
-        layers = LayeredOptions.of(f"postgres://?{urlencode(given)}")
-    except Misconfigured:  # the service file is malformed, which the first connection reports
-        return options
-    mode = layers.first("sslmode")
-    roots = layers.first("sslrootcert")
-    if roots == "system":
-        source = "sslrootcert of the service" if layers.in_service.get("sslrootcert") else "PGSSLROOTCERT"
-        if given.get("sslrootcert"):
-            source = "sslrootcert"
-            mode = given.get("sslmode", "")
-        elif mode in _UNVERIFIED_MODES:
-            # libpq would refuse the mode, or default to verify-full. But earlier releases connected, also without TLS.
-            ignored = f"{source} (no certificate is verified without sslmode=verify-full)"
-            return options._replace(ignored=(*options.ignored, ignored))
-        if mode not in ("", "verify-full"):
-            raise ValueError(f"expected sslmode to be verify-full, since {source} is system")
-    elif roots or mode != "verify-full" or _has_own_authorities():
-        return options
-    kept = [option for option in options.for_driver if option[0] not in ("sslmode", "sslrootcert")]
-    return options._replace(for_driver=[*kept, ("sslmode", "verify-full"), ("sslrootcert", _public_authorities())])
+        return LayeredOptions.of(f"postgres://?{urlencode(options)}")
+    except Misconfigured as error:
+        raise ValueError(str(error)) from error
 
 
-def _has_own_authorities() -> bool:
-    """Return whether the driver will find certificate authorities where libpq looks for them by default."""
-    try:
-        Path("~/.postgresql/root.crt").expanduser().stat()  # exists() hides all errors since Python 3.14
-    except OSError as error:  # public authorities must not stand in for a file that is only unreadable
-        return not isinstance(error, FileNotFoundError | NotADirectoryError)
-    return True
-
-
-def _public_authorities() -> str:
-    for file in (ssl.get_default_verify_paths().cafile, *_AUTHORITY_FILES):
-        if file and Path(file).is_file():
-            return file
-    raise ValueError("this system has no file of public certificate authorities; name one as sslrootcert")
+def _refuse_search_path(layers: LayeredOptions) -> None:
+    """Raise ValueError for a search path, with which users believe that they keep deployments apart."""
+    sources = [f"the option {name}" for name in layers.in_query if name.lower() in _SEARCH_PATHS]
+    if "search_path" in server_settings_in(layers.first("options")):
+        sources.append(f"search_path in {layers.source_of('options').removeprefix('options in ')}")
+    if sources:
+        raise ValueError(
+            f"{sources[0]} separates nothing, since the tables are always in the schema ringward;"
+            " remove it, and the node keeps the data that it has. Deployments that use one database share all their"
+            " grants, so give each a database of its own: see docs/guides/postgres.md"
+        )

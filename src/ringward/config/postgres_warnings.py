@@ -6,11 +6,10 @@ No warning quotes an option's value.
 from __future__ import annotations
 
 import logging
-import re
 from collections.abc import Iterator
 from urllib.parse import parse_qsl, urlsplit
 
-from ringward.config.postgres_uri import PostgresUri
+from ringward.config.postgres_uri import PostgresUri, server_settings_in
 
 _log = logging.getLogger(__name__)
 
@@ -33,25 +32,14 @@ OVERRIDDEN = frozenset(
 )
 """The server settings that a node sets itself in each session."""
 
-_SHARED_SCHEMA = (
-    "separates nothing: the tables are always in the schema ringward, so all nodes on this database share their data;"
-    " each deployment needs a database of its own"
-)
-_SETTING_IN_OPTIONS = re.compile(r"(?:^|\s)(?:-c\s*|--)([\w.-]+)=")
-
 
 def store_warnings(address: PostgresUri) -> Iterator[str]:
     """Yield the warnings for the address of a node's own database."""
     yield from _common_warnings(address)
     options = dict(parse_qsl(urlsplit(address.uri).query))
-    names = [*options, *_SETTING_IN_OPTIONS.findall(options.get("options", ""))]
-    settings = {name.lower().replace("-", "_") for name in names}  # as the server reads them
+    settings = {*map(str.lower, options), *server_settings_in(options.get("options", ""))}
     if overridden := settings & OVERRIDDEN:
         yield f"ignored options, which a node sets itself: {', '.join(sorted(overridden))}"
-    if "search_path" in settings:
-        yield f"search_path {_SHARED_SCHEMA}"
-    if "schema" in address.ignored:
-        yield f"schema {_SHARED_SCHEMA}"
 
 
 def foreign_uri(text: str) -> str:
@@ -60,7 +48,7 @@ def foreign_uri(text: str) -> str:
     Raises:
         ValueError: The address is invalid.
     """
-    address = PostgresUri.parse(text)
+    address = PostgresUri.parse(text, is_foreign=True)
     warnings = [*_common_warnings(address)]
     if address.settings:
         warnings.append("ignored options, which apply only to a node: connect_timeout, keepalives_idle and pool_…")

@@ -24,6 +24,16 @@ _VARIABLES = {
     "sslmode": "PGSSLMODE",
     "sslrootcert": "PGSSLROOTCERT",
     "target_session_attrs": "PGTARGETSESSIONATTRS",
+    "sslcrl": "PGSSLCRL",
+    # The driver does not read these.
+    "channel_binding": "PGCHANNELBINDING",
+    "gssencmode": "PGGSSENCMODE",
+    "options": "PGOPTIONS",
+    "require_auth": "PGREQUIREAUTH",
+    "requirepeer": "PGREQUIREPEER",
+    "requiressl": "PGREQUIRESSL",
+    "sslcertmode": "PGSSLCERTMODE",
+    "sslcrldir": "PGSSLCRLDIR",
 }
 
 _Options = Mapping[str, str]
@@ -42,7 +52,7 @@ class LayeredOptions(NamedTuple):
         """Read the options that apply to a URI.
 
         Raises:
-            Misconfigured: The service file is malformed.
+            Misconfigured: The service file is malformed, or lacks the service.
             ValueError: The URI is.
         """
         in_url, in_query = _options_of(uri)
@@ -53,6 +63,12 @@ class LayeredOptions(NamedTuple):
     def first(self, name: str) -> str:
         """Return the value of an option that counts; empty if none is given."""
         return _first(self, name)
+
+    def source_of(self, name: str) -> str:
+        """Name the place that gives the value of ``first``, for messages."""
+        if self.in_url.get(name) or self.in_query.get(name):
+            return f"the option {name}"
+        return f"{name} in the service file" if self.in_service.get(name) else _VARIABLES[name]
 
     def servers(self) -> Iterator[tuple[str, str]]:
         """Yield the host and port of each server; one with an empty host if none is given.
@@ -107,6 +123,9 @@ def _service_options(service: str) -> _Options:
         raise Misconfigured(
             f"the service file {path} is malformed: expected [service] and name=value, with %% for each %"
         ) from None
+    # The driver would connect without the service's options, such as its sslmode.
+    if not services.has_section(service):
+        raise Misconfigured(f"the service file {path} cannot be read, or has no such service as the address names")
     return options | {"dbname": options["dbname"] or options["database"]}
 
 

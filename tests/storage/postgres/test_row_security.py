@@ -64,7 +64,7 @@ async def role(admin):
 
 
 @pytest.fixture(params=["direct", "refusing proxy", pytest.param("pgbouncer", marks=pytest.mark.extended)])
-async def settings(request, stack, databases, database, role):
+async def settings(request, stack, databases, database, role):  # noqa: ARG001 - the role must exist first
     """The settings of a node with that role, by each way to the database."""
     if request.param == "pgbouncer":
         return PostgresSettings(stack.enter_context(pooled(databases.server)).uri(database.rpartition("/")[2]))
@@ -92,7 +92,8 @@ async def test_the_start_fails_with_statements_that_mend_all_tables(stack, setti
 
 
 @pytest.mark.slow
-async def test_a_node_does_not_start(database, admin, role, tmp_path):
+@pytest.mark.usefixtures("role")
+async def test_a_node_does_not_start(database, admin, tmp_path):
     await admin.execute(HIDE_BANS)
     result = finished("serve", "--grpc-port=0", "--http-enabled=false", f"--database-uri={database}", home=tmp_path)
     assert result.returncode != 0

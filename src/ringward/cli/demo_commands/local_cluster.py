@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import shlex
 import signal
 import sys
@@ -65,6 +66,9 @@ def local_cluster(once: bool) -> None:
         give_up(*error.problems)
     except Misconfigured as error:
         give_up(str(error))
+    # The cluster has a database of its own. Variables that are meant for another, such as PGSSLROOTCERT, would stop it.
+    for name in [name for name in os.environ if name.startswith("PG")]:
+        del os.environ[name]
     with tempfile.TemporaryDirectory(prefix="ringward-cluster-", ignore_cleanup_errors=True) as folder:
         run_until_signal(partial(_run_until_stopped, file, programs, ClusterLayout.of(Path(folder)), once))
 

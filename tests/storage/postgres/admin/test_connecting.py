@@ -86,7 +86,7 @@ async def failure_at(uri: str) -> str:
 @pytest.mark.parametrize(
     ("options", "cause"),
     [
-        ("sslmode=require", "does not encrypt connections, as sslmode in its URI asks it to"),
+        ("sslmode=require", "does not encrypt connections, although sslmode or sslrootcert=system demands it"),
         ("colour=blue", 'refuses an option in its URI (unrecognized configuration parameter "colour")'),
         ("work_mem=much", 'failed: invalid value for parameter "work_mem": "much"'),
         ("sslmode=verify-full&sslrootcert=/not/there.pem", "cannot read /not/there.pem, sslrootcert in the address"),

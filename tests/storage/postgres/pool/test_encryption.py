@@ -5,10 +5,13 @@ from __future__ import annotations
 import shutil
 import ssl
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 import trustme
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 
 from ringward.config.postgres_uri import PostgresUri
 from ringward.model.errors import StorageFailed
@@ -69,7 +72,6 @@ async def test_the_variable_for_the_system_cas_verifies_chain_and_name(server, a
         return PostgresSettings(PostgresUri.parse(server.uri().replace("127.0.0.1", host)).uri)
 
     monkeypatch.setenv("PGSSLROOTCERT", "system")
-    monkeypatch.setenv("PGSSLMODE", "verify-full")
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.pem"))
     resolve_name(monkeypatch, "other.test", ["127.0.0.1"])
     authority.cert_pem.write_to_path(str(tmp_path / "system.pem"))
@@ -79,6 +81,21 @@ async def test_the_variable_for_the_system_cas_verifies_chain_and_name(server, a
     trustme.CA().cert_pem.write_to_path(str(tmp_path / "system.pem"))
     with pytest.raises(StorageFailed, match="unable to get local issuer"):
         await PostgresStorage.open(settings("127.0.0.1"))
+
+
+async def test_a_revoked_certificate_is_refused(server, authority, tmp_path):
+    now = datetime.now(UTC)
+    issuer = x509.load_pem_x509_certificate(authority.cert_pem.bytes())
+    shown = x509.load_pem_x509_certificate((server.folder / "data" / "server.crt").read_bytes())
+    revoked = x509.RevokedCertificateBuilder(shown.serial_number, now - timedelta(1)).build()
+    builder = x509.CertificateRevocationListBuilder(issuer.subject, now - timedelta(1), now + timedelta(1))
+    key = serialization.load_pem_private_key(authority.private_key_pem.bytes(), None)
+    signed = builder.add_revoked_certificate(revoked).sign(key, hashes.SHA256())
+    (tmp_path / "ca.crl").write_bytes(signed.public_bytes(serialization.Encoding.PEM))
+    authority.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
+    uri = f"{server.uri()}?sslmode=verify-full&sslrootcert={tmp_path}/ca.pem&sslcrl={tmp_path}/ca.crl"
+    with pytest.raises(StorageFailed, match="revoked"):
+        await PostgresStorage.open(PostgresSettings(PostgresUri.parse(uri).uri))
 
 
 async def test_an_untrusted_certificate_raises_storage_failed(server: PostgresServer, tmp_path: Path) -> None:
