@@ -9,8 +9,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from ringward.cluster.service_url import ServiceUrl
-from ringward.model.client_tls import UNWANTED_FLAGS
+from ringward.cluster.service_url import ServiceUrl, tls_context
 from ringward.model.errors import Unavailable
 
 if TYPE_CHECKING:
@@ -29,7 +28,7 @@ class RedisServer:
     ``str`` and ``repr`` show no secret.
 
     Attributes:
-        ca: The file with the CA of an encrypted server; empty for the system's CAs.
+        ca: The file with the CA of an encrypted server, which replaces the system's CAs; empty for those.
         cluster: A part of all keys, so that several clusters can share a database.
     """
 
@@ -71,7 +70,7 @@ class RedisServer:
             user=url.user,
             password=url.password,
             is_encrypted=is_encrypted,
-            ca=url.options.get("ca", ""),
+            ca=url.ca(),
             cluster=cluster,
         )
 
@@ -88,14 +87,16 @@ class RedisServer:
 
         Use it within ``request``, which sets the timeout. The driver's own timeout is based on ``wait_for``, which
         before Python 3.12 loses a cancellation that arrives together with the result.
+
+        Raises Misconfigured if the CA can't be read.
         """
         from redis.asyncio.retry import Retry
         from redis.backoff import NoBackoff
 
         from ringward.cluster.redis_slot import SlotClient
 
-        tls = {"ssl": True, "ssl_ca_certs": self.ca or None, "ssl_exclude_verify_flags": [UNWANTED_FLAGS]}
         client = SlotClient(
+            tls_context(self.ca, shown=self.shown) if self.is_encrypted else None,
             host=self.host,
             port=self.port,
             db=self.database,
@@ -105,7 +106,6 @@ class RedisServer:
             socket_connect_timeout=connect_s,
             retry=Retry(NoBackoff(), 1),
             protocol=2,
-            **(tls if self.is_encrypted else {}),
         )
         try:
             yield client

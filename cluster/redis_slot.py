@@ -9,9 +9,10 @@ redis-py's ``RedisCluster`` cannot replace it:
 
 from __future__ import annotations
 
+import ssl
 from typing import Any
 
-from redis.asyncio import Redis
+from redis.asyncio import Redis, SSLConnection
 from redis.exceptions import AskError, ClusterError, MovedError, ResponseError
 
 _MAX_MOVES = 3  # for one command; nodes that disagree on the owner may redirect it back and forth
@@ -22,10 +23,15 @@ class SlotClient(Redis):
 
     If the owner fails, the first node is asked again, and redirects to the new owner. Subscriptions stay on the first
     node, since messages reach all nodes.
+
+    Args:
+        tls: Verifies every node; None connects without TLS.
     """
 
-    def __init__(self, **options: Any) -> None:
+    def __init__(self, tls: ssl.SSLContext | None, **options: Any) -> None:
         super().__init__(**options)
+        _encrypt(self, tls)
+        self._tls = tls
         self._options = options
         self._owner: Redis | None = None  # None while the first node serves the keys
 
@@ -67,3 +73,19 @@ class SlotClient(Redis):
             await previous.aclose()
         host = moved.host or self._options["host"]  # a cluster can be configured to announce ports only
         self._owner = Redis(**{**self._options, "host": host, "port": moved.port})
+        _encrypt(self._owner, self._tls)
+
+
+class _ConnectionWithContext(SSLConnection):
+    """A connection with our TLS context. The driver's own trusts the system's CAs in addition to a given one."""
+
+    def __init__(self, tls: ssl.SSLContext, **options: Any) -> None:
+        super().__init__(**options)
+        self.ssl_context.context = tls
+
+
+def _encrypt(client: Redis, tls: ssl.SSLContext | None) -> None:
+    """Make a client that has not connected yet use a TLS context, if there is one."""
+    if tls is not None:
+        client.connection_pool.connection_class = _ConnectionWithContext
+        client.connection_pool.connection_kwargs["tls"] = tls

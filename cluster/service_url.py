@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import re
+import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from urllib.parse import unquote
 
+from ringward.model.client_tls import client_context
 from ringward.model.errors import Misconfigured
+from ringward.text.encoding import in_plain_utf8
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +79,15 @@ class ServiceUrl:
             raise self.refusal(f"{name} is {value!r}; expected {' or '.join(values)}")
         return value
 
+    def ca(self) -> str:
+        """Return the path in the option ``ca``; empty without the option.
+
+        Raises Misconfigured if the option is empty, as after an unset variable, which must not mean the system's CAs.
+        """
+        if self.options.get("ca") == "":
+            raise self.refusal("ca is empty; name the file with the server's CA, or remove the option")
+        return self.options.get("ca", "")
+
     def address(self, text: str, *, port: int | None = None) -> tuple[str, int]:
         """Split ``host:port``, a part of this URL, into host and port.
 
@@ -90,6 +103,22 @@ class ServiceUrl:
         if not 0 < number < 1 << 16:
             raise self.refusal(f"expected a port from 1 to 65535, got {text!r}")
         return match["host"].strip("[]"), number
+
+
+def tls_context(ca: str, *, shown: str) -> ssl.SSLContext:
+    """Return a context that trusts only the CAs in a file, or the system's if the path is empty.
+
+    Raises Misconfigured if the file can't be read.
+
+    Args:
+        shown: Names the service in the error.
+    """
+    if not ca:
+        return client_context()
+    try:
+        return client_context(cadata=in_plain_utf8(Path(ca).read_bytes()).decode("ascii", "ignore"))
+    except (OSError, ValueError) as error:
+        raise Misconfigured(f"{shown}: the CA in {ca!r} cannot be read: {error}") from error
 
 
 def shown_form(text: str) -> str:

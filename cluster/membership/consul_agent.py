@@ -3,21 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 import aiohttp
 from consul import aio, base
 from consul.exceptions import ACLPermissionDenied, ConsulException
 
-from ringward.cluster.service_url import ServiceUrl
-from ringward.model.client_tls import client_context
-from ringward.model.errors import Misconfigured, Unavailable
-from ringward.text.encoding import in_plain_utf8
+from ringward.cluster.service_url import ServiceUrl, tls_context
+from ringward.model.errors import Unavailable
 
 _PORT = 8500
 _REASON_CHARACTERS = 200
@@ -64,7 +60,7 @@ class ConsulAgent:
             is_encrypted=is_encrypted,
             token=url.options.get("token", ""),
             datacenter=url.options.get("dc", ""),
-            ca=url.options.get("ca", ""),
+            ca=url.ca(),
         )
 
     @asynccontextmanager
@@ -73,7 +69,7 @@ class ConsulAgent:
 
         Raises Misconfigured if the CA can't be read.
         """
-        connector = aiohttp.TCPConnector(ssl=self._tls_context() if self.is_encrypted else True)
+        connector = aiohttp.TCPConnector(ssl=tls_context(self.ca, shown=self.shown) if self.is_encrypted else True)
         async with aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar()) as session:
             yield _ConsulHttpClient(self, session)
 
@@ -92,15 +88,6 @@ class ConsulAgent:
             if self.token:
                 reason = reason.replace(self.token, "…")
             raise Unavailable(f"{self.shown}: {reason[:_REASON_CHARACTERS]}") from error
-
-    def _tls_context(self) -> ssl.SSLContext:
-        if not self.ca:
-            return client_context()
-        try:
-            ca = in_plain_utf8(Path(self.ca).read_bytes()).decode("ascii", "ignore")
-            return client_context(cadata=ca)
-        except (OSError, ValueError) as error:
-            raise Misconfigured(f"{self.shown}: the CA in {self.ca!r} cannot be read: {error}") from error
 
 
 class _ConsulHttpClient(aio.Consul):  # type: ignore[misc]  # the package has no types

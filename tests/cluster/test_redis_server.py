@@ -47,6 +47,7 @@ def test_a_host_is_enough() -> None:
         "redis://host/1/2",
         "redis://host?db=3",
         "redis://host?ca=/etc/ca.pem",
+        "rediss://host?ca=",
         "redis://host?cluster=a{b}",
         "redis://host?cluster=",
         "memcached://host",
@@ -85,7 +86,7 @@ async def test_a_password_echoed_by_the_server_is_not_leaked() -> None:
     assert PASSWORD not in str(refused.value)
 
 
-async def test_an_encrypted_server_is_asked_for_a_certificate_of_the_ca(tmp_path: Path) -> None:
+async def test_a_ca_replaces_those_of_the_system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     files, port = Files(tmp_path), free_port()
     ours, others = trustme.CA(), trustme.CA()
     files.write(issue(ours))
@@ -98,6 +99,17 @@ async def test_an_encrypted_server_is_asked_for_a_certificate_of_the_ca(tmp_path
             await ping(RedisServer.of(f"rediss://127.0.0.1:{port}?ca={tmp_path}/others.pem"))
         with pytest.raises(Unavailable, match=r"(?i)certificate"):
             await ping(RedisServer.of(f"rediss://127.0.0.1:{port}"))
+        monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ours.pem"))
+        assert await ping(RedisServer.of(f"rediss://127.0.0.1:{port}"))
+        with pytest.raises(Unavailable, match=r"(?i)certificate"):
+            await ping(RedisServer.of(f"rediss://127.0.0.1:{port}?ca={tmp_path}/others.pem"))
+
+
+@pytest.mark.parametrize("name", ["missing", "empty"])
+async def test_a_ca_that_cannot_be_read_is_refused(tmp_path: Path, name: str) -> None:
+    (tmp_path / "empty").touch()
+    with pytest.raises(Misconfigured, match=f"the CA in .*{name}"):
+        await ping(RedisServer.of(f"rediss://127.0.0.1:{free_port()}?ca={tmp_path / name}"))
 
 
 async def test_an_unresponsive_server_times_out() -> None:

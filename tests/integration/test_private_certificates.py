@@ -32,7 +32,7 @@ from ringward.api.settings import OidcSettings
 from ringward.cli.shadow_commands.shadow import _tls_arguments
 from ringward.cluster.membership.consul import ConsulMembership
 from ringward.cluster.redis_server import RedisServer
-from ringward.model.errors import AuthzError
+from ringward.model.errors import AuthzError, Misconfigured
 from ringward.telemetry.destinations import Destination, Signal, Wire
 from ringward.telemetry.export_queue import ExportFailed
 from ringward.telemetry.exporters import Exporter
@@ -41,6 +41,8 @@ from ringward.text.documents import read_document
 from tests.support.certificates import Files
 from tests.support.needs import require_program
 from tests.support.patience import PATIENCE_S
+from tests.support.processes import free_port
+from tests.support.programs import finished
 
 Client = Callable[[str, Files], Awaitable[object]]
 """Calls ``host:port``. The CA is in the files' ``client_ca``, and in SSL_CERT_FILE for those without such an option."""
@@ -194,6 +196,39 @@ async def test_a_certificate_of_another_ca_is_refused(client: Client, files: Fil
         with pytest.raises(_ERRORS, match="unable to get local issuer"):
             await client(f"localhost:{port}", files)
     assert not received
+
+
+@pytest.mark.parametrize("client", [redis, consul, shadow])
+async def test_a_ca_that_is_named_replaces_those_of_the_system(client: Client, files: Files, tmp_path: Path) -> None:
+    (tmp_path / "named").mkdir()
+    named = Files(tmp_path / "named")
+    named.write(trustme.CA().issue_cert("localhost"))
+    trustme.CA().cert_pem.write_to_path(named.client_ca)
+    async with tls_server(files.cert, files.key) as (port, received):
+        with pytest.raises(_ERRORS, match="unable to get local issuer"):
+            await client(f"localhost:{port}", named)
+    assert not received
+
+
+@pytest.mark.parametrize("name", ["missing", "empty"])
+async def test_the_system_cas_do_not_stand_in_for_the_unusable_ca_of_a_grpc_collector(
+    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "empty").touch()
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_CERTIFICATE", str(tmp_path / name))
+    destination = Destination(Wire.OTLP_GRPC, "127.0.0.1:1", is_encrypted=True, headers={})
+    with pytest.raises(Misconfigured, match="OTEL_EXPORTER_OTLP_CERTIFICATE"):
+        Exporter(Signal.TRACES, destination).close()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["health", "check doc:1#view@user:ann"])
+def test_the_system_cas_do_not_stand_in_for_the_empty_ca_of_a_command(command: str, tmp_path: Path) -> None:
+    empty = tmp_path / "ca.pem"
+    empty.touch()
+    result = finished(*command.split(), f"--address=127.0.0.1:{free_port()}", f"--tls-ca={empty}", home=tmp_path)
+    assert result.returncode != 0
+    assert "is empty" in " ".join(result.stderr.split())
 
 
 async def test_a_collector_is_verified_only_by_the_ca_that_is_named_for_it(

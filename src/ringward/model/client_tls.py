@@ -11,9 +11,6 @@ from __future__ import annotations
 
 import ssl
 
-UNWANTED_FLAGS = ssl.VERIFY_X509_STRICT
-"""For a library that takes no context, but can clear flags in its own."""
-
 
 def client_context(
     *, cafile: str | None = None, capath: str | None = None, cadata: str | None = None
@@ -25,5 +22,5 @@ def client_context(
     if cadata == "":  # ssl would trust the system's CAs
         raise ValueError("the file is empty")
     context = ssl.create_default_context(cafile=cafile, capath=capath, cadata=cadata)
-    context.verify_flags &= ~UNWANTED_FLAGS
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context

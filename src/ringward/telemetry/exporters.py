@@ -19,15 +19,12 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import grpc
-import structlog
 
 from ringward.model.errors import Misconfigured
 from ringward.telemetry.destinations import Destination, Signal, Wire
 from ringward.telemetry.export_queue import ExportFailed, RejectedItems
 from ringward.telemetry.otel_environment import OtelEnvironment
 from ringward.telemetry.replies import CollectorSession, LastReply, read_grpc_replies
-
-log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
@@ -163,16 +160,23 @@ def _grpc_credentials(signal: Signal, variables: OtelEnvironment) -> grpc.Channe
 
     Left to itself, the exporter ignores a client certificate unless a CA is given too, and all three variables are
     either those of the signal or those for all signals.
+
+    Raises:
+        ValueError: A file is unreadable or empty.
     """
 
     def read(option: str) -> bytes | None:
         name = variables.otlp_name(signal.name, option)
         path = variables.text(name)
-        try:
-            return Path(path).read_bytes() if path else None
-        except FileNotFoundError:
-            log.warning("a file for the collector's TLS does not exist, and is ignored", variable=name, path=path)
+        if not path:
             return None
+        try:
+            content = Path(path).read_bytes()
+        except OSError as error:
+            raise ValueError(f"cannot read {path}, which {name} names: {error.strerror}") from error
+        if not content:  # gRPC would trust the system's CAs
+            raise ValueError(f"{path}, which {name} names, is empty")
+        return content
 
     authority = read("CERTIFICATE")
     key = read("CLIENT_KEY")

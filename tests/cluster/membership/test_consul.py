@@ -71,6 +71,7 @@ def token_that_may(consul: OwnConsul, rules: str) -> str:
         "consul://host/a?check=http",
         "consul://host/a?weight=3",
         "consul://host/a?ca=/etc/ca.pem",
+        "consul://host/a?scheme=https&ca=",
         "consul://me:them@host/a",
     ],
 )

@@ -245,11 +245,14 @@ def _name_in(cert: bytes) -> str:
 
 def _read(file: Path) -> bytes:
     try:
-        return in_plain_utf8(file.read_bytes())
+        content = in_plain_utf8(file.read_bytes())
     except OSError as error:
         _give_up(f"cannot read {file}: {(error.strerror or '').lower()}")
     except ValueError as error:
         _give_up(f"cannot read {file}: {error}")
+    if not content:  # given an empty CA, gRPC would trust the system's
+        _give_up(f"{file} is empty; expected a certificate or a key in PEM form")
+    return content
 
 
 def _give_up(*problems: str) -> NoReturn:
