@@ -23,9 +23,9 @@ MAX_MODULES = 22  # about twenty
 
 @pytest.fixture(scope="module")
 def modules():
-    """The syntax tree of each module that is neither generated nor frozen."""
+    """The syntax tree of each module that is not generated."""
     paths = [path for folder in FOLDERS for path in folder.rglob("*.py")]
-    written = [path for path in paths if not path.stem.endswith("_pb2") and "legacy" not in path.parts]
+    written = [path for path in paths if not path.stem.endswith("_pb2")]
     gc.disable()  # the trees live to the end, and visiting them takes longer than parsing them
     return {path: ast.parse(path.read_text("utf-8")) for path in written}
 
@@ -46,7 +46,7 @@ def test_each_package_of_several_modules_has_a_map(modules, packages):
 
 
 def test_maps_name_only_modules_that_exist(modules):
-    known = [path.as_posix() for path in (*modules, *ROOT.glob("tests/**/*.py"), *CLIENT.glob("django/legacy/*.py"))]
+    known = [path.as_posix() for path in (*modules, *ROOT.glob("tests/**/*.py"))]
     wrong = []
     for path, tree in modules.items():
         if path.name == "__init__.py":

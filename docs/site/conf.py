@@ -31,7 +31,6 @@ include_patterns = [
     "bench/README.md",
     "deploy/README.md",
     "helm/ringward/README.md",
-    "sdk/python/**/legacy/README.md",
     "tests/README.md",
 ]
 exclude_patterns = [".*", "build", "native", "src", "tests/*/*", "**/node_modules"]  # so that Sphinx does not scan them

@@ -34,10 +34,6 @@ HERE = Path(__file__).parent
 PROGRAMS = sorted(str(path.relative_to(HERE)) for path in HERE.glob("[0-9]*/*") if path.is_file())
 CURRENT = ""
 IN_CI = ("0.1.0-1", "0.1.0-2", *list(releases.RELEASES)[-2:])  # the oldest and the newest
-KNOWN_BREAKS = {  # the one failure that a program reports on the current code; each is in docs/reference/upgrades.md
-    # Checks rows one by one after get_queryset(), which by then has had to choose between view and change.
-    "0.3.0/django_views.py": "post /documents/each/ as guest: [], expected [1]",
-}
 ASSERTIONS = """
 exits() { local code=0; "${@:2}" || code=$?; test "$code" = "$1"; }
 prints() { local output; output=$("${@:2}"); grep -Eq -- "$1" <<<"$output"; }
@@ -103,9 +99,7 @@ def run(program, *, release, home, addresses):
         done = subprocess.run(
             command, cwd=home, env=variables | addresses, input="", capture_output=True, text=True, check=False
         )
-    if release == CURRENT and program in KNOWN_BREAKS:
-        assert [line for line in done.stderr.splitlines() if ", expected " in line] == [KNOWN_BREAKS[program]]
-    elif done.returncode:
+    if done.returncode:
         pytest.fail(f"{done.stdout[-4000:]}\n{done.stderr[-4000:]}", pytrace=False)
 
 

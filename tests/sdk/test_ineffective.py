@@ -71,14 +71,11 @@ def test_an_unknown_setting_or_key_is_logged_with_the_nearest(logged):
 
 
 def test_an_attribute_that_no_permission_class_reads_is_logged(logged, api):
-    from ringward_client.django.rest_framework import RingwardPermission
-
     base, mapping = api.viewsets.ModelViewSet, {"view": "edit"}
     assert "is ringward_permissions" in logged(view(api.Documents, ringward_permission={}))["View.ringward_permission"]
     assert [*logged(view(base, ringward_permissions=mapping))] == ["View.ringward_permissions"]
     assert logged(view(base, ringward_permissions=mapping, get_permissions=lambda _: [api.RingwardGuard()])) == {}
-    frozen = {"permission_classes": [RingwardPermission], "ringward_permissions": mapping}
-    assert [*logged(view(base, **frozen, ringward_parent=api.Comments.ringward_parent))] == ["View.ringward_parent"]
+    assert [*logged(view(base, ringward_parent=api.Comments.ringward_parent))] == ["View.ringward_parent"]
 
 
 def test_a_mapping_or_parent_that_the_guard_cannot_use_is_logged(logged, api):

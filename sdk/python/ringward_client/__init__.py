@@ -15,7 +15,7 @@ attributes. The *outbox* copies their changes to Ringward. A *list filter* is an
     the wire          contract.py (message classes), encoding.py (values to messages and back)
     declared models   declarations.py, outbox/ (delivers their changes), rows.py (compares), polarity.py (grant or ban)
     list filters      conditions.py, keys.py (ids to column values)
-    Django            django/, listeners.py, and the application: apps.py, models.py, migrations/, management/
+    Django            django/, and the application: apps.py, models.py, migrations/, management/
     SQLAlchemy        sqlalchemy/, metadata.py (the outbox's tables), __main__.py (the outbox's commands)
     FastAPI, pytest   fastapi.py, pytest_plugin.py
 

@@ -11,7 +11,6 @@ import grpc
 from . import encoding
 from .encoding import Fields
 from .errors import CallFailed, InvalidReference, too_old
-from .listeners import listeners
 from .operations import Scope, ensure_complete, new_call, read_policy, write_policy
 from .steps import Call, RetryBudget, RetryPolicy, Steps, retried
 from .values import CascadeCount, CascadePlan, CascadeResult, LostRestriction, SharedEntity, SnapToken
@@ -62,8 +61,6 @@ def apply_cascade(
     call = _new_call(scope, "Apply", entities=plan.entities, belongs_to=plan.belongs_to, timeout=timeout)
     call.request.plan_id = plan.id
     call.request.lift_restrictions = lift_restrictions
-    for listener in listeners():
-        listener.before_write(scope.tenant, ())
     response = yield from _send(scope, call._replace(reason=reason), policy=write_policy, budget=scope.write_budget)
     token = SnapToken(response.summary.snap_token)
     ensure_complete(scope, bool(token), "a snap token")

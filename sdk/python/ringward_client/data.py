@@ -11,7 +11,6 @@ from . import encoding
 from .contract import message
 from .encoding import Fields
 from .errors import InvalidReference, ensure_narrowed, narrowed_read, too_old
-from .listeners import listeners
 from .operations import Scope, ensure_complete, new_call, paged, read_policy, with_staleness, write_policy
 from .steps import Call, Items, Steps, retried
 from .values import Attribute, Fact, Match, Relationship, Selection, SnapToken, Subject
@@ -123,7 +122,6 @@ def add(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
     written, attributes = encoding.fact_fields(facts)
     request = message("ringward.v1.AddRequest")(tenant_id=scope.tenant, relationships=written, attributes=attributes)
     call = Call("/ringward.v1.Changes/Add", request, message("ringward.v1.ApplyResponse"), scope.timeout_s, reason)
-    _notify_listeners(scope, request)
     token = SnapToken((yield from retried(_with_mark(scope, call), write_policy, scope.write_budget)).snap_token)
     ensure_complete(scope, bool(token), "a snap token")
     token.deleted = 0
@@ -178,7 +176,6 @@ def apply(
         attributes=attributes,
         not_after=None if not_after is None else encoding.exact_timestamp(not_after),
     )
-    _notify_listeners(scope, call.request)
     call = call._replace(reason=reason)
     response = yield from retried(_with_mark(scope, call), write_policy, scope.write_budget)
     token = SnapToken(response.snap_token)
@@ -222,10 +219,3 @@ def _selection(
             )
         fields["entity_id_prefix"] = id_prefix
     return fields
-
-
-def _notify_listeners(scope: Scope, request: Any) -> None:
-    """Report a write to the request's guards before it is sent."""
-    for listener in listeners():
-        written = (*(each.tuple for each in request.relationships), *request.attributes)
-        listener.before_write(scope.tenant, {each.entity.type for each in written})

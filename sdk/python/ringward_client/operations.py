@@ -16,7 +16,6 @@ from .contract import message
 from .encoding import Fields
 from .errors import CallFailed, Denied, TooLarge, TooMany, Unavailable
 from .keys import LIMIT
-from .listeners import listeners
 from .steps import Call, Items, Pause, RetryBudget, Steps, collected, retried, turn_page
 from .values import (
     Condition,
@@ -125,7 +124,7 @@ def check_many(
                 # Repeat a failed item as a single check, which retries it or raises its error with all details.
                 verdicts.append((yield from _check(scope, shared, question)))
             else:
-                verdicts.append(_report_verdict(scope, question, result))
+                verdicts.append(_is_allowed(scope, result))
     return verdicts
 
 
@@ -140,7 +139,7 @@ def permissions(scope: Scope, subject: Subject, entity: str, **options: Unpack[O
     call = new_call(scope, "/base.v1.Permission/SubjectPermission", "base.v1.PermissionSubjectPermission", **fields)
     call.request.metadata.only_permission = True
     results = (yield from retried(call, read_policy, scope.read_budget)).results
-    return {name: _report_verdict(scope, fields | {"permission": name}, results[name]) for name in sorted(results)}
+    return {name: _is_allowed(scope, results[name]) for name in sorted(results)}
 
 
 def expand(scope: Scope, permission: str, entity: str, **options: Unpack[Options]) -> Steps[Expansion]:
@@ -196,7 +195,6 @@ def lookup_entities(
     count = 0
     while True:
         page = yield from retried(call, read_policy, scope.read_budget)
-        _report_verdict(scope, fields)
         count += len(page.entity_ids)
         if limit is not None and count > limit:
             raise TooMany(
@@ -227,7 +225,6 @@ def entities_page(
     fields |= _lookup_fields(subject, permission, entity_type)
     call = new_call(scope, *_LOOKUP_ENTITY, **_page_fields(size, cursor), **fields)
     page = yield from retried(call, read_policy, scope.read_budget)
-    _report_verdict(scope, fields)
     return EntityPage(tuple(page.entity_ids), page.continuous_token)
 
 
@@ -255,7 +252,6 @@ def lookup_filter(
     )
     response = yield from retried(call, read_policy, scope.read_budget)
     ensure_complete(scope, response.HasField("condition"), "a condition")
-    _report_verdict(scope, fields)
     return replace(encoding.condition_of(response.condition), snap_token=response.snap_token)
 
 
@@ -412,20 +408,12 @@ def _subject_pages(scope: Scope, call: Call) -> Steps[list[Any]]:
 
 def _check(scope: Scope, shared: Fields, question: Fields) -> Steps[bool]:
     call = new_call(scope, "/base.v1.Permission/Check", "base.v1.PermissionCheck", **shared, **question)
-    return _report_verdict(scope, question, (yield from retried(call, read_policy, scope.read_budget)).can)
+    return _is_allowed(scope, (yield from retried(call, read_policy, scope.read_budget)).can)
 
 
-def _report_verdict(scope: Scope, question: Fields, result: int = _ALLOWED) -> bool:
-    """Report a check or a lookup to the request's guards; return whether it allows.
-
-    Args:
-        result: The ``CheckResult``. A lookup has none, and is reported as allowed.
-    """
+def _is_allowed(scope: Scope, result: int) -> bool:
+    """Return whether a ``CheckResult`` allows, or raise CallFailed if it is no verdict."""
     ensure_complete(scope, result in (_ALLOWED, _DENIED), "a verdict")
-    for listener in listeners():
-        subject = ":".join(question["subject"].values())
-        entity = question.get("entity_type") or ":".join(question["entity"].values())
-        listener.on_verdict(scope.tenant, subject, question["permission"], entity, is_allowed=result == _ALLOWED)
     return result == _ALLOWED
 
 

@@ -240,20 +240,6 @@ def test_the_browsable_api_offers_only_parents_that_take_comments(api):
 
 
 @pytest.mark.slow
-def test_the_strict_mode_and_the_frozen_filter_change_nothing(api, monkeypatch):
-    from django.test import override_settings
-
-    from ringward_client.django.rest_framework import RingwardFilter
-
-    for view in (api.Documents, api.Comments):
-        monkeypatch.setattr(view, "filter_backends", [RingwardFilter])
-    monkeypatch.setattr(api.Documents, "perform_update", lambda *_: api.Document.objects.update(folder="other"))
-    with override_settings(RINGWARD_STRICT=True):
-        assert outcome(api, "get /comments/", "viewer") == SECRET
-        assert tuple(outcome(api, "patch /documents/1/", each) for each in USERS) == EDITS
-
-
-@pytest.mark.slow
 def test_the_system_check_names_exactly_the_handlers_that_are_refused(api, caplog):
     from django.core.checks import run_checks
 
@@ -353,7 +339,6 @@ def test_a_parent_outside_the_schema_takes_no_rows(api, monkeypatch, caplog):
 @pytest.mark.extended
 def test_importing_the_guard_patches_nothing_and_uses_no_private_names():
     program = """
-import sys
 from django.conf import settings
 settings.configure(INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes"], REST_FRAMEWORK={
     "DEFAULT_PERMISSION_CLASSES": ["ringward_client.django.rest_framework.RingwardGuard"]})
@@ -363,7 +348,6 @@ before = [{**vars(each)} for each in (Model, QuerySet, sql.Query)]
 import rest_framework.views
 from ringward_client.django.rest_framework import Parent, RingwardGuard, checks_itself, public
 assert before == [{**vars(each)} for each in (Model, QuerySet, sql.Query)]
-assert not [name for name in sys.modules if "legacy" in name and name.startswith("ringward")]
 """
     package = Path(ringward_client.__file__).parent
     subprocess.run([sys.executable, "-c", program], cwd=package.parent, check=True)
@@ -375,3 +359,9 @@ assert not [name for name in sys.modules if "legacy" in name and name.startswith
                 used.add(node.attr)
     documented = {"_meta", "_state", "_default_manager", "_ringward_view"}
     assert {each for each in used if each.startswith("_") and not each.endswith("__")} <= documented
+
+
+def test_the_module_exports_one_permission_class(api):
+    from ringward_client.django import rest_framework
+
+    assert [name for name in rest_framework.__all__ if name.startswith("Ringward")] == ["RingwardGuard"]

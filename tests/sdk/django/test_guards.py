@@ -81,7 +81,6 @@ def test_the_admin_shows_and_changes_only_permitted_rows(app, plan):
 
 @pytest.mark.slow
 def test_the_rest_framework_shows_and_changes_only_permitted_rows(app, plan):
-    from django.core.exceptions import ImproperlyConfigured
     from django.test import Client
 
     everyone = (*map(browser, app.users), Client())
@@ -95,8 +94,6 @@ def test_the_rest_framework_shows_and_changes_only_permitted_rows(app, plan):
         403,
     ]
     assert [each.delete("/documents/1/").status_code for each in everyone[::-1]] == [403, 404, 403, 204]
-    with pytest.raises(ImproperlyConfigured, match="would list all rows"):
-        everyone[0].get("/unfiltered/")
 
 
 @pytest.mark.slow
@@ -115,13 +112,6 @@ def site(app):
     from tests.sdk.drive import site
 
     return site
-
-
-@pytest.fixture(params=["RingwardGuard", "RingwardPermission"])
-def either_guard(request, site, configure):
-    from ringward_client.django import rest_framework
-
-    configure(site.Guarded, permission_classes=[getattr(rest_framework, request.param)])
 
 
 @pytest.fixture
@@ -168,21 +158,17 @@ def used_folders(app):
 
 
 @pytest.mark.parametrize("route", ["generic", "viewset"])
-def test_a_nested_route_is_a_list(app, plan, site, configure, route):
-    from django.core.exceptions import ImproperlyConfigured
+def test_a_nested_route_is_a_list(app, plan, route):
     from django.test import Client, override_settings
 
     page = f"/folders/hidden/{route}/"
     assert [len(browser(each).get(page).json()) for each in app.users] == [1, 1, 0]
     with override_settings(RINGWARD_ANONYMOUS="user:anonymous"):
         assert Client().post(page).status_code == 403
-    configure(site.Guarded, filter_backends=())
-    with pytest.raises(ImproperlyConfigured, match="would list all rows"):
-        browser(app.users[2]).get(page)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("route", ["documents", "unfiltered", "composed", "barelookup"])
+@pytest.mark.parametrize("route", ["documents", "composed", "barelookup"])
 def test_an_action_on_a_row_is_decided_before_it_runs(app, plan, route):
     ann, ben, cy = map(browser, app.users)
     assert [each.get(f"/{route}/1/title/").status_code for each in (ann, ben, cy)] == [200, 200, 404]
@@ -191,25 +177,13 @@ def test_an_action_on_a_row_is_decided_before_it_runs(app, plan, route):
     assert ann.post(f"/{route}/1/publish/").json() == 1
 
 
-@pytest.mark.slow
-def test_an_action_on_many_rows_is_filtered_or_denied(app, ben, caplog):
-    assert ben.post("/documents/publish_all/").status_code == 403
-    assert "Documents.publish_all" in caplog.text
-    assert not app.Document.objects.filter(public=True)
-    assert [browser(each).get("/documents/count/").json() for each in app.users] == [2, 2, 0]
-    assert ben.post("/unfiltered/publish_mine/").json() == 1
-    assert ben.post("/documents/publish_mine/").json() == 1
-
-
-@pytest.mark.parametrize(
-    ("route", "viewer"), [("ownlookup", 404), ("barelookup", 403), ("locking", 403), ("detail", 404)]
-)
-def test_each_way_to_get_the_object_is_checked(app, plan, route, viewer):
-    assert [browser(each).patch(f"/{route}/1/", {}, JSON).status_code for each in app.users] == [200, viewer, 404]
+@pytest.mark.parametrize("route", ["ownlookup", "barelookup", "locking", "detail"])
+def test_each_way_to_get_the_object_is_checked(app, plan, route):
+    assert [browser(each).patch(f"/{route}/1/", {}, JSON).status_code for each in app.users] == [200, 403, 404]
 
 
 @pytest.mark.slow
-def test_a_request_for_a_row_costs_one_check(app, ben, monkeypatch, either_guard):
+def test_a_request_for_a_row_costs_one_check(app, ben, monkeypatch):
     from unittest.mock import Mock
 
     from ringward_client.django import backend
@@ -221,29 +195,15 @@ def test_a_request_for_a_row_costs_one_check(app, ben, monkeypatch, either_guard
     assert len(client.mock_calls) == 1
 
 
-@pytest.mark.slow
-def test_a_plain_view_is_checked_or_denied(app, plan):
-    assert [browser(each).get("/byhand/1/").status_code for each in app.users] == [200, 200, 404]
-    assert browser(app.users[2]).delete("/byhand/1/").status_code == 403
-    assert browser(app.users[0]).put("/byhand/1/").status_code == 405
-
-
-@pytest.mark.slow
-def test_a_mapped_create_is_denied_unless_the_view_checks_an_object(ben, site, configure):
-    configure(site.Guarded, ringward_permissions={"create": "edit"})
-    assert [ben.post(page).status_code for page in ("/documents/", "/folders/own/generic/")] == [403, 403]
-    assert [ben.post(f"/folders/{each}/checked/").status_code for each in ("own", "shown", "secret")] == [201, 403, 404]
-
-
 @pytest.mark.parametrize("route", ["documents", "detail"])
-def test_options_offers_what_the_mapped_action_permits(ben, site, configure, route, either_guard):
+def test_options_offers_what_the_mapped_action_permits(ben, site, configure, route):
     configure(site.Guarded, ringward_permissions={"change": "view", "update": "edit"})
     assert ["actions" in ben.options(f"/{route}/{each}/").json() for each in (1, 2, 3)] == [False, True, False]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("requires", ["", "edit"])
-def test_the_browsable_api_offers_no_foreign_rows(ben, declare, requires, either_guard):
+def test_the_browsable_api_offers_no_foreign_rows(ben, declare, requires):
     from django.test import modify_settings
 
     declare(Related("folder", requires=requires))
@@ -271,7 +231,7 @@ def test_an_invalid_requirement_is_named(app, declare, related, message):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("field", "status"), [("folder", 400), ("place", 400), ("folder_id", 403)])
-def test_a_serializer_sets_a_key_only_with_its_permission(app, ben, required, field, status, either_guard):
+def test_a_serializer_sets_a_key_only_with_its_permission(app, ben, required, field, status):
     for folder in ("shown", "secret", "absent"):
         assert ben.post("/keys/", {field: folder}, JSON).status_code == status
         assert ben.post("/keys/", [{field: "own"}, {field: folder}], JSON).status_code == status
@@ -286,20 +246,19 @@ def test_a_serializer_sets_a_key_only_with_its_permission(app, ben, required, fi
 def test_a_handler_sets_a_key_only_with_its_permission(app, ben, required):
     for folder, status in (("own", 201), ("shown", 403)):
         assert ben.post(f"/folders/{folder}/generic/").status_code == status
-        assert ben.post("/byhand/", {"folder_id": folder}, JSON).status_code == status
     assert ben.patch("/keys/2/", {"folder": None}, JSON).status_code == 200
     app.Document.objects.create(folder_id="secret")  # outside of a request
     assert used_folders(app) == {"hidden", "own", "secret", None}
 
 
-def test_nested_rows_go_into_a_new_folder_but_no_foreign_one(app, ben, required, either_guard):
+def test_nested_rows_go_into_a_new_folder_but_no_foreign_one(app, ben, required):
     new = {"id": "new", "owner": 2}
     assert ben.post("/folders/", {**new, "new": [{"folder": "shown"}]}, JSON).status_code == 400
     assert ben.post("/folders/", {**new, "new": [{"folder": "own"}]}, JSON).status_code == 201
     assert used_folders(app) == {"hidden", "own", "new"}
 
 
-def test_a_key_is_not_set_from_its_other_side(ben, required, either_guard):
+def test_a_key_is_not_set_from_its_other_side(ben, required):
     assert [ben.patch("/folders/own/", {"document_set": each}, JSON).status_code for each in ([1], [])] == [403, 200]
 
 
@@ -401,54 +360,12 @@ def test_a_refused_deletion_names_no_foreign_row(app, ben, site, configure, ring
     assert ("protected related" in text, "Document object" in text) == (True, False)
 
 
-def test_permission_classes_may_depend_on_the_object(app, plan, site, configure, either_guard):
+def test_permission_classes_may_depend_on_the_object(app, plan, site, configure):
     configure(site.BareLookup, get_permissions=lambda self: self.get_object() and [self.permission_classes[0]()])
     assert [browser(each).get("/barelookup/1/").status_code for each in app.users] == [200, 200, 404]
 
 
-def test_an_asynchronous_handler_is_guarded(app, ben, site, required):
-    from inspect import iscoroutinefunction
-    from types import SimpleNamespace
-
-    from asgiref.sync import async_to_sync
-    from django.core.exceptions import PermissionDenied
-
-    class Asynchronous(site.ByHand):
-        async def post(self):
-            await app.Document.objects.acreate(folder_id="secret")
-
-    view = Asynchronous(kwargs={})
-    view.check_permissions(SimpleNamespace(method="POST", user=app.users[1]))
-    assert iscoroutinefunction(view.post)
-    with pytest.raises(PermissionDenied):
-        async_to_sync(view.post)()
-
-
-def checked_document(view, pk):
-    from tests.sdk.drive.models import Document
-
-    view.check_object_permissions(view.request, found := Document.objects.get(pk=pk))
-    return found
-
-
-@pytest.mark.slow
-def test_a_function_may_check_but_a_branch_may_not_skip_it(app, plan, site, configure):
-    def get(self, request, pk):
-        return site.Response(plan.title if request.query_params else checked_document(self, pk).title)
-
-    configure(site.ByHand, get=get)
-    assert [browser(each).get("/byhand/1/").status_code for each in app.users] == [200, 200, 404]
-    assert browser(app.users[2]).get("/byhand/1/?quick").status_code == 403
-
-
-def test_a_view_of_the_own_user_needs_no_permission(ben, site, configure):
-    configure(
-        site.ByHand, get_object=lambda self: self.request.user, get=lambda self, _: site.Response(self.get_object().pk)
-    )
-    assert ben.get("/byhand/").json() == 2
-
-
-def test_a_changed_primary_key_does_not_overwrite_another_row(app, ben, site, configure, either_guard):
+def test_a_changed_primary_key_does_not_overwrite_another_row(app, ben, site, configure):
     class Serializer(site.DocumentSerializer):
         id = site.serializers.IntegerField()
 
@@ -465,23 +382,3 @@ def test_a_list_is_filtered_whichever_way_it_takes_the_queryset(app, plan, site,
 
     configure(site.Documents, count=facets, filter_queryset=lambda _, rows: rows)
     assert [browser(app.users[2]).get(f"/documents/{each}").json() for each in ("", "count/")] == [[], [0, 0, 0]]
-
-
-def test_a_list_is_filtered_if_its_handler_has_another_name_for_the_view(app, plan, site, configure):
-    configure(site.Documents, count=lambda view, _request: site.Response(view.queryset.count()))
-    assert [browser(each).get("/documents/count/").json() for each in app.users] == [1, 1, 0]
-
-
-@pytest.mark.slow
-def test_a_handler_may_look_beyond_the_queryset_or_choose_its_permission(app, plan, site, configure):
-    def restore(self, _request, pk):
-        self.queryset = app.Document.objects.all()
-        return site.Response(self.get_object().pk)
-
-    def star(_self, request, pk):
-        return site.Response(site.get_object_or_404(app.ringward.permitted(request.user, "view", rows), pk=pk).pk)
-
-    rows = app.Document.objects.all()
-    configure(site.Documents, queryset=rows.none(), title=restore, publish=star, ringward_permissions={})
-    assert [browser(each).get("/documents/1/title/").status_code for each in app.users] == [200, 200, 404]
-    assert [browser(each).post("/documents/1/publish/").status_code for each in app.users] == [200, 200, 404]

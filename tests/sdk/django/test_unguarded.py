@@ -6,7 +6,7 @@ from importlib import import_module
 
 import pytest
 
-from ringward_client import Entity, Related
+from ringward_client import Related
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive import SCHEMA, stored
 from tests.sdk.drive.fixtures import app, configured, outage
@@ -92,15 +92,15 @@ def assert_reported(app, caplog, ringward_client):
 
 @pytest.fixture
 def act(ben, site, monkeypatch):
-    """Run a function of the view in an action on document 1."""
+    """Run a function in an action of the admin on document 1."""
 
     def act(function):
-        def publish(view, _request, pk):
-            function(view)
-            return site.Response()
+        def publish(admin, _request, _rows):
+            function(admin)
+            return site.HttpResponse()
 
-        monkeypatch.setattr(site.Documents, "publish", publish)
-        return ben.post("/documents/1/publish/")
+        monkeypatch.setattr(site.DocumentAdmin, "publish", publish)
+        return ben.post("/admin/drive/document/", {"action": "publish", "_selected_action": 1})
 
     return act
 
@@ -124,7 +124,7 @@ def test_a_bulk_write_needs_the_required_permission(app, act, required, assert_r
     def move(folder):
         return act(lambda _: MOVES[way](app.Document.objects, app.Folder.objects.get(pk=folder)))
 
-    assert_reported("Documents.publish.folder", lambda: move("secret"))
+    assert_reported("DocumentAdmin.folder", lambda: move("secret"))
     with strict():
         assert move("hidden").status_code == (403 if way == "bulk_create" else 200)  # where document 1 is already
         assert move("own").status_code == 200
@@ -187,139 +187,25 @@ def serve(site, monkeypatch):
     return serve
 
 
-@pytest.mark.parametrize(
-    ("model", "data"),
-    [
-        ("Document", {"folder": "secret"}),
-        ("Document", {"owner": 1}),
-        ("Document", {"viewers": [3]}),
-        ("Contract", {"teams": [1]}),
-        ("Membership", {"team": 1, "user": 2}),
-        ("Team", {"document_set": [2]}),
-        ("User", {"owned": [2], "username": "di"}),
-    ],
-)
-def test_input_that_writes_relationships_is_reported(app, ben, serve, assert_reported, model, data):
-    serve(getattr(app, model), *data)
-    name, *others = (f"Fields.{each}" for each in data)
-    assert_reported(name, lambda: ben.post("/documents/", data, JSON), *others)
-
-
-def test_required_hidden_and_omitted_fields_are_not_reported(app, ben, site, serve, required):
-    owner = site.serializers.HiddenField(default=site.serializers.CurrentUserDefault())
-    serve(app.Document, "title", "folder", "viewers", owner=owner)
-    with strict():
-        assert ben.post("/documents/", {"title": "new", "folder": "own", "owner": 1}, JSON).status_code == 201
-
-
-def test_unchanged_relations_are_not_reported(app, ben, serve):
-    serve(app.Document, "owner", "viewers")
-    app.Document.objects.get(pk=1).viewers.add(3)
-    with strict():
-        assert ben.put("/documents/1/", {"owner": 2, "viewers": [3]}, JSON).status_code == 200
-        assert ben.post("/documents/", {"title": "a form sends no empty list"}).status_code == 201
-        for changed in ({"owner": None}, {"viewers": []}, {"viewers": [3, 1]}):
-            assert ben.patch("/documents/1/", changed, JSON).status_code == 403
-
-
-@pytest.mark.parametrize("data", [{"role": "other"}, {"user": 3}])
-def test_a_change_of_the_users_own_link_is_reported(app, ben, site, serve, monkeypatch, assert_reported, data):
-    rows = app.Membership.objects
-    rows.create(team_id=1, user_id=2, role="guest")
-    serve(app.Membership, "role", "user")
-    monkeypatch.setattr(site.Documents, "get_object", lambda view: rows.get(user=view.request.user, **view.kwargs))
-    assert_reported(f"Fields.{next(iter(data))}", lambda: ben.patch("/documents/1/", data, JSON))
-    with strict():
-        assert ben.patch("/documents/1/", {"role": "guest", "user": 2}, JSON).status_code == 200
-
-
-def test_a_row_without_permissions_is_reported_on_a_hidden_parent(app, ben, site, monkeypatch, assert_reported):
-    class Comment(site.serializers.Serializer):
-        document = site.serializers.PrimaryKeyRelatedField(queryset=app.Document.objects.all())
-
-        def create(self, values):
-            return values
-
-    monkeypatch.setattr(site.Documents, "serializer_class", Comment)
-    assert_reported("Comment.document", lambda: ben.post("/documents/", {"document": 2}, JSON))
-    with strict():
-        assert ben.post("/documents/", {"document": 1}, JSON).status_code == 201
-
-
-@pytest.fixture(params=["RingwardGuard", "RingwardPermission"])
-def either_guard(request, site, monkeypatch):
-    guard = getattr(import_module("ringward_client.django.rest_framework"), request.param)
-    monkeypatch.setattr(site.Guarded, "permission_classes", [guard])
-    return guard
-
-
 @pytest.mark.parametrize("key", ["id", "pk", "document_ptr_id"])
-def test_creating_a_child_model_does_not_overwrite_a_foreign_parent(app, ben, site, serve, key, either_guard):
+def test_creating_a_child_model_does_not_overwrite_a_foreign_parent(app, ben, site, serve, key):
     serve(app.Contract, "title", **{key: site.serializers.IntegerField()})
     app.Document.objects.get(pk=2).viewers.add(2)
     statuses = [ben.post("/documents/", {key: pk, "title": "mine"}, JSON).status_code for pk in (2, 1, 9)]
     assert (statuses, app.Document.objects.get(pk=2).title) == ([403, 201, 201], "")
 
 
-def test_a_link_table_with_requires_is_not_reported(app, ben, serve, monkeypatch, ringward_client, ringward_schema):
-    ringward_client.write_schema(f"{ringward_schema} entity membership {{ relation team @team }}")
-    app.Membership.objects.create(team_id=1, user_id=2, role="admin")
-    entity = Entity(relations={"team": Related("team", requires="admin")})
-    monkeypatch.setattr(app.Membership, "__ringward__", entity, raising=False)
-    with strict():
-        serve(app.Membership, "team", "user", "role")
-        assert ben.post("/documents/", {"team": 1, "user": 3}, JSON).status_code == 201
-        serve(app.Team, "memberships", depth=1)
-        assert ben.post("/documents/").status_code == 201
-
-
-@pytest.mark.parametrize("field", ["folder", "teams"])
-def test_a_nested_declared_model_is_reported(app, ben, site, serve, monkeypatch, assert_reported, field):
-    serve(app.Document, "owner", field, depth=1)
-    assert_reported(f"Fields.{field}", lambda: ben.get("/documents/"))
-    monkeypatch.setattr(site.Documents, "ringward_exemption", "checks_itself", raising=False)
-    with strict():
-        assert ben.get("/documents/").status_code == 200
-
-
-def test_further_rows_of_an_action_are_reported_or_filtered(act, caplog):
-    from ringward_client.django.legacy import guard
-
-    guard._warn_once.cache_clear()
-    counts = []
-    act(lambda view: (view.get_object(), view.mine().count(), view.get_queryset().get(pk=1)))
-    with strict():
-        act(lambda view: counts.append(view.get_queryset().count()))
-    assert "unchecked rows" not in caplog.text
-    act(lambda view: counts.append(view.get_queryset().count()))
-    assert (counts, "Documents.publish takes unchecked rows" in caplog.text) == ([1, 2], True)
-
-
-def test_the_form_of_django_filter_offers_only_viewable_rows(ben, site, monkeypatch, either_guard):
+def test_the_form_of_django_filter_offers_only_viewable_rows(ben, site, monkeypatch):
     from django.test import modify_settings
 
     backend = import_module("django_filters.rest_framework").DjangoFilterBackend
-    monkeypatch.setattr(site.Documents, "filter_backends", (site.RingwardFilter, backend))
+    monkeypatch.setattr(site.Documents, "filter_backends", (backend,))
     monkeypatch.setattr(site.Documents, "filterset_fields", ("folder", "owner"), raising=False)
     monkeypatch.setattr(site.Documents, "http_method_names", ("get",))
     with modify_settings(INSTALLED_APPS={"append": ["rest_framework", "django_filters"]}):
         text = ben.get("/documents/?format=api").text
         assert [each in text for each in ("(own)", ">ann<", "(secret)")] == [True, True, False]
         assert len(ben.get("/documents/?format=api&folder=hidden").data) == 1
-
-
-def test_the_frozen_class_logs_a_filter_that_offers_the_values_of_all_rows(ben, site, monkeypatch, caplog):
-    from django.test import modify_settings
-
-    import_module("ringward_client.django.unguarded").log_once.cache_clear()
-    filters = import_module("django_filters.rest_framework")
-    filterset = type("Filters", (filters.FilterSet,), {"title": filters.AllValuesFilter()})
-    monkeypatch.setattr(site.Documents, "filter_backends", (site.RingwardFilter, filters.DjangoFilterBackend))
-    monkeypatch.setattr(site.Documents, "filterset_class", filterset, raising=False)
-    monkeypatch.setattr(site.Documents, "http_method_names", ("get",))
-    with modify_settings(INSTALLED_APPS={"append": ["rest_framework", "django_filters"]}):
-        assert ben.get("/documents/?format=api").status_code == 200
-    assert "Filters.title offers the values of all rows" in caplog.text
 
 
 def warned(code, containing=""):
@@ -343,7 +229,7 @@ def test_the_system_check_names_admins_and_inlines_without_the_mixin(app, site):
     assert warned("W004", "'other'") == ["MembershipAdmin"]
 
 
-def test_the_system_check_names_a_class_that_admits_everyone_before_the_guard(site, monkeypatch, either_guard):
+def test_the_system_check_names_a_class_that_admits_everyone_before_the_guard(site, monkeypatch):
     class IsOwner(site.permissions.BasePermission):
         def has_object_permission(self, request, _view, row):
             return row.owner == request.user
@@ -352,7 +238,7 @@ def test_the_system_check_names_a_class_that_admits_everyone_before_the_guard(si
         monkeypatch.setattr(site.Detail, "permission_classes", classes)
         return warned("W005")
 
-    guard, staff, user = either_guard, site.permissions.IsAdminUser, site.permissions.IsAuthenticated
+    guard, staff, user = site.RingwardGuard, site.permissions.IsAdminUser, site.permissions.IsAuthenticated
     for each in (IsOwner | guard, user | guard, staff | IsOwner | guard, user & (IsOwner | guard)):
         assert check(each) == ["Detail.permission_classes"]
     for each in (guard | IsOwner, staff | guard, (staff & IsOwner) | guard, user & guard, IsOwner | staff):

@@ -8,12 +8,12 @@ from django.db import transaction
 from django.http import HttpResponse
 from django.shortcuts import get_object_or_404
 from django.urls import path
-from rest_framework import generics, permissions, routers, serializers, views, viewsets
+from rest_framework import generics, permissions, routers, serializers, viewsets
 from rest_framework.decorators import action
 from rest_framework.response import Response
 
 from ringward_client.django.admin import RingwardAdminMixin
-from ringward_client.django.rest_framework import RingwardFilter, RingwardPermission
+from ringward_client.django.rest_framework import RingwardGuard
 from tests.sdk.drive.models import Document, Folder
 
 
@@ -107,23 +107,14 @@ class FolderSerializer(serializers.ModelSerializer):
 class Guarded:
     queryset = Document.objects.order_by("id")
     serializer_class = DocumentSerializer
-    permission_classes = (RingwardPermission,)
-    filter_backends = (RingwardFilter,)
-    ringward_permissions = dict.fromkeys(("change", "publish", "publish_all", "publish_mine"), "edit")
+    permission_classes = (RingwardGuard,)
+    ringward_permissions = {"change": "edit", "publish": "edit", "title": "view", "count": "view"}  # noqa: RUF012
 
 
 class Documents(Guarded, viewsets.ModelViewSet):
     @action(["post"], detail=True)
     def publish(self, request, pk):
         return Response(Document.objects.filter(pk=pk).update(public=True))
-
-    @action(["post"], detail=False)
-    def publish_all(self, request):
-        return Response(Document.objects.update(public=True))
-
-    @action(["post"], detail=False)
-    def publish_mine(self, request):
-        return Response(self.mine().update(public=True))
 
     @action(detail=True)
     def title(self, request, pk):
@@ -135,10 +126,6 @@ class Documents(Guarded, viewsets.ModelViewSet):
 
     def mine(self):
         return self.filter_queryset(self.get_queryset())
-
-
-class Unfiltered(Documents):
-    filter_backends = ()
 
 
 class OwnLookup(Documents):
@@ -163,7 +150,7 @@ class Locking(Documents):
 
 
 class Composed(Documents):
-    permission_classes = (permissions.IsAuthenticated & (RingwardPermission | ~permissions.IsAdminUser),)
+    permission_classes = (permissions.IsAuthenticated & (RingwardGuard | ~permissions.IsAdminUser),)
 
 
 class Keys(Documents):
@@ -181,46 +168,19 @@ class InFolder(Guarded, generics.ListCreateAPIView):
         serializer.save(folder_id=self.kwargs["pk"])
 
 
-class InCheckedFolder(InFolder):
-    ringward_permissions = {"create": "edit"}  # noqa: RUF012
-
-    def perform_create(self, serializer):
-        self.check_object_permissions(self.request, Folder(pk=self.kwargs["pk"]))
-        super().perform_create(serializer)
-
-
 class Detail(Guarded, generics.RetrieveUpdateAPIView):
     pass
 
 
-class ByHand(views.APIView):
-    permission_classes = (RingwardPermission,)
-
-    def get_object(self, pk):
-        return Document.objects.get(pk=pk)
-
-    def get(self, request, pk):
-        return Response(self.get_object(pk).title)
-
-    def delete(self, request, pk):
-        return Response(Document.objects.filter(pk=pk).delete())
-
-    def post(self, request):
-        return Response(Document.objects.create(**request.data).pk, 201)
-
-
 router = routers.SimpleRouter()
-for each in (Documents, Unfiltered, OwnLookup, BareLookup, Locking, Composed, Keys, Folders):
+for each in (Documents, OwnLookup, BareLookup, Locking, Composed, Keys, Folders):
     router.register(each.__name__.lower(), each, each.__name__)
 urlpatterns = [
     path("admin/", admin.site.urls),
     path("people/", people.urls),
     path("plain/", lambda request: HttpResponse(request.user.has_perm("view", Document(pk=1)))),
     path("folders/<pk>/generic/", InFolder.as_view()),
-    path("folders/<pk>/checked/", InCheckedFolder.as_view()),
     path("folders/<pk>/viewset/", Documents.as_view({"get": "list", "post": "create"})),
     path("detail/<pk>/", Detail.as_view()),
-    path("byhand/", ByHand.as_view()),
-    path("byhand/<pk>/", ByHand.as_view()),
     *router.urls,
 ]

@@ -15,7 +15,6 @@ key. A function or class is *stock* if the REST framework defines it, and not th
     foreign keys      foreign_keys.py (enforces ``requires``), bulk_writes.py
     warnings          system_checks.py, ineffective.py, routed_views.py, unguarded.py
     tests             testing.py
-    legacy            legacy/ (the earlier ``RingwardPermission`` and ``RingwardFilter``, which no longer change)
 
 Start at backend.py for checks, at outbox.py for declared models, or at guard.py for the REST framework.
 """

@@ -1,4 +1,4 @@
-"""Reports bulk writes that violate ``Related.requires``, in the admin and under ``RingwardPermission``.
+"""Reports bulk writes that violate ``Related.requires``, in the admin.
 
 A bulk write is only logged, unless ``RINGWARD_STRICT`` is set, since applications may rely on its being unchecked.
 Django has no signals for bulk writes, so importing this module wraps ``QuerySet.update`` and ``QuerySet.bulk_create``.

@@ -52,8 +52,7 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
     5. What a handler's own code does, and which fields are writable, is up to the application.
     """
 
-    # Other modules recognize the guards by these attributes. ``RingwardPermission`` has only the first.
-    is_ringward_permission = is_ringward_guard = True
+    is_ringward_guard = True  # the system checks look for this, since they cannot import the framework
 
     def has_permission(self, request: Any, view: Any) -> bool:
         """Return True if the request may go on to the guard's decision, and raise otherwise.

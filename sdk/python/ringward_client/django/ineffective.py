@@ -72,7 +72,7 @@ def _unread_attributes(urls: Iterable[Any]) -> Iterator[Finding]:
     readers: dict[tuple[type, str], bool] = defaultdict(bool)
     for function, _ in routed_views(urls):
         for owner, name in _attributes(function.cls):
-            readers[owner, name] |= _may_read(function, name)
+            readers[owner, name] |= _may_be_guarded(function)
     for (owner, name), is_read in readers.items():
         if name not in _VIEW_ATTRIBUTES:
             yield f"{owner.__name__}.{name}", f"the guards read no such attribute{_nearest(name, _VIEW_ATTRIBUTES[:2])}"
@@ -80,17 +80,13 @@ def _unread_attributes(urls: Iterable[Any]) -> Iterator[Finding]:
             yield f"{owner.__name__}.{name}", "RingwardGuard is not among the view's permission classes"
 
 
-def _may_read(function: Any, name: str) -> bool:
-    """Return whether a permission class or filter backend of a routed view may read the attribute with this name."""
+def _may_be_guarded(function: Any) -> bool:
+    """Return whether the guard may be among the permission classes of a routed view."""
     view = function.cls
     is_stock = module_of(getattr(view, "get_permissions", None)).startswith(("rest_framework.", "adrf."))
     if not (is_stock and isinstance(view.permission_classes, list | tuple)):  # only a request tells its classes
         return True
-    if name == "ringward_parent":
-        return any(has_guard(each, "is_ringward_guard") for each in classes_of(function))
-    backends = getattr(view, "filter_backends", ())
-    has_filter = isinstance(backends, list | tuple) and any(hasattr(each, "is_ringward_filter") for each in backends)
-    return has_filter or any(map(has_guard, classes_of(function)))
+    return any(map(has_guard, classes_of(function)))
 
 
 def _unused_mappings(urls: Iterable[Any]) -> Iterator[Finding]:

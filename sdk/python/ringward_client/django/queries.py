@@ -25,13 +25,8 @@ class Permit(NamedTuple):
 
 
 def restricted(rows: Any, permit: Permit) -> Any:
-    """Return the permitted rows of a queryset.
-
-    The legacy guard may have added a ``LazyFilter`` to the queryset. If the permit covers it, it is removed.
-    """
+    """Return the permitted rows of a queryset."""
     rows = rows.filter(permit.condition)
-    where = rows.query.where
-    where.children = [each for each in where.children if not (_is_lazy(each) and each.lhs.yields_to(permit))]
     rows.query.ringward_permit = permit
     return rows
 
@@ -41,14 +36,6 @@ def permits_of(query: Any) -> Iterator[Permit]:
     if permit := getattr(query, "ringward_permit", None):
         yield permit
     for leaf in query.where.leaves():
-        permit = leaf.lhs.permit() if _is_lazy(leaf) else None
-        if permit:
-            yield permit
         for inner in (getattr(leaf, "rhs", None), getattr(getattr(leaf, "lhs", None), "query", None)):
             if hasattr(inner, "where"):
                 yield from permits_of(inner)
-
-
-def _is_lazy(node: Any) -> bool:
-    """Return whether a condition is a ``LazyFilter`` of legacy/, which is not imported here."""
-    return hasattr(getattr(node, "lhs", None), "yields_to")

@@ -1,4 +1,4 @@
-"""Finds the REST framework's views among a project's URLs, and the guards among their permission classes."""
+"""Finds the REST framework's views among a project's URLs, and the guard among their permission classes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def classes_of(function: Any) -> Sequence[Any]:
 def guarded_views(patterns: Iterable[Any]) -> Iterator[Any]:
     """Yield an instance for each URL under ``RingwardGuard``, prepared as for a request."""
     for function, arguments in routed_views(patterns):
-        if any(has_guard(each, "is_ringward_guard") for each in classes_of(function)):
+        if any(map(has_guard, classes_of(function))):
             view = function.cls(**getattr(function, "view_initkwargs", function.initkwargs))
             view.kwargs = dict.fromkeys(arguments, "")
             view.action_map = getattr(function, "actions", None)
@@ -40,10 +40,6 @@ def operands_of(permission: Any) -> list[Any]:
     return [permission.op1_class, permission.op2_class] if hasattr(permission, "op2_class") else []
 
 
-def has_guard(permission: Any, attribute: str = "is_ringward_permission") -> bool:
-    """Return whether a permission class is a guard, or a combination that contains one.
-
-    Args:
-        attribute: What marks a guard. With ``is_ringward_guard``, only ``RingwardGuard`` counts.
-    """
-    return hasattr(permission, attribute) or any(has_guard(each, attribute) for each in operands_of(permission))
+def has_guard(permission: Any) -> bool:
+    """Return whether a permission class is ``RingwardGuard``, or a combination that contains it."""
+    return hasattr(permission, "is_ringward_guard") or any(map(has_guard, operands_of(permission)))

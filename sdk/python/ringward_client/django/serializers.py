@@ -13,7 +13,6 @@ from rest_framework.fields import SkipField
 from rest_framework.permissions import SAFE_METHODS
 from rest_framework.serializers import BaseSerializer, ListSerializer, ManyRelatedField, RelatedField, Serializer
 
-from ..listeners import muted
 from .backend import _is_superuser, allows
 from .declared import has_own_permissions
 from .entity_types import key_owner
@@ -135,10 +134,9 @@ def _protect_parent_rows(serializer: Any, user: Any, permission: str) -> None:
             field.validators = [*field.validators, partial(validate, key_owner(key.related_model or key.model))]
 
     def validate(parent: Any, value: Any) -> None:
-        with muted():
-            row = QuerySet(parent).filter(pk=getattr(value, "pk", value)).first()
-            if row is not None and not allows(user, permission, row):
-                raise PermissionDenied("Another row has this key.")
+        row = QuerySet(parent).filter(pk=getattr(value, "pk", value)).first()
+        if row is not None and not allows(user, permission, row):
+            raise PermissionDenied("Another row has this key.")
 
     if getattr(serializer, "instance", None) is None:
         visit_fields(serializer, protect)

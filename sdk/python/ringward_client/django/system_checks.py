@@ -122,9 +122,7 @@ def _views(patterns: Iterable[Any]) -> Iterator[Finding]:
     for function, _ in routed_views(patterns):
         classes = classes_of(function)
         if _skips_guard(classes):
-            is_new = any(has_guard(each, "is_ringward_guard") for each in classes)
-            guard = "RingwardGuard" if is_new else "RingwardPermission"
-            problem = f"admits every signed-in user before {guard} is asked; put {guard} first in |"
+            problem = "admits every signed-in user before RingwardGuard is asked; put RingwardGuard first in |"
             yield f"{function.cls.__name__}.permission_classes", problem
         elif any(map(_overrules_guard, classes)) and not any(hasattr(each, "is_ringward_guard") for each in classes):
             problem = "lets every signed-in user do anything to the rows that they may view; combine the classes with &"
@@ -138,7 +136,7 @@ def _overrules_guard(permission: Any) -> bool:
     if not operands or permission.operator_class is not stock.OR:
         return False
     allows_rows = getattr(operands[1], "has_object_permission", None) is stock.BasePermission.has_object_permission
-    return has_guard(operands[0], "is_ringward_guard") and allows_rows and _admits_all(operands[1])
+    return has_guard(operands[0]) and allows_rows and _admits_all(operands[1])
 
 
 def _skips_guard(classes: Iterable[Any]) -> bool:

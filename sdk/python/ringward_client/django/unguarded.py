@@ -13,7 +13,6 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
 
 from ..errors import CallFailed, TooMany
-from ..listeners import muted
 
 log = logging.getLogger("ringward_client")
 
@@ -73,9 +72,8 @@ def report(name: str, problem: str, *, applies: Callable[[], bool] = lambda: Tru
     if is_intended(name) or (name in _logged and not is_strict()):
         return
     try:
-        with muted():  # these are not the handler's checks
-            if not applies():
-                return
+        if not applies():
+            return
     except (CallFailed, TooMany):
         if is_strict():
             raise

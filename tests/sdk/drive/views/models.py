@@ -1,6 +1,5 @@
 """Rows that have no permissions of their own."""
 
-from django.conf import settings
 from django.db import models
 
 from tests.sdk.drive.models import Document
@@ -8,9 +7,4 @@ from tests.sdk.drive.models import Document
 
 class Comment(models.Model):
     document = models.ForeignKey(Document, models.CASCADE, related_name="comments")
-    title = models.TextField(default="")
-
-
-class Profile(models.Model):
-    user = models.OneToOneField(settings.AUTH_USER_MODEL, models.CASCADE)
     title = models.TextField(default="")
