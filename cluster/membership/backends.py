@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringward.cluster.membership.base import Membership, PeerTls
-from ringward.cluster.service_url import shown_form
+from ringward.cluster.service_url import ServiceUrl, shown_form
 from ringward.model.errors import Misconfigured
 
 URL_FORMS = (
@@ -56,3 +56,18 @@ def membership_of(
 
             return StaticMembership.of(url, peer_port=peer_port or None)
     raise Misconfigured(f"{shown_form(url)!r} names no membership backend; expected {' or '.join(URL_FORMS)}")
+
+
+def gossip_address(url: str) -> str:
+    """Return the ``host:port`` on which the node's own serf agent listens for others; empty if it starts no agent.
+
+    Raises:
+        Misconfigured: If the URL is invalid.
+    """
+    parsed = ServiceUrl.parse(url)
+    if parsed.scheme != "serf":
+        return ""
+    from ringward.cluster.membership.serf import serf_settings
+
+    agent = serf_settings(parsed).agent
+    return agent.bind if agent else ""

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
+import trustme
 
 from ringward.api.settings import TlsSettings
 from ringward.config.loading import Configuration, load_configuration, node_settings
@@ -29,6 +30,7 @@ OIDC = {
     "authn.method": "oidc",
     "authn.oidc.issuer": "https://login.example.com",
     "authn.oidc.audience": "api",
+    "authn.oidc.roles": "check",
 }
 TLS = {"distributed.tls.enabled": "true", "distributed.tls.cert": "c", "distributed.tls.key": "k"}
 
@@ -63,7 +65,6 @@ PROBLEMS: list[tuple[dict[str, str], str]] = [
     ({"distributed.scope": "planet"}, "distributed.scope: expected cluster or zone, got 'planet'"),
     (TLS, "distributed.tls.client_ca: must be given"),
     ({"distributed.tls.enabled": "true", "distributed.tls.client_ca": "ca"}, "distributed.tls.cert: must be given"),
-    (OIDC, "distributed.cluster_key: must be given, or distributed.tls.enabled be true"),
 ]
 
 
@@ -85,26 +86,56 @@ def test_an_address_without_a_cluster_warns() -> None:
 KEY, MTLS = "distributed.cluster_key", {"enabled": "true", "cert": "c", "key": "k", "client_ca": "ca"}
 
 
+CERTIFICATES = {f"server.{port}.tls.{name}": text for port in ("grpc", "http") for name, text in MTLS.items()}
+SERF = "serf://127.0.0.1?agent=start"
+
+
 @pytest.mark.parametrize(
-    ("given", "warning"),
+    "given",
     [
-        ({}, "not given: WHOEVER REACHES THE PORT OF THE NODES MAY ASK EVERYTHING"),
-        (PRESHARED, "not given, so the first preshared key takes its place: EVERY CLIENT THAT HAS IT MAY"),
-        (
-            {f"server.{port}.tls.{name}": text for port in ("grpc", "http") for name, text in MTLS.items()},
-            "not given, though clients must show certificates: WHOEVER REACHES THE PORT OF THE NODES MAY",
-        ),
+        PRESHARED,
+        OIDC,
+        CERTIFICATES,
+        {"authn.keys_file": "keys.yaml"},
+        {"server.host": "::"},
+        {"distributed.host": "10.0.0.1"},
+        {"distributed.advertise": "node-1:5000"},
+        {"distributed.address": SERF},
     ],
-    ids=["open", "preshared", "certificates"],
+    ids=lambda given: next(iter(given)),
 )
-def test_a_cluster_without_a_secret_of_its_own_starts_and_warns(given: dict[str, str], warning: str) -> None:
+def test_a_cluster_needs_its_own_key_or_tls(given: dict[str, str]) -> None:
+    (problem,) = load(CLUSTER | given).problems
+    assert problem.startswith(f"{KEY}: must be given")
+    for closed in ({KEY: "hush"}, TLS | {"distributed.tls.client_ca": "nodes-ca"}):
+        assert not load(CLUSTER | given | closed).problems
+
+
+@pytest.mark.parametrize(
+    "given", [{}, {"distributed.advertise": "[::1]:5000"}, {"distributed.address": f"{SERF}&bind=127.0.0.1"}]
+)
+def test_a_keyless_cluster_on_loopback_needs_neither(given: dict[str, str]) -> None:
     configuration = load(CLUSTER | given)
-    assert configuration.problems == ()
-    (told,) = [text for text in configuration.warnings if "distributed" in text]
-    assert told.startswith(f"{KEY}: {warning}")
-    assert PRESHARED["authn.preshared.keys"] not in told
-    for closed in ({KEY: "hush"}, TLS | {"distributed.tls.client_ca": "ca"}):
-        assert not any("distributed" in text for text in load(CLUSTER | given | closed).warnings)
+    assert (configuration.problems, configuration.warnings) == ((), ())
+
+
+@pytest.mark.parametrize("given", [{KEY: "another"}, {KEY: "hush", "insight.keys": "hush"}])
+def test_a_clients_key_is_no_cluster_key(given: dict[str, str]) -> None:
+    (problem,) = load(CLUSTER | PRESHARED | given).problems
+    assert problem.startswith(f"{KEY}: is a client's key too")
+    assert cluster_of(CLUSTER | PRESHARED | TLS | {"distributed.tls.client_ca": "ca"}).key == ""
+
+
+def test_a_clients_certificate_is_no_nodes_certificate(tmp_path: Path) -> None:
+    clients, nodes = trustme.CA().cert_pem.bytes(), trustme.CA().cert_pem.bytes()
+    for name, content in {"clients": clients, "nodes": nodes, "both": nodes + clients}.items():
+        (tmp_path / name).write_bytes(content)
+    given = CLUSTER | CERTIFICATES | TLS | {"server.grpc.tls.client_ca": str(tmp_path / "clients")}
+    assert not load(given | {"distributed.tls.client_ca": str(tmp_path / "nodes")}).problems
+    given["distributed.tls.client_ca"] = str(tmp_path / "both")
+    (problem,) = load(given).problems
+    assert problem.startswith(f"{KEY}: must be given, since server.grpc.tls.client_ca")
+    assert not load(given | {KEY: "hush"}).problems
 
 
 def test_cluster_settings_reach_the_node() -> None:
@@ -124,6 +155,7 @@ def test_cluster_settings_reach_the_node() -> None:
     )
     assert cluster == ClusterSettings(
         engine="static://a:5000,b:5000",
+        host="127.0.0.1",
         port=5001,
         advertise="node-1:5001",
         zone="north",
@@ -135,12 +167,6 @@ def test_cluster_settings_reach_the_node() -> None:
         server_name="nodes.example",
     )
     assert "hush" not in repr(cluster)
-
-
-def test_cluster_key_defaults_to_the_first_preshared_key() -> None:
-    assert cluster_of(CLUSTER | PRESHARED).key == "a-key-of-some-length"
-    assert cluster_of(CLUSTER | PRESHARED | {"distributed.cluster_key": "hush"}).key == "hush"
-    assert cluster_of(CLUSTER).key == ""
 
 
 def test_clustering_is_off_by_default() -> None:

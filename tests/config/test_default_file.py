@@ -1,4 +1,4 @@
-"""Which file in ``config/`` is read if none is named, and which cause a warning."""
+"""Which file in ``config/`` is read if none is named, and which stop the start."""
 
 from __future__ import annotations
 
@@ -30,19 +30,17 @@ def test_config_yml_is_read_where_there_is_no_config_yaml(tmp_path: Path, text: 
     assert load(tmp_path, {"config.yml": text}).is_on("authn.enabled")
 
 
-def test_config_yaml_wins_with_a_warning(tmp_path: Path) -> None:
-    configuration = load(tmp_path, {"config.yml": AUTHN, "config.yaml": "server: {host: 10.1.1.1}"})
-    assert not configuration.is_on("authn.enabled")
-    assert configuration.warnings == (
-        f"{tmp_path}/config/config.yml: ignored, since {tmp_path}/config/config.yaml is read",
-    )
+def test_config_yml_beside_config_yaml_is_a_problem(tmp_path: Path) -> None:
+    (problem,) = load(tmp_path, {"config.yml": AUTHN, "config.yaml": "server: {host: 10.1.1.1}"}).problems
+    assert problem.startswith(f"{tmp_path}/config/config.yml: would be ignored, since {tmp_path}/config/config.yaml is")
 
 
+@pytest.mark.parametrize("name", ["config.yml", "config.json"])
 @pytest.mark.parametrize("text", ["", "- a", "dev-server:\n  database: shop", "locale: %locale%", "key: !ENV KEY"])
-def test_another_programs_config_yml_only_causes_a_warning(tmp_path: Path, text: str) -> None:
-    configuration = load(tmp_path, {"config.yml": text})
+def test_another_programs_file_only_causes_a_warning(tmp_path: Path, name: str, text: str) -> None:
+    configuration = load(tmp_path, {name: text})
     (warning,) = configuration.warnings
-    assert "config.yml: ignored, since it has none of Ringward's sections" in warning
+    assert f"{name}: ignored, since it has none of Ringward's sections" in warning
     assert not configuration.problems
 
 
@@ -66,24 +64,33 @@ def test_config_yaml_without_a_known_section_is_a_problem(tmp_path: Path) -> Non
     assert load(tmp_path, {"config.yaml": "auth: {enabled: true}"}).problems
 
 
-@pytest.mark.parametrize("name", ["config.json", "config.toml", "config.env", "config"])
-def test_other_files_that_permify_finds_cause_a_warning(tmp_path: Path, name: str) -> None:
-    configuration = load(tmp_path, {name: AUTHN, "config.go": "", "config.yaml.example": AUTHN})
-    (warning,) = configuration.warnings
-    assert warning.startswith(f"{tmp_path}/config/{name}: ignored")
-    assert not configuration.problems
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("config.json", '{"authn": {"enabled": true}}'),
+        ("config.toml", "[authn]\nenabled = true"),
+        ("config.properties", "authn.enabled=a: b"),
+        ("config.env", "PERMIFY_AUTHN_ENABLED=true"),
+        ("config", AUTHN),
+    ],
+)
+def test_other_files_that_permify_finds_are_a_problem(tmp_path: Path, name: str, text: str) -> None:
+    (problem,) = load(tmp_path, {name: text, "config.go": "", "config.yaml.example": AUTHN}).problems
+    assert problem.startswith(f"{tmp_path}/config/{name}: would be ignored")
+    assert "--config" in problem
 
 
-def test_a_folder_in_place_of_the_file_causes_a_warning(tmp_path: Path) -> None:
+def test_a_folder_in_place_of_the_file_is_a_problem(tmp_path: Path) -> None:
     (tmp_path / "config" / "config.yaml").mkdir(parents=True)
-    assert load(tmp_path, {}).warnings == (f"{tmp_path}/config/config.yaml: ignored, since it is not a regular file",)
+    (problem,) = load(tmp_path, {}).problems
+    assert problem.startswith(f"{tmp_path}/config/config.yaml: would be ignored, since it is not a regular file")
 
 
 def test_a_named_file_hides_the_folder(tmp_path: Path) -> None:
     files = {"config.yml": AUTHN, "config.json": '{"server": {"host": "10.1.1.1"}}'}
     configuration = load(tmp_path, files, tmp_path / "config" / "config.json")
     assert not configuration.is_on("authn.enabled")
-    assert not configuration.warnings
+    assert (configuration.problems, configuration.warnings) == ((), ())
 
 
 @pytest.mark.slow

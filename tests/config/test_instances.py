@@ -22,6 +22,7 @@ MACHINE = {
     "server.http.port": "3601",
     "database.uri": "postgres://db/ringward",
     "distributed.enabled": "true",
+    "distributed.cluster_key": "the-key-of-the-nodes",
     "distributed.port": "5001",
     "distributed.address": "serf://127.0.0.1:7301?agent=start&bind=10.0.0.1:7901&join=10.0.0.2:7901",
 }

@@ -101,7 +101,7 @@ def test_config_yaml_is_read_where_no_file_is_named(tmp_path: Path) -> None:
     named = write_file(tmp_path, {"server.grpc.port": "4000"})
 
     assert load(folder=tmp_path).text("server.host") == "10.1.1.1"
-    assert load(folder=tmp_path, file=named).text("server.host") == ""
+    assert load(folder=tmp_path, file=named).text("server.host") == "127.0.0.1"
 
 
 def test_unreadable_config_folder_is_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -226,7 +226,7 @@ def test_garbage_collection_needs_only_a_window() -> None:
 
 def test_authentication_is_never_silently_off() -> None:
     (problem,) = load({"authn.enabled": "1"}).problems
-    assert problem.startswith("authn.method: expected preshared or oidc, since authn.enabled is true")
+    assert problem.startswith("authn.preshared.keys: at least one key must be given")
 
 
 def test_postgres_requires_a_postgres_uri_and_errors_do_not_quote_it() -> None:
@@ -336,7 +336,7 @@ def test_rest_can_be_configured_or_disabled() -> None:
     assert node_settings(load(told)).http == RestSettings(
         1234, ("https://a.example", "https://b.example"), ("authorization",)
     )
-    assert node_settings(load({})).http == RestSettings(3476, ("*",), ("*",))
+    assert node_settings(load({})).http == RestSettings(3476, (), ("*",))
     assert node_settings(load({"server.http.enabled": "false"})).http is None
 
 
@@ -480,7 +480,7 @@ def test_explicit_engine_overrides_the_uri() -> None:
 
 
 def test_uri_options_apply_where_no_setting_is_given() -> None:
-    options = "connect_timeout=7&pool_max_conns=9&pool_max_conn_idle_time=3m&keepalives=1&channel_binding=require"
+    options = "connect_timeout=7&pool_max_conns=9&pool_max_conn_idle_time=3m&keepalives=1&channel_binding=prefer"
     told = {"database.uri": f"postgres://h/d?{options}", "database.max_connection_idle_time": "4m"}
     postgres = node_settings(load(told)).database.postgres
 

@@ -18,6 +18,7 @@ OIDC = {
     "authn.method": "oidc",
     "authn.oidc.issuer": "https://login.example.com",
     "authn.oidc.audience": "api",
+    "authn.oidc.roles_claim": "roles",
     "server.host": "127.0.0.1",
 }
 GRPC, HTTP = "server.grpc.tls", "server.http.tls"
@@ -38,10 +39,14 @@ def test_valid_settings_have_no_problems_or_warnings(given: dict[str, str]) -> N
 
 
 PROBLEMS: list[tuple[dict[str, str], str]] = [
-    ({"authn.enabled": "true"}, "authn.method: expected preshared or oidc"),
+    ({"authn.enabled": "true"}, "authn.preshared.keys: at least one key"),
     (PRESHARED | {"authn.method": "basic"}, "authn.method: expected preshared or oidc"),
     (PRESHARED | {"authn.preshared.keys": ""}, "authn.preshared.keys: at least one key"),
     (PRESHARED | {"authn.preshared.keys": f"{KEY},"}, "authn.preshared.keys: a key is empty"),
+    (OIDC | {"authn.oidc.roles_claim": ""}, "authn.oidc.roles_claim: must be given"),
+    (OIDC | {"authn.oidc.roles": "check,hush"}, "authn.oidc.roles: expected some of check, read, "),
+    (OIDC | {"authn.oidc.enforce_expiry": "false"}, "authn.oidc.enforce_expiry: cannot be false"),
+    ({f"{GRPC}.cert": "c", f"{GRPC}.key": "k"}, f"{GRPC}.enabled: must be given"),
     (OIDC | {"authn.oidc.issuer": ""}, "authn.oidc.issuer: must be given"),
     (OIDC | {"authn.oidc.audience": ""}, "authn.oidc.audience: must be given"),
     (OIDC | {"authn.oidc.client_ids": "web,"}, "authn.oidc.client_ids: an id is empty"),
@@ -69,13 +74,22 @@ def test_invalid_security_settings_are_rejected_without_quoting_secrets(given: d
 
 
 WARNINGS: list[tuple[dict[str, str], str]] = [
-    ({"authn.preshared.keys": KEY}, "authn.preshared.keys: given, but authn.enabled is false"),
-    ({"authn.oidc.issuer": "https://login"}, "authn.oidc.issuer: given, but authn.enabled is false"),
+    (
+        {"authn.enabled": "false", "authn.preshared.keys": KEY},
+        "authn.preshared.keys: given, but authn.enabled is false",
+    ),
+    (OIDC | {"authn.enabled": "false"}, "authn.oidc.issuer: given, but authn.enabled is false"),
     (PRESHARED | {"authn.preshared.keys": f"{KEY},hush"}, "authn.preshared.keys: a key is shorter than 16"),
     (OIDC | {"authn.oidc.issuer": "http://login.example.com"}, "authn.oidc.issuer: met without encryption"),
     (OIDC | {"authn.oidc.clock_skew": "5m1s"}, "authn.oidc.clock_skew: expired tokens are accepted"),
-    ({f"{GRPC}.cert": "c"}, f"{GRPC}: certificate or key given, but {GRPC}.enabled is false"),
-    ({f"{HTTP}.key": "k"}, f"{HTTP}: certificate or key given, but {HTTP}.enabled is false"),
+    (
+        {f"{GRPC}.enabled": "false", f"{GRPC}.cert": "c"},
+        f"{GRPC}: certificate or key given, but {GRPC}.enabled is false",
+    ),
+    (
+        {f"{HTTP}.enabled": "false", f"{HTTP}.key": "k"},
+        f"{HTTP}: certificate or key given, but {HTTP}.enabled is false",
+    ),
 ]
 
 
@@ -114,10 +128,11 @@ BOTH = {f"{prefix}.{name}": text for prefix in (GRPC, HTTP) for name, text in (T
 @pytest.mark.parametrize(
     ("given", "listeners"),
     [
-        ({}, "gRPC or REST"),
-        ({"server.http.enabled": "false"}, "gRPC"),
+        ({}, ""),
+        ({"server.host": "::", "server.http.enabled": "false"}, "gRPC"),
         ({"server.host": "10.0.0.1"}, "gRPC or REST"),
-        (BOTH | {f"{HTTP}.client_ca": ""}, "REST"),
+        ({"server.default_host": "::"}, "gRPC or REST"),
+        (BOTH | {f"{HTTP}.client_ca": "", "server.host": "::", "authn.enabled": "false"}, "REST"),
         (BOTH, ""),
         ({"server.host": "localhost"}, ""),
         (PRESHARED | {"server.host": ""}, ""),
@@ -128,9 +143,9 @@ def test_node_without_authentication_warns(given: dict[str, str], listeners: str
     assert said.startswith(f"no authentication: whoever reaches {listeners} may") if listeners else not said
 
 
-def test_an_issuer_without_a_roles_claim_warns():
-    assert "set authn.oidc.roles_claim" in open_to_all(load(OIDC).values)
-    assert not open_to_all(load(OIDC | {"authn.oidc.roles_claim": "roles"}).values)
+def test_the_roles_of_all_tokens_reach_the_node():
+    given = {"authn.oidc.roles_claim": "", "authn.oidc.roles": "check,Write-Data", "authn.oidc.enforce_expiry": "true"}
+    assert node_settings(load(OIDC | given)).auth.roles == {"check", "write-data"}
 
 
 # --- what reaches the node ---
@@ -176,7 +191,7 @@ def test_redis_without_a_rate_limit_warns() -> None:
 
 def test_an_issuer_reaches_the_node_and_the_default_pause_spreads_its_tries() -> None:
     assert node_settings(load(OIDC)).auth == OidcSettings(
-        "https://login.example.com", "api", frozenset({"RS256", "HS256"}), unknown_key_tries=6, unknown_key_pause_s=2.0
+        "https://login.example.com", "api", frozenset({"RS256", "HS256"}), unknown_key_pause_s=2.0, roles_claim="roles"
     )
     given = {"refresh_interval": "1m", "backoff_interval": "10s", "backoff_max_retries": "1", "clock_skew": "0"}
     given |= {"backoff_frequency": "3s", "valid_methods": "ES256", "client_ids": "web,batch"}
@@ -192,13 +207,14 @@ def test_an_issuer_reaches_the_node_and_the_default_pause_spreads_its_tries() ->
         unknown_key_window_s=10.0,
         unknown_key_pause_s=3.0,
         clock_skew_s=0.0,
+        roles_claim="roles",
     )
 
 
 @pytest.mark.parametrize("prefix", [GRPC, HTTP])
 def test_certificate_files_reach_the_node(prefix: str) -> None:
     settings = node_settings(
-        load({f"{prefix}.{name}": text for name, text in (TLS | {"client_ca": "~/ca.pem"}).items()})
+        load(PRESHARED | {f"{prefix}.{name}": text for name, text in (TLS | {"client_ca": "~/ca.pem"}).items()})
     )
     tls = TlsSettings(Path("c.pem"), Path("k.pem"), Path.home() / "ca.pem")
     assert (settings.grpc_tls, settings.http_tls) == ((tls, None) if prefix == GRPC else (None, tls))

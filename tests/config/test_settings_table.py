@@ -28,6 +28,7 @@ OTHER_DEFAULTS = {
     "service.schema.cache.number_of_counters": "0",  # only memory limits them
     "service.permission.cache.number_of_counters": "1000000",  # sub-checks are cached too
     "service.permission.cache.max_cost": "2%",
+    "server.http.cors_allowed_origins": "",  # any page could call a node
     "database.engine": "sqlite",
     "database.garbage_collection.interval": "3m",
     "database.garbage_collection.timeout": "5m",

@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from jwt.algorithms import ECAlgorithm, OKPAlgorithm, RSAAlgorithm
 
 from ringward.api.settings import OidcSettings
+from ringward.model.caller import Role
 
 AUDIENCE = "the-api"
 DISCOVERY = "/.well-known/openid-configuration"
@@ -153,7 +154,8 @@ EC = SigningKey("ec-1", "ES256")
 
 
 def oidc(issuer: FakeIssuer) -> OidcSettings:
-    """What a node under test is told: the defaults of the command line, but for quick tries at start."""
+    """What a node under test is told: every token may read and write, and the tries at the start are quick."""
     methods = frozenset({"RS256", "HS256", "ES256"})
     client_ids = frozenset({"app"})
-    return OidcSettings(issuer.url, AUDIENCE, methods, client_ids, start_tries=2, start_pause_s=0.01)
+    roles = frozenset({Role.CHECK, Role.READ, Role.WRITE_DATA, Role.WRITE_SCHEMA})
+    return OidcSettings(issuer.url, AUDIENCE, methods, client_ids, start_tries=2, start_pause_s=0.01, roles=roles)

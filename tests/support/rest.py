@@ -115,6 +115,7 @@ def host_of(
     max_message_bytes: int = 10_000,
     connection_age_s: float = math.inf,
     settings: RestSettings | None = None,
+    **options: Any,
 ) -> RestHost:
     """A host, not started yet."""
     return RestHost(
@@ -128,6 +129,7 @@ def host_of(
         host="127.0.0.1",
         max_message_bytes=max_message_bytes,
         connection_age_s=connection_age_s,
+        **options,
     )
 
 

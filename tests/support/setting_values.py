@@ -9,7 +9,6 @@ def other_text(setting: Setting) -> str:
     """A text for the setting that is good and not its default."""
     if setting.choices:
         return setting.choices[-1]
-    samples = {ValueKind.SWITCH: "false", ValueKind.DURATION: "7m0s", ValueKind.SIZE: "2MiB", ValueKind.NUMBER: "7.5"}
-    if setting.key in ("server.http.enabled", "database.auto_migrate", "database.group_commit"):
-        return "false"
-    return "true" if setting.kind is ValueKind.SWITCH else samples.get(setting.kind, "7")
+    if setting.kind is ValueKind.SWITCH:
+        return str(not setting.default_value).lower()
+    return {ValueKind.DURATION: "7m0s", ValueKind.SIZE: "2MiB", ValueKind.NUMBER: "7.5"}.get(setting.kind, "7")

@@ -2,6 +2,23 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_address
+
+LOOPBACK = "127.0.0.1"
+
+
+def is_loopback(host: str) -> bool:
+    """Return whether only this machine can reach a listener on that host."""
+    try:
+        return host == "localhost" or ip_address(host.strip("[]")).is_loopback
+    except ValueError:
+        return False
+
+
+def is_every_interface(host: str) -> bool:
+    """Return whether a listener on that host listens on every interface."""
+    return host in ("", "0.0.0.0", "::")  # noqa: S104 - compared, not bound
+
 
 def wanted_address(host: str, port: int) -> str:
     """Return the ``host:port`` to listen on; an empty host means every interface."""
@@ -10,7 +27,7 @@ def wanted_address(host: str, port: int) -> str:
 
 def local_address(host: str, port: int) -> str:
     """Return the ``host:port`` at which clients on this machine reach a listener on that host."""
-    return f"{_bracketed(host) or '127.0.0.1'}:{port}"
+    return f"{_bracketed(host) or LOOPBACK}:{port}"
 
 
 def _bracketed(host: str) -> str:

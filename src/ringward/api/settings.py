@@ -10,7 +10,9 @@ from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
 
+from ringward.api.addresses import LOOPBACK
 from ringward.cluster.redis_server import RedisServer
+from ringward.model.caller import Role
 from ringward.telemetry.destinations import Destination
 
 ASYMMETRIC_METHODS = frozenset(
@@ -29,16 +31,16 @@ class RestSettings:
 
     Attributes:
         port: 0 picks a free one.
-        cors_origins: The origins whose pages may call, such as ``https://app.example.com``; ``https://*.example.com``
-            for all subdomains, ``*`` for any origin.
+        cors_origins: The other origins whose pages may call, such as ``https://app.example.com``;
+            ``https://*.example.com`` for all subdomains, ``*`` for any origin.
         cors_headers: The request headers that those pages may send.
-        public_url: Where clients reach the server, for AuthZEN's discovery document; empty if that is not known.
+        public_url: Where clients and browsers reach the server; empty if that is not known.
         console: Whether ``/console`` is served.
         idle_timeout_s: How long a connection stays open between requests.
     """
 
     port: int = 3476
-    cors_origins: tuple[str, ...] = ("*",)
+    cors_origins: tuple[str, ...] = ()
     cors_headers: tuple[str, ...] = ("*",)
     public_url: str = ""
     console: bool = False
@@ -51,9 +53,11 @@ class OperationsSettings:
 
     Attributes:
         port: 0 picks a free one.
+        host: The address to listen on; empty for every interface.
     """
 
     port: int = 9464
+    host: str = LOOPBACK
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +89,7 @@ class KeyFileSettings:
 
 @dataclass(frozen=True, slots=True)
 class PresharedSettings:
-    """Preshared keys, none empty; at least one unless there is a key file."""
+    """Preshared keys, none empty; at least one unless there is a key file or an insight key."""
 
     keys: tuple[str, ...] = field(repr=False)
     key_file: KeyFileSettings | None = None
@@ -109,10 +113,10 @@ class OidcSettings:
         fetch_timeout_s: The timeout of one request to the issuer.
         start_tries: How often the issuer is tried at startup.
         start_pause_s: The first pause between those tries; it doubles each time.
-        roles_claim: If set, a token has only the roles that this claim lists, each after ``role_prefix``.
+        roles: The roles of every token.
+        roles_claim: If set, a token also has the roles that this claim lists, each after ``role_prefix``.
         tenants_claim: If set, a token may use only the tenants that this claim lists.
         key_file: Named keys that are accepted beside tokens.
-        enforces_expiry: Whether tokens must have ``exp``, and streams end when their token expires.
     """
 
     issuer: str
@@ -127,11 +131,11 @@ class OidcSettings:
     fetch_timeout_s: float = 5.0
     start_tries: int = 5
     start_pause_s: float = 0.5
+    roles: frozenset[Role] = frozenset()
     roles_claim: str = ""
     tenants_claim: str = ""
     role_prefix: str = "ringward:"
     key_file: KeyFileSettings | None = None
-    enforces_expiry: bool = False
 
 
 AuthSettings = PresharedSettings | OidcSettings

@@ -226,6 +226,14 @@ class Identity:
         return cls(cert, key, client_ca, _latest_validity([leaf]), authorities)
 
 
+def read_certificates(path: Path) -> Sequence[Certificate]:
+    """Return the certificates in a PEM file.
+
+    Raises Misconfigured, naming the file, if it cannot be read or has none.
+    """
+    return _certificates(path, _read(path))
+
+
 def _latest_validity(certificates: Sequence[Certificate]) -> Validity:
     """Return the validity that ends last, since a file may keep a replaced certificate beside its successor."""
     latest = max(certificates, key=lambda each: each.not_valid_after_utc)

@@ -7,9 +7,10 @@ Defining:  settings_table.py lists every setting, and setting.py is the type of 
 Loading:   default_file.py finds the file, sources.py reads the texts, and loading.py builds ``NodeSettings``.
            otel_variables.py translates the ``OTEL_*`` variables into settings.
 Deriving:  memory_budget.py fits the default budgets into the memory, and postgres_uri.py parses database addresses.
-           instances.py gives each of several nodes on a machine its ports and connections.
-Checking:  checks.py, security_checks.py, postgres_warnings.py and unused_settings.py; scopes.py says which of the
-           settings each command uses.
+           instances.py gives each of several nodes on a machine its ports and connections. access.py decides whether
+           callers must authenticate, and where the node listens.
+Checking:  checks.py, security_checks.py, cluster_checks.py, postgres_protection.py, postgres_warnings.py and
+           unused_settings.py; scopes.py says which of the settings each command uses.
 
 Start at loading.py.
 """

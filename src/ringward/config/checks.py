@@ -1,6 +1,7 @@
 """Checks settings that depend on each other, and collects problems and warnings.
 
-The checks of authentication and encryption are in ``security_checks.py``.
+The checks of authentication and encryption are in ``security_checks.py``, and those of a cluster in
+``cluster_checks.py``.
 """
 
 from __future__ import annotations
@@ -13,15 +14,14 @@ from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 from ringward.api.settings import DecisionRule
-from ringward.cluster.hashring.ring import MAX_WEIGHT
-from ringward.cluster.membership.backends import membership_of
+from ringward.config.access import access_problems
+from ringward.config.cluster_checks import cluster_problems, cluster_warnings
 from ringward.config.postgres_uri import PostgresUri
 from ringward.config.postgres_warnings import store_warnings
-from ringward.config.security_checks import security_problems, security_warnings
+from ringward.config.security_checks import placeholder_problems, security_problems, security_warnings
 from ringward.config.setting import Value
 from ringward.config.settings_table import SETTINGS_BY_KEY
 from ringward.model.caller import is_tenant_pattern
-from ringward.model.errors import Misconfigured
 from ringward.telemetry.destinations import BadValue, Destination, ExporterValues, Signal
 from ringward.text.value_forms import parse_number, parse_port
 
@@ -60,8 +60,9 @@ def check_together(values: Mapping[str, Value], places: Mapping[str, str]) -> tu
     problems = [
         *_database_problems(values, places),
         *_collection_problems(values),
-        *security_problems(values),
-        *_cluster_problems(values),
+        *security_problems(values, places),
+        *access_problems(values, places),
+        *cluster_problems(values),
         *_preload_problems(values),
         *_telemetry_problems(values, places),
         *_decision_log_problems(values, places),
@@ -71,7 +72,7 @@ def check_together(values: Mapping[str, Value], places: Mapping[str, str]) -> tu
     warnings = [
         *_warnings(values, places),
         *security_warnings(values),
-        *_cluster_warnings(values),
+        *cluster_warnings(values),
         *_telemetry_warnings(values),
         *_decision_log_warnings(values),
     ]
@@ -130,6 +131,9 @@ def _public_url_problems(values: Mapping[str, Value], places: Mapping[str, str])
 
 def _database_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
     engine = values["database.engine"]
+    if unfilled := list(placeholder_problems(values, places, _ADDRESSES)):
+        yield from unfilled
+        return
     if engine == "postgres":
         yield from _postgres_problems(values, places)
     if engine == "sqlite":
@@ -225,79 +229,6 @@ def _preload_problems(values: Mapping[str, Value]) -> Iterator[str]:
     for pattern in patterns if isinstance(patterns, tuple) else ():
         if not is_tenant_pattern(pattern):
             yield f"service.preload: expected a tenant id, a prefix such as 'acme-*', or '*', got {pattern!r}"
-
-
-def _cluster_problems(values: Mapping[str, Value]) -> Iterator[str]:
-    if values["distributed.enabled"] is not True:
-        return
-    address, port, weight = (values[f"distributed.{name}"] for name in ("address", "port", "weight"))
-    if not address:
-        yield "distributed.address: must be given, since distributed.enabled is true"
-    else:
-        try:
-            membership_of(str(address), peer_port=int(str(port)))
-        except Misconfigured as error:
-            yield f"distributed.address: {error}"
-    if values["database.engine"] != "postgres":
-        yield (
-            f"distributed.enabled: nodes of a cluster share a database, but database.engine is"
-            f" {values['database.engine']!r}, which each has to itself; expected postgres"
-        )
-    if not isinstance(weight, int) or weight > MAX_WEIGHT:
-        yield f"distributed.weight: expected 1 to {MAX_WEIGHT}, got {weight}"
-    advertised = str(values["distributed.advertise"])
-    host, _, port = advertised.rpartition(":")
-    # isdecimal() alone would accept the digits of other scripts.
-    if advertised and not (host and port.isascii() and port.isdecimal() and 0 < int(port) < 65536):
-        yield f"distributed.advertise: expected host:port, got {advertised!r}"
-    if values["distributed.scope"] == "zone" and not values["distributed.zone"]:
-        yield "distributed.zone: must be given, since distributed.scope is zone"
-    if values["distributed.tls.enabled"] is True and not values["distributed.tls.client_ca"]:
-        yield "distributed.tls.client_ca: must be given, since distributed.tls.enabled is true: nodes check each other"
-    # Without a cluster key or TLS, nodes authenticate with the first preshared key. If there is none, the peer port
-    # would be a way around the authentication of clients.
-    is_open = not values["distributed.cluster_key"] and values["distributed.tls.enabled"] is not True
-    if is_open and values["authn.enabled"] is True and _has_no_fallback_key(values):
-        yield (
-            "distributed.cluster_key: must be given, or distributed.tls.enabled be true, since authn.enabled is true:"
-            " whoever can reach the port of the nodes could ask anything"
-        )
-
-
-def _has_no_fallback_key(values: Mapping[str, Value]) -> bool:
-    """Return whether no preshared key can stand in for the cluster key; a named key never does."""
-    has_only_named_keys = bool(values["authn.keys_file"]) and not values["authn.preshared.keys"]
-    return values["authn.method"] == "oidc" or has_only_named_keys
-
-
-def _cluster_warnings(values: Mapping[str, Value]) -> Iterator[str]:
-    if values["distributed.enabled"] is True:
-        yield from _open_port_warnings(values)
-    elif values["distributed.address"]:
-        yield "distributed.address: given, but distributed.enabled is false: this node is alone"
-
-
-def _open_port_warnings(values: Mapping[str, Value]) -> Iterator[str]:
-    """Yield a warning if the peer port has neither a key of its own nor TLS."""
-    if values["distributed.cluster_key"] or values["distributed.tls.enabled"] is True:
-        return
-    remedy = "give all nodes a secret of their own here, or set distributed.tls"
-    method = values["authn.method"] if values["authn.enabled"] is True else ""
-    # ``_cluster_problems`` reports this case as a problem.
-    if method and _has_no_fallback_key(values):
-        return
-    if method == "preshared":
-        yield (
-            "distributed.cluster_key: not given, so the first preshared key takes its place: EVERY CLIENT THAT HAS IT"
-            f" MAY ACT AS A NODE, AND STOP NODES; {remedy}"
-        )
-    else:
-        asks_clients = any(values[f"server.{name}.tls.client_ca"] for name in ("grpc", "http"))
-        but = ", though clients must show certificates" if asks_clients else ""
-        yield (
-            f"distributed.cluster_key: not given{but}: WHOEVER REACHES THE PORT OF THE NODES MAY ASK EVERYTHING, AND"
-            f" STOP NODES; {remedy}"
-        )
 
 
 def destination_of(values: Mapping[str, Value], group: str) -> Destination:

@@ -1,7 +1,7 @@
 """Finds the configuration file in ``config/``, for commands that are given none.
 
-Permify finds a file there under many names. Each of them is read or causes a warning, since a file that is overlooked
-may be the one that turns authentication on.
+Permify finds a file there under many names. Each of them is read or stops the command, since a file that is overlooked
+may be the one that turns authentication on. Only a file that names none of our sections belongs to another program.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ _SECTIONS = frozenset(key.partition(".")[0] for key in SETTINGS_BY_KEY)
 
 
 class ChosenFile(NamedTuple):
-    """The configuration file to read, if any, and a warning for each file that is ignored."""
+    """The configuration file to read, if any, a problem for each other file that may have settings, and warnings."""
 
     path: Path | None
+    problems: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
 
 
@@ -37,6 +38,7 @@ def choose_file(named: Path | None, folder: Path = Path()) -> ChosenFile:
     if named:
         return ChosenFile(named)
     chosen = None
+    problems = []
     warnings = []
     for path in (folder / "config" / name for name in FILE_NAMES):
         try:
@@ -47,11 +49,14 @@ def choose_file(named: Path | None, folder: Path = Path()) -> ChosenFile:
             if chosen:
                 continue
             is_regular = True  # it may exist, so reading it must fail
-        if reason := _reason_to_ignore(path, chosen=chosen, is_regular=is_regular):
-            warnings.append(f"{path}: ignored, since {reason}")
+        # Many applications have a config/config.yml or config.json of their own, and run Ringward in their folder.
+        if is_regular and path.name != "config.yaml" and not _may_have_sections(path):
+            warnings.append(f"{path}: ignored, since it has none of Ringward's sections, such as server or authn")
+        elif reason := _reason_to_ignore(path, chosen=chosen, is_regular=is_regular):
+            problems.append(f"{path}: would be ignored, since {reason}; remove it, or name a file with --config")
         else:
             chosen = path
-    return ChosenFile(chosen, tuple(warnings))
+    return ChosenFile(chosen, tuple(problems), tuple(warnings))
 
 
 def _reason_to_ignore(path: Path, *, chosen: Path | None, is_regular: bool) -> str:
@@ -60,10 +65,7 @@ def _reason_to_ignore(path: Path, *, chosen: Path | None, is_regular: bool) -> s
     if not is_regular:  # Docker mounts a folder in place of a missing file
         return "it is not a regular file"
     if path.name not in _READ_NAMES:
-        return f"only {' and '.join(_READ_NAMES)} are read; if it has settings for Ringward, move them there"
-    # Many applications have a config/config.yml of their own, and run Ringward in their folder.
-    if path.name == "config.yml" and not _may_have_sections(path):
-        return "it has none of Ringward's sections, such as server or authn"
+        return f"only {' and '.join(_READ_NAMES)} are read by default"
     return ""
 
 
@@ -79,5 +81,5 @@ def _may_have_sections(path: Path) -> bool:
         root = None
     if isinstance(root, YamlMap):
         return any(key.lower().partition(".")[0].strip() in _SECTIONS for key in root.entries)
-    # Without a map, any word of the text may have been meant as a key.
-    return not _SECTIONS.isdisjoint(re.findall(r"\w+", text.lower()))
+    # Without a map, any word of the text may have been meant as a key, or be part of a variable's name.
+    return not _SECTIONS.isdisjoint(re.findall(r"[a-z]+", text.lower()))

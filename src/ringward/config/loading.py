@@ -30,6 +30,7 @@ from ringward.api.settings import (
 )
 from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.redis_server import RedisServer
+from ringward.config.access import derived_hosts, implied_method, setting_that_asks_for_authentication
 from ringward.config.checks import decision_rule, destination_of, profiler_port, sqlite_path
 from ringward.config.default_file import choose_file
 from ringward.config.instances import instance_problems, max_connections, port_offset, values_of_instance
@@ -46,6 +47,7 @@ from ringward.config.scopes import NODE, SettingScope
 from ringward.config.setting import Secrecy, Setting, Value
 from ringward.config.settings_table import SETTINGS, SETTINGS_BY_KEY
 from ringward.config.sources import RawSetting, SourceSettings, from_environment, from_file, from_flags
+from ringward.model.caller import Role
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import InvalidRequest
 from ringward.node.cluster_access import ClusterAccess
@@ -166,7 +168,7 @@ def load_configuration(
         environment: All variables; those of other programs are ignored.
         scope: The settings to read and check.
     """
-    path, file_warnings = choose_file(file, folder)
+    path, file_problems, file_warnings = choose_file(file, folder)
     readings = {
         ValueSource.FLAG: from_flags(flags),
         ValueSource.ENVIRONMENT: from_environment(environment),
@@ -188,6 +190,7 @@ def load_configuration(
     _apply_address_options(values, origins, problems)
     _apply_cluster_key_file(values, origins, problems)
     if scope is NODE:
+        _apply_access(values, origins, readings)
         warnings += _apply_otel_variables(values, origins, environment)
         problems += [*memory_problems(values), *instance_problems(values)]
         values.update(values_of_instance(values))
@@ -202,9 +205,8 @@ def load_configuration(
     values.update(derived_budgets(values, given=places, limit=memory.size_bytes))
     warnings += memory_warnings(values, limit=memory.size_bytes, detected=detected)
     more_problems, more_warnings = scope.check(values, places)
-    return Configuration(
-        values, origins, memory, (*problems, *more_problems), (*file_warnings, *warnings, *more_warnings), path
-    )
+    problems = [*file_problems, *problems, *more_problems]
+    return Configuration(values, origins, memory, tuple(problems), (*file_warnings, *warnings, *more_warnings), path)
 
 
 def node_settings(configuration: Configuration) -> NodeSettings:
@@ -270,10 +272,9 @@ def cluster_access(configuration: Configuration, address: str = "") -> ClusterAc
     """
     if configuration.problems:
         raise InvalidConfiguration(configuration.problems)
-    preshared = configuration.items("authn.preshared.keys") if configuration.is_on("authn.enabled") else ()
     return ClusterAccess(
         address=address or f"localhost:{configuration.integer('distributed.port')}",
-        key=configuration.text("distributed.cluster_key") or next(iter(preshared), ""),
+        key=configuration.text("distributed.cluster_key"),
         tls=_tls_settings(configuration, "distributed.tls"),
         server_name=configuration.text("server.name_override"),
     )
@@ -307,6 +308,23 @@ def _memory_limit(readings: Mapping[ValueSource, SourceSettings], detected: Memo
     instances, _ = _resolve(SETTINGS_BY_KEY["server.instances"], readings, [])
     given = MemoryLimit(cast("int", size_bytes), f"server.memory_limit ({origin.place})")
     return share_of_instance(given if given.size_bytes >= MIN_LIMIT_BYTES else detected, cast("int", instances))
+
+
+def _apply_access(
+    values: dict[str, Value], origins: dict[str, Origin], readings: Mapping[ValueSource, SourceSettings]
+) -> None:
+    """Fill in the authentication and the hosts that the other settings imply."""
+    given = {key: origin for key, origin in origins.items() if origin.source is not ValueSource.DEFAULT}
+    blank = {key: Origin(source, place) for source, each in readings.items() for key, place in each.blank.items()}
+    if "authn.enabled" not in given and (key := setting_that_asks_for_authentication(given=given, blank=blank)):
+        values["authn.enabled"] = True
+        origins["authn.enabled"] = (blank | given)[key]
+    if values["authn.enabled"] is True and not values["authn.method"]:
+        values["authn.method"] = implied_method(values)
+    for key, host in derived_hosts(values).items():
+        if not values[key]:  # an empty text names no host
+            values[key] = host
+            origins[key] = Origin(ValueSource.DEFAULT)
 
 
 def _apply_cluster_key_file(values: dict[str, Value], origins: dict[str, Origin], problems: list[str]) -> None:
@@ -475,10 +493,10 @@ def _oidc_settings(configuration: Configuration) -> OidcSettings:
         unknown_key_window_s=window_s,
         unknown_key_pause_s=configuration.seconds("authn.oidc.backoff_frequency") or window_s / tries,
         clock_skew_s=configuration.seconds("authn.oidc.clock_skew"),
+        roles=frozenset(Role(name.lower()) for name in configuration.items("authn.oidc.roles")),
         roles_claim=configuration.text("authn.oidc.roles_claim"),
         tenants_claim=configuration.text("authn.oidc.tenants_claim"),
         role_prefix=configuration.text("authn.oidc.role_prefix"),
-        enforces_expiry=configuration.is_on("authn.oidc.enforce_expiry"),
         key_file=_key_file(configuration),
     )
 
@@ -513,6 +531,7 @@ def _cluster_settings(configuration: Configuration) -> ClusterSettings | None:
     access = cluster_access(configuration)
     return ClusterSettings(
         engine=configuration.text("distributed.address"),
+        host=configuration.text("distributed.host"),
         port=configuration.integer("distributed.port"),
         advertise=configuration.text("distributed.advertise"),
         zone=configuration.text("distributed.zone"),
@@ -531,7 +550,7 @@ def _cluster_settings(configuration: Configuration) -> ClusterSettings | None:
 def _operations_settings(configuration: Configuration) -> OperationsSettings | None:
     if not configuration.is_on("metrics.enabled"):
         return None
-    return OperationsSettings(configuration.integer("metrics.port"))
+    return OperationsSettings(configuration.integer("metrics.port"), configuration.text("metrics.host"))
 
 
 def _profiler_settings(configuration: Configuration) -> ProfilerSettings | None:

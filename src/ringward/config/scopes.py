@@ -66,14 +66,7 @@ DATABASE_CONNECTIONS = SettingScope(
 """The settings for connections to the writer, for commands that work on the database without a node."""
 
 PEER_CALLS = SettingScope(
-    _keys(
-        "distributed.port",
-        "distributed.cluster_key",
-        "distributed.tls.",
-        "authn.enabled",
-        "authn.preshared.keys",
-        "server.name_override",
-    ),
+    _keys("distributed.port", "distributed.cluster_key", "distributed.tls.", "server.name_override"),
     _check_peer_calls,
 )
 """The settings for calls to a node's peer port."""

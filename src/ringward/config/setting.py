@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from enum import Enum
 
@@ -133,6 +133,12 @@ class Setting:
         text = self.print(value)
         is_hidden = self.secrecy is Secrecy.WHOLE or (self.secrecy is Secrecy.ADDRESS and _may_hold_secret(text))
         return mask(text) if is_hidden else text
+
+
+def items_of(values: Mapping[str, Value], key: str) -> tuple[str, ...]:
+    """Return the items of a list setting, or any other value as one item."""
+    value = values[key]
+    return value if isinstance(value, tuple) else (str(value),)
 
 
 def mask(secret: str) -> str:

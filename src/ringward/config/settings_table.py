@@ -1,7 +1,8 @@
 """The table of all settings, from which ``serve``, ``config``, the Helm chart's schema and the reference are made.
 
 Names, kinds and defaults are Permify's, except that data is stored in an SQLite file, telemetry is named ``ringward``,
-and metrics are not sent anywhere by default. Each entry says only what differs from the defaults of ``Setting``.
+metrics are not sent anywhere, and no web page may call by default. Each entry says only what differs from the defaults
+of ``Setting``.
 """
 
 from __future__ import annotations
@@ -85,7 +86,16 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.DURATION,
         "0s",
     ),
-    Setting("server.host", "Address to listen on; empty or :: means every interface, with IPv4 and IPv6."),
+    Setting(
+        "server.host",
+        "Address to listen on; :: means every interface, with IPv4 and IPv6. If empty, a node listens on every "
+        "interface if its callers must authenticate, and otherwise on 127.0.0.1.",
+    ),
+    Setting(
+        "server.default_host",
+        "Address to listen on if server.host is empty. The container image sets it to ::, because a published port "
+        "cannot reach a container's loopback interface.",
+    ),
     Setting(
         "server.name_override", "Server name expected in the TLS certificates of other nodes.", env="NAME_OVERRIDE"
     ),
@@ -155,9 +165,9 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "server.http.cors_allowed_origins",
         "Web origins that may call the REST API from a browser, such as https://app.example.com or "
-        "https://*.example.com; * allows all origins.",
+        "https://*.example.com; * allows all origins. Requests from other origins than these and the node's own are "
+        "refused.",
         ValueKind.LIST,
-        "*",
     ),
     Setting(
         "server.http.cors_allowed_headers",
@@ -168,8 +178,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.http.public_url",
-        "URL at which clients reach the REST API. AuthZEN's discovery document links to this URL. If empty, discovery "
-        "works only for clients that call localhost.",
+        "URL at which clients reach the REST API. Pages under this URL count as the node's own, and AuthZEN's "
+        "discovery document links to it. If empty, discovery works only for clients that call localhost.",
     ),
     Setting(
         "server.http.console",
@@ -199,6 +209,7 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.SWITCH,
         "false",
     ),
+    Setting("metrics.host", "Address on which metrics and health are served. If empty, that of server.host."),
     Setting("metrics.port", "Port for metrics and health; 0 picks a free one.", ValueKind.PORT, "9464"),
     # logger
     Setting(
@@ -230,8 +241,16 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("logger.protocol", "Protocol to the log collector: http or grpc.", default="http"),
     Setting("logger.service_name", "Name of this service in sent logs.", default="ringward"),
     # authn
-    Setting("authn.enabled", "Require a token from every client.", ValueKind.SWITCH, "false"),
-    Setting("authn.method", "Which tokens are accepted: preshared or oidc."),
+    Setting(
+        "authn.enabled",
+        "Require a token from every client. If unset, any other authn setting or insight.keys turns it on.",
+        ValueKind.SWITCH,
+        "false",
+    ),
+    Setting(
+        "authn.method",
+        "Which tokens are accepted: preshared or oidc. If empty, oidc if there is an issuer, and otherwise preshared.",
+    ),
     Setting(
         "authn.preshared.keys", "Tokens that clients may authenticate with.", ValueKind.LIST, secrecy=Secrecy.WHOLE
     ),
@@ -246,8 +265,13 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "authn.oidc.roles_claim",
-        "Claim that lists a token's roles, such as scope or realm_access.roles. If empty, every token has all roles "
-        "except insight (explanations and audit).",
+        "Claim that lists a token's roles, such as scope or realm_access.roles. OIDC needs this setting or "
+        "authn.oidc.roles.",
+    ),
+    Setting(
+        "authn.oidc.roles",
+        "Roles that every token has, such as check,read, in addition to those in its authn.oidc.roles_claim.",
+        ValueKind.LIST,
     ),
     Setting(
         "authn.oidc.tenants_claim",
@@ -261,9 +285,9 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "authn.oidc.enforce_expiry",
-        "Refuse tokens that have no expiry time (the claim exp), and end a stream when its token expires.",
+        "Must be true: a token needs an expiry time (the claim exp), and a stream ends when its token expires.",
         ValueKind.SWITCH,
-        "false",
+        "true",
     ),
     Setting("authn.oidc.refresh_interval", "How often the issuer's keys are fetched.", ValueKind.DURATION, "15m0s"),
     Setting(
@@ -696,6 +720,7 @@ SETTINGS: tuple[Setting, ...] = (
         "How this node finds the other nodes: a URL whose scheme is serf, consul, redis, kubernetes, dns or static.",
         secrecy=Secrecy.ADDRESS,
     ),
+    Setting("distributed.host", "Address to listen on for calls from other nodes. If empty, that of server.host."),
     Setting("distributed.port", "Port for calls between nodes.", ValueKind.PORT, "5000"),
     Setting(
         "distributed.advertise",
@@ -734,7 +759,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "distributed.cluster_key",
-        "Secret with which nodes authenticate each other. If empty, the first key in authn.preshared.keys is used.",
+        "Secret with which nodes authenticate each other; no client may have it. A cluster needs this key or "
+        "distributed.tls, unless it runs on loopback without authentication.",
         secrecy=Secrecy.WHOLE,
     ),
     Setting(

@@ -44,11 +44,16 @@ class RawSetting(NamedTuple):
 
 @dataclass(slots=True)
 class SourceSettings:
-    """The settings of one source by key, with the problems and warnings found while reading it."""
+    """The settings of one source by key, with the problems and warnings found while reading it.
+
+    Attributes:
+        blank: The places of the settings that the source names without a value, by key.
+    """
 
     given: dict[str, RawSetting] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    blank: dict[str, str] = field(default_factory=dict)
 
 
 def from_flags(flags: Mapping[str, Sequence[str]]) -> SourceSettings:
@@ -66,7 +71,8 @@ def from_environment(environment: Mapping[str, str]) -> SourceSettings:
     """Return the settings in ``RINGWARD_…`` variables, or else in ``PERMIFY_…`` ones.
 
     An empty variable counts as not set. An unknown RINGWARD_ name is a problem. An unknown PERMIFY_ name is only a
-    warning, since it may be meant for Permify. The variables that Kubernetes sets for Services are ignored.
+    warning, since it may be meant for Permify, unless it is about authentication. The variables that Kubernetes sets
+    for Services are ignored.
     """
     readings = SourceSettings()
     key_of = {setting.env_suffix: setting.key for setting in SETTINGS}
@@ -77,13 +83,17 @@ def from_environment(environment: Mapping[str, str]) -> SourceSettings:
                 continue
             suffix = name.removeprefix(prefix)
             text = environment[name]
-            if not text.strip() or name in _NO_SETTINGS or _is_service_link(suffix, text):
+            if name in _NO_SETTINGS or _is_service_link(suffix, text):
                 continue
-            if suffix in key_of:
+            if not text.strip():
+                if suffix in key_of:
+                    readings.blank[key_of[suffix]] = name
+            elif suffix in key_of:
                 readings.given[key_of[suffix]] = RawSetting(text, name)
             else:
                 complaint = f"{name}: unknown environment variable{_suggested_variable(prefix, suffix)}"
-                (readings.problems if prefix == ENV_PREFIX else readings.warnings).append(complaint)
+                is_problem = prefix == ENV_PREFIX or suffix.startswith("AUTHN")
+                (readings.problems if is_problem else readings.warnings).append(complaint)
     return readings
 
 
@@ -176,7 +186,7 @@ class _ConfigFileReader:
         place = f"{self._path}:{line}"
         match node:
             case YamlScalar(value=None):
-                return
+                self.readings.blank[key] = place
             case YamlScalar():
                 self._store(key, RawSetting(node.text, place))
             case YamlList() if all(isinstance(item, YamlScalar) for item in node.items):

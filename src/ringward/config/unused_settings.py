@@ -13,7 +13,7 @@ class _Dependency(NamedTuple):
     """Settings whose keys begin with one of ``prefixes`` count only if the setting ``key`` has ``value``.
 
     Attributes:
-        unless_given: If one of these settings is given, checks.py or security_checks.py decides whether to warn.
+        unless_given: If one of these settings is given, another module of checks decides whether to warn.
         excepted: Settings that begin with one of the prefixes, but don't depend on ``key``.
     """
 
@@ -24,14 +24,14 @@ class _Dependency(NamedTuple):
     excepted: tuple[str, ...] = ()
 
 
-# Settings for which checks.py and security_checks.py have specific warnings are not listed here.
+# Settings for which the other modules of checks have specific warnings are not listed here.
 _DEPENDENCIES = (
     _Dependency(
         ("server.http.port", "server.http.cors_", "server.http.public_url", "server.http.console"),
         "server.http.enabled",
     ),
     _Dependency(("profiler.port", "profiler.token"), "profiler.enabled"),
-    _Dependency(("metrics.port",), "metrics.enabled"),
+    _Dependency(("metrics.host", "metrics.port"), "metrics.enabled"),
     _Dependency(("service.watch.heartbeat_interval", "service.watch.stall_timeout"), "service.watch.enabled"),
     _Dependency(
         tuple(f"database.garbage_collection.{name}" for name in ("interval", "timeout", "window")),
@@ -55,7 +55,7 @@ _DEPENDENCIES = (
     ),
     # A single node uses distributed.warm_up and distributed.cluster_key too.
     _Dependency(
-        tuple(f"distributed.{name}" for name in ("port", "advertise", "zone", "weight", "scope", "forward")),
+        tuple(f"distributed.{name}" for name in ("host", "port", "advertise", "zone", "weight", "scope", "forward")),
         "distributed.enabled",
         unless_given=("distributed.address",),
     ),

@@ -27,7 +27,7 @@ class Role(StrEnum):
 ALL_ROLES = frozenset(Role)
 
 UNSCOPED_ROLES = ALL_ROLES - {Role.INSIGHT}
-"""The roles of preshared keys, and of tokens whose roles are not configured."""
+"""The roles of preshared keys."""
 
 
 def granted_roles(named: Iterable[Role]) -> frozenset[Role]:

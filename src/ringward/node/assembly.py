@@ -277,6 +277,7 @@ def _rest_host(settings: NodeSettings, api_context: ApiContext, tls: ListenerTls
         max_message_bytes=settings.max_message_bytes,
         ssl_context=tls.http_context() if tls else None,
         connection_age_s=settings.connection_age_s,
+        asks_for_tokens=settings.auth is not None,
     )
 
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from ringward.api.addresses import wanted_address
+from ringward.api.addresses import is_every_interface, wanted_address
 from ringward.api.health import NodeStatus
 from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.tls import ListenerTls
@@ -91,7 +91,7 @@ class RingView:
         self.warm_up_s = settings.warm_up_s
         self.info = NodeInfo(key.digest, PROTOCOLS, me, NodeState.SERVING)
         self.handshake = Handshake(me.address, key, PROTOCOLS)
-        self.transport = transports.peers(PEER_SETTINGS, cluster, wanted_address(settings.host, cluster.port), tls)
+        self.transport = transports.peers(PEER_SETTINGS, cluster, wanted_address(cluster.host, cluster.port), tls)
         self.peer_client = PeerClient(self.handshake, PEER_SETTINGS, self.transport.client)
         self.member_tracker = MemberTracker(backend, self.peer_client, self.info, is_zonal=cluster.is_zonal)
         self.placement = Placement(self.member_tracker)
@@ -359,7 +359,9 @@ def address_of(settings: NodeSettings) -> str:
     """Return the address at which peers reach a node of a cluster, which is also its name."""
     cluster = settings.cluster
     assert cluster, "only a node of a cluster has one"
-    return cluster.advertise or joined_address(settings.host or own_host(), cluster.port)
+    if cluster.advertise:
+        return cluster.advertise
+    return joined_address(own_host() if is_every_interface(cluster.host) else cluster.host, cluster.port)
 
 
 def zone_of(settings: NodeSettings) -> str:

@@ -39,7 +39,7 @@ async def operations_served(
     if settings.operations is None or measured is None:
         yield ""
         return
-    host = OperationsHost(health, measured.metrics.text, settings.operations, host=settings.host)
+    host = OperationsHost(health, measured.metrics.text, settings.operations)
     await host.start()
     log.info("metrics and health are served", at=host.url)
     try:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
 
+from ringward.api.addresses import LOOPBACK
 from ringward.api.settings import (
     AuthSettings,
     DecisionLogSettings,
@@ -99,9 +100,10 @@ class ClusterSettings:
 
     Attributes:
         engine: The URL of the membership backend.
+        host: The address on which this node serves its peers; empty for every interface.
         port: The port on which this node serves its peers.
-        advertise: The ``host:port`` at which peers reach it, which is also its name. If empty, this machine's own
-            address and ``port``.
+        advertise: The ``host:port`` at which peers reach it, which is also its name. If empty, ``host``, or else
+            this machine's own address, and ``port``.
         zone: See ``Member``, also for ``weight`` and ``release``.
         is_zone_per_machine: Whether the node's host is its zone, unless it has a ``zone``.
         port_offset: What the node adds to the ports of its serf agent.
@@ -128,6 +130,7 @@ class ClusterSettings:
     forwarding: Forwarding = Forwarding.AUTO
     is_zone_per_machine: bool = False
     port_offset: int = 0
+    host: str = LOOPBACK
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +138,7 @@ class NodeSettings:
     """The settings of a whole node.
 
     Attributes:
-        host: The address to listen on; empty for every interface.
+        host: The address on which clients are served; empty for every interface.
         grpc_port: The port for clients; 0 picks a free one.
         max_message_bytes: The limit on one inbound message.
         connection_age_s: After about this time a client has to replace its connection, so that it finds new nodes.
@@ -166,7 +169,7 @@ class NodeSettings:
         warm_up_s: How long the node may load tenants and take over answers before it serves.
     """
 
-    host: str = ""
+    host: str = LOOPBACK
     grpc_port: int = 3478
     grpc_transport: GrpcTransport = GrpcTransport.AUTO
     max_message_bytes: int = 4 * 1024 * 1024

@@ -15,7 +15,7 @@ from ringward.api.auth.claims import ClaimRules
 from ringward.model.errors import ErrorCode, Unauthenticated
 
 RULES = ClaimRules("https://issuer", "api", clock_skew_s=30.0)
-GOOD = {"iss": "https://issuer", "aud": "api"}
+GOOD = {"iss": "https://issuer", "aud": "api", "exp": 2**40}
 
 
 def check(now_s: float = 1_000.0, **claims: object) -> float:
@@ -39,8 +39,9 @@ def test_token_is_valid_from_its_start_time_minus_clock_skew(name: str) -> None:
         check(969.9, **claims)
 
 
-def test_a_token_without_expiry_does_not_expire() -> None:
-    assert check() == math.inf
+def test_a_token_needs_an_expiry() -> None:
+    with pytest.raises(Unauthenticated, match="no claim exp"):
+        check(exp=None)
 
 
 @pytest.mark.parametrize("name", ["exp", "nbf", "iat"])
@@ -63,7 +64,7 @@ COGNITO = ClaimRules("https://issuer", "", clock_skew_s=30.0, client_ids=frozens
 
 
 def check_by(rules: ClaimRules, **claims: object) -> None:
-    rules.check(json.dumps({"iss": "https://issuer", "token_use": "access"} | claims).encode(), 1_000.0)
+    rules.check(json.dumps({"iss": "https://issuer", "exp": 2**40, "token_use": "access"} | claims).encode(), 1_000.0)
 
 
 def test_a_token_without_audience_is_good_if_its_client_is_known() -> None:

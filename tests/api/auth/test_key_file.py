@@ -80,6 +80,7 @@ def test_a_key_has_its_name_roles_and_tenants(path, content):
         (f"- key: *{SECRET}", "keys.yaml:1: not valid YAML"),
         (FILE.replace(DIGEST, SECRET), "64 hexadecimal digits"),
         (FILE.replace(f"sha256: {DIGEST}", "key: short"), "at least 16 characters"),
+        (FILE.replace(f"sha256: {DIGEST}", "key: ${KEY_OF_THE_SHOP}"), "keys.yaml:3: .*unfilled placeholder"),
         (FILE + FILE.replace("shop", "other"), "the same key as 'shop' in line 2"),
     ],
 )

@@ -49,7 +49,7 @@ async def test_the_scheme_may_be_in_any_case(ask: Ask, issuer: FakeIssuer, schem
 HOLDING: dict[str, Callable[[int], dict[str, Any]]] = {
     "one of several audiences": lambda _: {"aud": ["other", AUDIENCE]},
     "no audience and a known client": lambda _: {"aud": None, "client_id": "app"},
-    "no times": lambda _: {"exp": None, "nbf": None, "iat": None},
+    "no start": lambda _: {"nbf": None, "iat": None},
     "expired within the skew": lambda now_s: {"exp": now_s - 10},
     "valid soon": lambda now_s: {"nbf": now_s + 10},
     "issued soon, to the fraction": lambda now_s: {"iat": now_s + 10.5},

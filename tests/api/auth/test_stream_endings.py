@@ -21,11 +21,6 @@ WATCHES = ["/base.v1.Watch/Watch", "/ringward.v1.Feed/Watch"]
 
 
 @pytest.fixture
-def enforces_expiry():
-    return False
-
-
-@pytest.fixture
 def ahead_s(monkeypatch):
     """By how much the authenticator's clock is ahead."""
     offset = [0]
@@ -36,8 +31,8 @@ def ahead_s(monkeypatch):
 
 
 @pytest.fixture
-async def channel(issuer, any_store, enforces_expiry, ahead_s):  # noqa: ARG001 - the clock is replaced first
-    auth = replace(oidc(issuer), refresh_interval_s=0.05, enforces_expiry=enforces_expiry)
+async def channel(issuer, any_store, ahead_s):  # noqa: ARG001 - the clock is replaced first
+    auth = replace(oidc(issuer), refresh_interval_s=0.05)
     watch = WatchSettings(enabled=True)
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, auth=auth, watch=watch, database=any_store)
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as opened:
@@ -90,20 +85,14 @@ async def test_a_withdrawn_key_ends_its_streams_with_a_token_to_resume_from(chan
     kept.cancel()
 
 
-@pytest.mark.parametrize("enforces_expiry", [False, True])
-async def test_setting_ends_a_stream_when_its_token_expires(channel, issuer, writer, ahead_s, enforces_expiry):
+async def test_a_stream_ends_when_its_token_expires(channel, issuer, writer, ahead_s):
     stream = watch(channel, RSA.sign(issuer.claims()), await writer.write())
     await writer.write("doc:1#owner@user:ann")
     assert await next_subject(stream) == "ann"
     ahead_s[0] = 3600
     await writer.write("doc:1#owner@user:ben")
-    if enforces_expiry:
-        assert "has expired; go on from the snap token" in await ending_of(stream)
-    else:
-        assert await next_subject(stream) == "ben"
-        stream.cancel()
+    assert "has expired; go on from the snap token" in await ending_of(stream)
 
 
-@pytest.mark.parametrize("enforces_expiry", [True])
-async def test_the_setting_refuses_a_token_without_expiry(channel, issuer):
+async def test_a_token_without_expiry_is_refused(channel, issuer):
     assert "no claim exp" in await ending_of(watch(channel, RSA.sign(issuer.claims(exp=None)), ""))

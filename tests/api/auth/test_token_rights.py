@@ -9,7 +9,7 @@ import pytest
 
 from ringward.api.auth.token_rights import TokenRights
 from ringward.api.settings import KeyFileSettings
-from ringward.model.caller import ALL_ROLES, UNSCOPED_ROLES, Role
+from ringward.model.caller import ALL_ROLES, Role
 from ringward.model.errors import PermissionDenied
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
@@ -17,15 +17,22 @@ from tests.support.client import Client
 from tests.support.issuer import RSA, oidc
 
 
-def caller(claims, roles_claim="", tenants_claim=""):
-    return TokenRights(roles_claim, tenants_claim, "ringward:", "ringward:insight").caller(claims)
+def caller(claims, roles_claim="", tenants_claim="", roles=()):
+    return TokenRights(roles_claim, tenants_claim, "ringward:", "ringward:insight", frozenset(roles)).caller(claims)
+
+
+def test_the_roles_of_all_tokens_add_to_those_of_the_claim():
+    claims = {"scope": "ringward:write-data"}
+    assert caller(claims, roles=[Role.CHECK]).roles == {"check"}
+    assert caller(claims, "scope", roles=[Role.CHECK]).roles == {"check", "write-data"}
+    assert caller(claims, roles=[Role.ADMIN]).roles == ALL_ROLES
 
 
 @pytest.mark.parametrize(
     ("claim", "claims", "roles"),
     [
-        ("", {"scope": "ringward:check"}, UNSCOPED_ROLES),
-        ("", {"scope": "ringward:insight"}, ALL_ROLES),
+        ("", {"scope": "ringward:check"}, set()),
+        ("", {"scope": "ringward:insight"}, {Role.INSIGHT}),
         ("scope", {"scope": "openid ringward:check read", "scp": ["ringward:write-data"]}, {"check", "write-data"}),
         ("scope", {"scope": "ringward:admin"}, ALL_ROLES),
         ("scope", {}, set()),
@@ -97,7 +104,9 @@ def test_a_token_is_named_by_its_subject_or_else_its_client():
 async def test_a_node_limits_tokens_and_accepts_named_keys_beside_them(issuer, tmp_path):
     path = tmp_path / "keys.yaml"
     path.write_text("- {name: deploy, key: the-key-for-deployments, roles: write-schema, tenants: t1}")
-    auth = replace(oidc(issuer), roles_claim="scope", tenants_claim="org", key_file=KeyFileSettings(path))
+    auth = replace(
+        oidc(issuer), roles=frozenset(), roles_claim="scope", tenants_claim="org", key_file=KeyFileSettings(path)
+    )
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, auth=auth)
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
         schema = "entity user {}\nentity doc { relation owner @user }"

@@ -21,7 +21,7 @@ async def shown(accept: str) -> tuple[bytes, str]:
 
 @asynccontextmanager
 async def served(health: Health) -> AsyncIterator[Rest]:
-    host = OperationsHost(health, shown, OperationsSettings(port=0), host="127.0.0.1")
+    host = OperationsHost(health, shown, OperationsSettings(port=0))
     await host.start()
     try:
         async with client_of(host.url) as client:
@@ -79,6 +79,6 @@ async def test_other_paths_return_404(path: str) -> None:
 async def test_port_in_use_error_names_the_setting() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        host = OperationsHost(Health(), shown, OperationsSettings(port=port), host="127.0.0.1")
+        host = OperationsHost(Health(), shown, OperationsSettings(port=port))
         with pytest.raises(Unavailable, match=rf"metrics\.port: cannot listen on 127\.0\.0\.1:{port}"):
             await host.start()

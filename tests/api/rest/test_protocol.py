@@ -30,7 +30,7 @@ def hosts() -> Sequence[HttpServer]:
     health = Health()
     return [
         host_of(health=health)._server,
-        OperationsHost(health, show_nothing, OperationsSettings(port=0), host="127.0.0.1"),
+        OperationsHost(health, show_nothing, OperationsSettings(port=0)),
         ProfilerHost(ProfilerSettings(port=0), host="127.0.0.1"),
     ]
 

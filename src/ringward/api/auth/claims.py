@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import math
 from dataclasses import dataclass
 
 from ringward.model.errors import ErrorCode, Unauthenticated
@@ -26,9 +25,9 @@ class ClaimRules:
     client_ids: frozenset[str] = frozenset()
 
     def check(self, payload: bytes, now_s: float) -> float:
-        """Check the claims, and return until when the token is valid, as a Unix time; infinity if it does not expire.
+        """Check the claims, and return until when the token is valid, as a Unix time.
 
-        Times that are given must hold, allowing for the skew: ``exp`` is in the future, ``nbf`` and ``iat`` are not.
+        Allowing for the skew, ``exp`` must be in the future, and ``nbf`` and ``iat`` must not, if they are given.
         Raises Unauthenticated with the contract's code for the first claim that fails. Source: RFC 7519 §4.1.
         """
         claims = claims_of(payload)
@@ -43,7 +42,9 @@ class ClaimRules:
             raise Unauthenticated("the token is not from the issuer of this node", ErrorCode.INVALID_ISSUER)
         if not self._is_for_us(claims):
             raise Unauthenticated("the token is not for the audience of this node", ErrorCode.INVALID_AUDIENCE)
-        return math.inf if expires_s is None else expires_s + self.clock_skew_s
+        if expires_s is None:
+            raise _invalid("the token has no claim exp; every token needs an expiry")
+        return expires_s + self.clock_skew_s
 
     def _is_for_us(self, claims: dict[str, object]) -> bool:
         audience = claims.get("aud")

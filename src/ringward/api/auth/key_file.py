@@ -25,6 +25,7 @@ from ringward.model.suggestions import suggestion
 from ringward.text.encoding import decode_text
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlList, YamlMap, YamlScalar, read_yaml
+from ringward.text.placeholders import UNFILLED, has_placeholder
 
 NO_KEYS = "[]\n"
 
@@ -170,6 +171,8 @@ def _read_digest(reader: FieldReader, entry: Field, fields: Mapping[str, Field])
         if _DIGEST.fullmatch(text):
             return bytes.fromhex(text)
         reader.complain(value, "expected 64 hexadecimal digits")
+    elif has_placeholder(text):
+        reader.complain(value, UNFILLED)
     elif len(text) >= _MIN_KEY_LENGTH and text == text.strip():
         return digest_of(text)
     else:

@@ -50,10 +50,11 @@ class OidcTokens:
     def __init__(
         self, settings: OidcSettings, ring: KeyRing, now_s: Callable[[], float] = time.time, *, insight_scope: str = ""
     ) -> None:
-        self._rights = TokenRights(settings.roles_claim, settings.tenants_claim, settings.role_prefix, insight_scope)
+        self._rights = TokenRights(
+            settings.roles_claim, settings.tenants_claim, settings.role_prefix, insight_scope, settings.roles
+        )
         self._ring = ring
         self._methods = settings.methods
-        self._enforces_expiry = settings.enforces_expiry
         self._rules = ClaimRules(settings.issuer, settings.audience, settings.clock_skew_s, settings.client_ids)
         self._now_s = now_s
         self._cache = GoodTokens()
@@ -89,8 +90,6 @@ class OidcTokens:
         keys = self._ring.keys
         payload = verified_payload(token, keys, key_id, method)
         expires_s = self._rules.check(payload, self._now_s())
-        if self._enforces_expiry and expires_s == math.inf:
-            raise _invalid("the token has no claim exp, which authn.oidc.enforce_expiry requires")
         caller = self._rights.caller(claims_of(payload))
         caller.verify = partial(self._ensure_still_valid, keys, (key_id, method), expires_s)
         self._cache.remember(digest, keys, expires_s=expires_s, caller=caller, now_s=self._now_s())
@@ -110,7 +109,7 @@ class OidcTokens:
         present = self._ring.keys
         if present is not keys and present.by_id_and_method.get(name) != keys.by_id_and_method[name]:
             raise _invalid("the issuer has withdrawn the key that signed the token")
-        if self._enforces_expiry and self._now_s() >= expires_s:
+        if self._now_s() >= expires_s:
             raise _invalid("the token has expired")
 
 

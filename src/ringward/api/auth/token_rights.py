@@ -7,7 +7,6 @@ from dataclasses import dataclass
 
 from ringward.model.caller import (
     ALL_TENANTS,
-    UNSCOPED_ROLES,
     Caller,
     Role,
     TenantScope,
@@ -27,12 +26,14 @@ class TokenRights:
 
     Attributes:
         insight_scope: The scope that grants the role insight; empty for none.
+        roles: The roles of every token.
     """
 
     roles_claim: str
     tenants_claim: str
     prefix: str
     insight_scope: str
+    roles: frozenset[Role]
 
     def caller(self, claims: Claims) -> Caller:
         """Return the caller of a token.
@@ -46,7 +47,7 @@ class TokenRights:
             roles=self._roles(claims, tenants),
             tenants=tenants,
         )
-        caller.roles_hint = _hint(claims, self.roles_claim, "roles")
+        caller.roles_hint = _hint(claims, self.roles_claim, "roles") or "; its roles come from authn.oidc.roles"
         caller.tenants_hint = _hint(claims, self.tenants_claim, "tenants")
         if any(role not in caller.roles for role in self._listed_roles(claims)):
             caller.roles_hint += f", which lists some only for other tenants than those in {self.tenants_claim!r}"
@@ -66,10 +67,8 @@ class TokenRights:
         return {role: values[self.prefix + role] for role in Role if self.prefix + role in values}
 
     def _roles(self, claims: Claims, tenants: TenantScope) -> frozenset[Role]:
-        roles = UNSCOPED_ROLES
-        if self.roles_claim:
-            listed = self._listed_roles(claims)
-            roles = granted_roles(role for role, where in listed.items() if self._holds_in(tenants, where))
+        listed = [role for role, where in self._listed_roles(claims).items() if self._holds_in(tenants, where)]
+        roles = granted_roles([*self.roles, *listed])
         has_insight = self.insight_scope and self.insight_scope in _values(claims, _SCOPE)
         return roles | {Role.INSIGHT} if has_insight else roles
 

@@ -29,10 +29,10 @@ class OperationsHost(HttpServer):
         show: Renders the metrics.
     """
 
-    def __init__(self, health: Health, show: ShowMetrics, settings: OperationsSettings, *, host: str) -> None:
+    def __init__(self, health: Health, show: ShowMetrics, settings: OperationsSettings) -> None:
         async def metrics(request: Request) -> Response:
             body, media_type = await show(request.headers.get("accept", ""))
             return Response(body, headers={"Content-Type": media_type})
 
         app = Starlette(routes=[Route("/metrics", metrics), *health_routes(health)])
-        super().__init__(asgi_handler(app), host=host, port=settings.port, setting="metrics.port")
+        super().__init__(asgi_handler(app), host=settings.host, port=settings.port, setting="metrics.port")

@@ -24,6 +24,7 @@ from starlette.responses import HTMLResponse, PlainTextResponse, RedirectRespons
 from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from ringward.api.addresses import LOOPBACK
 from ringward.api.operations import profiles
 from ringward.api.rest.asgi import asgi_handler
 from ringward.api.rest.server import HttpServer
@@ -31,7 +32,6 @@ from ringward.api.settings import ProfilerSettings
 
 MAX_S = 120
 _SECONDS = {str(seconds): seconds for seconds in range(1, MAX_S + 1)}  # int() raises for thousands of digits
-_LOOPBACK = "127.0.0.1"
 _NAMES_OF_LOOPBACK = ("127.0.0.1", "localhost")
 _INDEX = """<!doctype html><meta charset="utf-8"><title>profiles</title>
 <h1>Profiles of this node</h1>
@@ -80,7 +80,7 @@ class ProfilerHost(HttpServer):
             middleware=guards,
         )
         super().__init__(
-            asgi_handler(app), host=host if settings.token else _LOOPBACK, port=settings.port, setting="profiler.port"
+            asgi_handler(app), host=host if settings.token else LOOPBACK, port=settings.port, setting="profiler.port"
         )
 
     async def stop(self, grace_s: float, end_requests: Callable[[], None] = lambda: None) -> None:

@@ -1,23 +1,20 @@
-"""Serves the API as JSON over HTTP: routes, CORS, and draining when the node stops."""
+"""Serves the API as JSON over HTTP: routes, and draining when the node stops."""
 
 from __future__ import annotations
 
 import math
 import re
 import ssl
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine
 from functools import lru_cache
 from typing import Any, NamedTuple
 
 from grpc import StatusCode
 from starlette.applications import Starlette
-from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
-from starlette.middleware.cors import CORSMiddleware
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Mount, Route, compile_path
-from starlette.types import ASGIApp
 
 from ringward.api.auth.roles import is_public
 from ringward.api.checks.check_handler import CheckHandler
@@ -35,7 +32,8 @@ from ringward.api.rest.description import description_routes
 from ringward.api.rest.exchange import RPC_HEADERS, ErrorResponse, Exchange, PathFields
 from ringward.api.rest.health import health_routes
 from ringward.api.rest.long_lines import LongLines
-from ringward.api.rest.request import HttpRequest, encode_headers
+from ringward.api.rest.origins import Origins
+from ringward.api.rest.request import HttpRequest
 from ringward.api.rest.server import HttpServer
 from ringward.api.services import StreamEndpoint
 from ringward.api.settings import RestSettings
@@ -46,8 +44,6 @@ MAX_CONNECTIONS = 20_000
 
 _PATHS_REMEMBERED = 10_000
 _MAX_PATH_REMEMBERED = 256  # characters
-_METHODS = ("GET", "POST", "HEAD", "PATCH", "DELETE", "PUT")
-_VARY = b"vary: Origin\r\n"
 _WITHOUT_TENANT = re.compile(r"/v1/(?:tenants/+)?(.+)")
 
 _RpcHandler = Callable[[Exchange], Coroutine[Any, Any, None] | None]
@@ -68,6 +64,7 @@ class RestHost:
     Args:
         connection_age_s: After about this time a connection ends with its next response, as it does once the node is
             leaving.
+        asks_for_tokens: Whether callers need a key or a token.
     """
 
     def __init__(
@@ -79,12 +76,16 @@ class RestHost:
         max_message_bytes: int,
         ssl_context: ssl.SSLContext | None = None,
         connection_age_s: float = math.inf,
+        asks_for_tokens: bool = False,
     ) -> None:
         self._limits = TimeLimits()
         long_lines = LongLines(api.admission.memory.max_received)
         context = HttpCallContext(api.admission, self._limits, max_message_bytes, long_lines)
+        router = _HttpRouter(
+            api, context, settings, is_encrypted=ssl_context is not None, asks_for_tokens=asks_for_tokens
+        )
         self._server = HttpServer(
-            _HttpRouter(api, context, settings, is_encrypted=ssl_context is not None).handle,
+            router.handle,
             host=host,
             port=settings.port,
             ssl_context=ssl_context,
@@ -119,7 +120,13 @@ class _HttpRouter:
     """
 
     def __init__(
-        self, api: ApiContext, context: HttpCallContext, settings: RestSettings, *, is_encrypted: bool
+        self,
+        api: ApiContext,
+        context: HttpCallContext,
+        settings: RestSettings,
+        *,
+        is_encrypted: bool,
+        asks_for_tokens: bool,
     ) -> None:
         self._routes: list[_RpcRoute] = []
         for endpoint in api.services.endpoints.values():
@@ -145,18 +152,22 @@ class _HttpRouter:
             exception_handlers={HTTPException: self._refuse_path},
         )
         app.router.redirect_slashes = False
-        self._cors = Cors(app, settings.cors_origins, settings.cors_headers)
-        self._handle_other = asgi_handler(self._cors)
+        self._origins = Origins(app, settings, asks_for_tokens=asks_for_tokens)
+        self._handle_other = asgi_handler(self._origins)
 
     def handle(self, request: HttpRequest) -> Coroutine[Any, Any, None] | None:
         """See ``HttpHandler``."""
+        origin = request.headers.get("origin")
+        if origin is not None and (reason := self._origins.reason_to_refuse(origin, request.headers)):
+            refusal = ErrorResponse.plain(403, StatusCode.PERMISSION_DENIED, reason)
+            Exchange(request, (), self._origins.response_headers(None)).respond(refusal.body, refusal.http_status)
+            return None
         match = self._match_cached if len(request.path) <= _MAX_PATH_REMEMBERED else self._match
         found = match(request.method, request.path)
         if found is None:
             return self._handle_other(request)
         route, fields = found
-        cors_headers = self._cors.response_headers(request.headers.get("origin"))
-        return route.handler(route.exchange_type(request, fields, cors_headers))
+        return route.handler(route.exchange_type(request, fields, self._origins.response_headers(origin)))
 
     def _match(self, method: str, path: str) -> tuple[_RpcRoute, PathFields] | None:
         for route in self._routes:
@@ -189,46 +200,3 @@ class _HttpRouter:
         if self._match(method, example) is None:
             return ""
         return f"{path} names no tenant: use /v1/tenants/{{tenant_id}}/{found[1]}, such as {example}"
-
-
-class Cors(CORSMiddleware):
-    """CORS for the configured origins: ``*`` means all, and ``https://*.example.com`` any subdomain.
-
-    A page of a named origin may send cookies and client certificates. With ``*`` the response allows credentials too,
-    as the contract does, but browsers ignore that unless the origin is named. Echoing any origin would lend the user's
-    credentials to every page. Bearer tokens are unaffected: a page that has one may send it.
-    """
-
-    def __init__(self, app: ASGIApp, origins: Sequence[str], headers: Sequence[str]) -> None:
-        is_open = "*" in origins
-        wildcard_patterns = [] if is_open else [_pattern(origin) for origin in origins if "*" in origin]
-        super().__init__(
-            app,
-            allow_origins=origins,
-            allow_origin_regex="|".join(wildcard_patterns) or None,
-            allow_methods=_METHODS,
-            allow_headers=headers,
-            allow_credentials=not is_open,
-            expose_headers=("Retry-After", "Ringward-Staleness", "Ringward-Snap-Token", "Ringward-Batch-Size"),
-        )
-        for own_headers in (self.simple_headers, self.preflight_headers):
-            own_headers["Access-Control-Allow-Credentials"] = "true"
-
-    def response_headers(self, origin: str | None) -> bytes:
-        """Return the encoded headers that this middleware would add to a response."""
-        if origin is None:
-            return _VARY
-        headers = self.simple_headers
-        if not self.allow_all_origins and self.is_allowed_origin(origin):
-            headers = {**headers, "Access-Control-Allow-Origin": origin}
-        return encode_headers(headers.items()) + _VARY
-
-    def preflight_response(self, request_headers: Headers) -> Response:
-        """Return what is allowed, always with status 204: the browser itself refuses a request that does not match."""
-        given = super().preflight_response(request_headers).headers
-        about_the_body = {"content-length", "content-type"}
-        return Response(status_code=204, headers={name: given[name] for name in given if name not in about_the_body})
-
-
-def _pattern(origin: str) -> str:
-    return re.escape(origin).replace(r"\*", "[a-zA-Z0-9.-]*")

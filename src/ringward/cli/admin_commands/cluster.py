@@ -25,7 +25,6 @@ from ringward.cli.admin_commands.cluster_report import (
     zones_json,
     zones_table,
 )
-from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.output import format_options
 from ringward.cli.node_commands.target import describe_variables, read_variables
 from ringward.cli.node_commands.transport_variables import warn_of_unused_tls
@@ -57,9 +56,6 @@ them: flags, RINGWARD_… variables, its configuration file."""
 _PEER_PORT = int(SETTINGS_BY_KEY["distributed.port"].default)
 _SETTINGS = (
     "distributed.cluster_key",
-    "authn.enabled",
-    "authn.method",
-    "authn.preshared.keys",
     "distributed.tls.enabled",
     "distributed.tls.cert",
     "distributed.tls.key",
@@ -112,7 +108,6 @@ class ClusterCommand(click.Command):
 def access_of(given: dict[str, Any]) -> ClusterAccess:
     """Return the address and credentials of the node to call, or exit with all problems of their settings."""
     flags = {key: given[key.replace(".", "__")] for key in _SETTINGS}
-    warn_of_ignored("authn__method", reason="by this command: the peer port takes the same key with every method")
     scope = PEER_CALLS.without("distributed.port") if given["address"] else PEER_CALLS
     configuration = load_configuration(flags=flags, file=given["config"], environment=os.environ, scope=scope)
     for warning in configuration.warnings:

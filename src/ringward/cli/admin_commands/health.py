@@ -16,6 +16,7 @@ from typing import Any, NoReturn
 import click
 import grpc
 
+from ringward.api.addresses import is_every_interface
 from ringward.cli.addresses import refuse_urls
 from ringward.cli.ignored_options import given_flags, warn_of_ignored
 from ringward.cli.node_commands.output import format_options
@@ -37,7 +38,6 @@ _CHECK = "/grpc.health.v1.Health/Check"
 _STATES = {b"\x08\x01": "serving", b"\x08\x02": "not serving"}
 # The names that other commands have for these options.
 _OPTION_OF = {"ca": "tls_ca", "cert": "tls_cert", "key": "tls_key", "server_name": "tls_name"}
-_EVERYWHERE = ("", "0.0.0.0", "::")  # noqa: S104  (compared, not bound)
 
 _EPILOG = """\b
 Examples:
@@ -200,8 +200,8 @@ def _target_at(address: str, tls: _TlsOptions) -> _HealthTarget:
 def _own_target(config: Path | None, tls: _TlsOptions) -> _HealthTarget:
     """Return the target for the local node according to its settings, trusting only its own certificate."""
     settings = _Settings(config)
-    host = str(settings["server.host"])
-    address = f"{'localhost' if host in _EVERYWHERE else host}:{settings['server.grpc.port']}"
+    host = str(settings["server.host"] or settings["server.default_host"])
+    address = f"{'localhost' if is_every_interface(host) else host}:{settings['server.grpc.port']}"
     if settings["server.grpc.tls.enabled"] is not True:
         return _HealthTarget(address)
     if not settings["server.grpc.tls.cert"]:
@@ -214,7 +214,9 @@ class _Settings:
     """Looks up single settings in the environment, the file and the defaults, without validating the others."""
 
     def __init__(self, config: Path | None) -> None:
-        file, warnings = choose_file(config)
+        file, problems, warnings = choose_file(config)
+        if problems:
+            _give_up(*problems)
         for warning in warnings:
             click.echo(f"warning: {warning}", err=True)
         self._readings = [from_environment(os.environ), *([from_file(file)] if file else [])]

@@ -13,6 +13,7 @@ from pathlib import Path
 import click
 import structlog
 
+from ringward.api.addresses import is_every_interface
 from ringward.cli.running import (
     StopRequested,
     cancel_on,
@@ -105,7 +106,7 @@ def describe_interfaces(host: str) -> str:
 
     It has a line of its own, because programs read the addresses in the other lines and call them from this machine.
     """
-    if host in ("", "0.0.0.0", "::"):  # noqa: S104  (compared, not bound)
+    if is_every_interface(host):
         return "on every interface, so other machines can connect; --server-host 127.0.0.1 prevents that"
     return f"on {host} only"
 
