@@ -305,6 +305,19 @@ def test_a_read_only_user_is_sufficient(
     permify.execute("DROP ROLE reader")
 
 
+@pytest.mark.usefixtures("tenant")
+def test_rows_that_a_policy_hides_are_not_left_out(
+    run: Run, address: str, permify: PermifyStore, permify_uri: str
+) -> None:
+    role = f"reader_of_{permify_uri.rpartition('/')[2]}"
+    permify.execute(f"CREATE ROLE {role} LOGIN")
+    permify.execute(f"GRANT SELECT ON ALL TABLES IN SCHEMA public TO {role}")
+    permify.execute("ALTER TABLE relation_tuples ENABLE ROW LEVEL SECURITY")
+    result = run("import", permify_uri.replace("postgres@", f"{role}@"), "--address", address)
+    assert result.exit_code != 0
+    assert "BYPASSRLS" in result.stderr
+
+
 def test_options_for_files_are_refused(run: Run, address: str, permify_uri: str) -> None:
     for words in (("--columns", "a,b"), ("--row", "a:{b}#c@d:{e}"), ("--dry-run", "--follow")):
         assert run("import", permify_uri, "--address", address, *words).exit_code == 2

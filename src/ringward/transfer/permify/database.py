@@ -19,7 +19,7 @@ import asyncpg
 
 from ringward.config.postgres_warnings import foreign_uri
 from ringward.model.errors import ErrorCode, Unavailable
-from ringward.storage.postgres.errors import DRIVER_ERRORS, LoginFailed, cause_of, translated
+from ringward.storage.postgres.errors import DRIVER_ERRORS, LoginFailed, cause_of, is_row_security, translated
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
@@ -122,7 +122,8 @@ class PermifyDatabase:
         except (asyncpg.UndefinedTableError, asyncpg.UndefinedColumnError) as error:
             raise UnusableFile(f"{self.place} is no database of Permify 1.0 or newer: {cause_of(error)}") from error
         except asyncpg.InsufficientPrivilegeError as error:
-            raise UnusableFile(f"{self.place}: {cause_of(error)}; grant SELECT on all tables of Permify") from error
+            advice = "give the user BYPASSRLS" if is_row_security(error) else "grant SELECT on all tables of Permify"
+            raise UnusableFile(f"{self.place}: {cause_of(error)}; {advice}") from error
         except LoginFailed as error:
             # A password that has worked is probably being rotated. One that never has is probably wrong.
             kind = PermifyUnavailable if error.can_rotate and self._has_logged_in else UnusableFile
@@ -148,6 +149,7 @@ class PermifySnapshot:
         self._connection = connection
         self._cursors = 0
         self._fetch("SET LOCAL cursor_tuple_fraction = 1")  # all rows are read, so the first need not come soon
+        self._fetch("SET LOCAL row_security = off")  # a policy raises, instead of hiding a ban
         ((text, newest),) = self._fetch(
             # A replica does not list open transactions, so treat everything from the oldest open one on as unseen.
             "SELECT CASE WHEN pg_is_in_recovery() THEN format('%1$s:%1$s:', pg_snapshot_xmin(pg_current_snapshot()))"
