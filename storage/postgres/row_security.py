@@ -16,10 +16,10 @@ from ringward.storage.postgres.sequences import Fetch
 
 _READ_FOR_ANSWERS = ("attributes", "deletions_of_tenants", "horizon", "schedule", "schemas", "transactions", "tuples")
 
-HIDES_ROWS = "({})".format(
+HIDES_ROWS = "(current_setting('row_security') = 'on' AND ({}))".format(
     " OR ".join(f"row_security_active('ringward.{name}'::regclass)" for name in _READ_FOR_ANSWERS)
 )
-"""SQL: whether row-level security applies to a table that answers are computed from."""
+"""SQL: whether policies may silently hide rows of a table that answers are computed from."""
 
 ROW_SECURITY_FAULT = (
     "has row-level security on tables in the schema ringward, which could hide bans;"
