@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -136,6 +138,32 @@ async def test_a_connection_that_was_lost_is_opened_anew() -> None:
 
 
 # --- one node of a Redis Cluster, which has the keys or not ---
+
+
+async def test_the_node_that_has_the_keys_is_verified_by_the_same_ca(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files, port = Files(tmp_path), free_port()
+    ours, public = trustme.CA(), trustme.CA()
+    files.write(issue(public))
+    ours.cert_pem.write_to_path(tmp_path / "ours.pem")
+    public.cert_pem.write_to_path(tmp_path / "public.pem")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "public.pem"))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    ours.issue_cert("127.0.0.1").configure_cert(context)
+
+    async def redirect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with closing(writer):
+            while line := await reader.readline():
+                if line.startswith(b"*"):  # a command begins
+                    writer.write(f"-MOVED 1 127.0.0.1:{port}\r\n".encode())
+
+    options = f"--tls-port {port} --tls-cert-file {files.cert} --tls-key-file {files.key} --tls-auth-clients no"
+    with redis_server(*options.split()):
+        async with await asyncio.start_server(redirect, "127.0.0.1", 0, ssl=context) as first:
+            url = f"rediss://127.0.0.1:{first.sockets[0].getsockname()[1]}?ca={tmp_path}/ours.pem"
+            with pytest.raises(Unavailable, match=f"{port}.*certificate verify failed"):
+                await ping(RedisServer.of(url))
 
 
 @pytest.mark.slow
