@@ -303,21 +303,6 @@ def test_the_system_check_names_mistakes_in_a_views_attributes(api, monkeypatch)
         assert text in warned()
 
 
-@pytest.mark.slow
-def test_the_system_check_names_a_create_that_ignores_the_parent(api, monkeypatch):
-    from django.core.checks import run_checks
-    from django.test import override_settings
-
-    def warned():
-        return {each.msg.split()[0]: each.msg for each in run_checks() if each.id == "ringward_client.W009"}
-
-    assert [*warned()] == ["OwnSeats.create"]
-    monkeypatch.setattr(api.Orphans, "ringward_permissions", {})
-    assert "Comment to any document; set ringward_parent" in warned()["Orphans.create"]
-    with override_settings(RINGWARD_UNGUARDED=["OwnSeats.create"]):
-        assert [*warned()] == ["Orphans.create"]
-
-
 def test_a_team_cannot_adopt_the_membership_of_another(api):
     api.Membership.objects.create(pk=9, team_id=2, user_id=3, role="admin")
     assert outcome(api, "patch /teams/2/ memberships=1", "stranger") == 403

@@ -2,13 +2,12 @@
 # ruff: noqa: PLC0415 - Django must be configured first
 
 import re
-from inspect import isawaitable
 
 import pytest
 
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive.fixtures import app, views_installed
-from tests.sdk.drive.views.guarded_fixtures import USERS, api, ringward_schema
+from tests.sdk.drive.views.guarded_fixtures import USERS, api, call, ringward_schema
 from tests.support.extended import if_extended
 
 __all__ = ("api", "app", "ringward_django", "ringward_schema", "views_installed")
@@ -33,22 +32,6 @@ RESULTS = {  # from the rows that a backend gets, and all rows
     "generator": lambda _, every: every.iterator(),
     "raw": lambda _, every: every.raw("SELECT * FROM drive_document"),
 }
-
-
-def call(base, request="get", *, user="stranger", actions=None, url=None, body=None, **attributes):
-    """Send a request such as ``get format=api`` to a subclass of a view. url: its arguments."""
-    from asgiref.sync import async_to_sync
-    from django.contrib.auth.models import User
-    from rest_framework.test import APIRequestFactory, force_authenticate
-
-    async def awaited(response):
-        return await response
-
-    method, _, query = request.partition(" ")
-    sent = APIRequestFactory().generic(method, f"/?{query}", body or "", "application/json")
-    force_authenticate(sent, User.objects.get(pk=USERS[user]))
-    response = type("View", (base,), attributes).as_view(*filter(None, [actions]))(sent, **url or {})
-    return (async_to_sync(awaited)(response) if isawaitable(response) else response).render()
 
 
 def listing(api, result, *, is_async=False, request="get", **attributes):
@@ -107,19 +90,15 @@ def test_a_backend_cannot_leave_the_parent_in_the_url(api):
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_a_result_that_is_not_rows_is_logged_and_refused_in_the_strict_mode(api, caplog, monkeypatch, is_async):
+def test_a_result_that_is_not_rows_is_refused(api, caplog, is_async):
     from django.test import override_settings
-
-    monkeypatch.setattr("ringward_client.django.unguarded._logged", set())
 
     def dictionaries(rows, _):
         return iter(rows.values("title"))
 
-    assert listing(api, dictionaries, is_async=is_async).data == [{"title": "own"}]
+    assert listing(api, dictionaries, is_async=is_async).status_code == 403
     assert "View.filter_queryset returns a list of dict, from which RingwardGuard cannot" in caplog.text
-    with override_settings(RINGWARD_STRICT=True):
-        assert listing(api, dictionaries, is_async=is_async).status_code == 403
-    with override_settings(RINGWARD_STRICT=True, RINGWARD_UNGUARDED=["View.filter_queryset"]):
+    with override_settings(RINGWARD_UNGUARDED=["View.filter_queryset"]):
         assert listing(api, dictionaries, is_async=is_async).data == [{"title": "own"}]
         assert listing(api, RESULTS["list"], is_async=is_async).data == [{"title": "own"}]
 
@@ -130,8 +109,8 @@ def test_a_list_asks_once_and_a_correct_backend_adds_no_sql(api, monkeypatch):
 
     from ringward_client.django import guard
 
-    calls, permit_of = [], guard.permit_of
-    monkeypatch.setattr(guard, "permit_of", lambda *given: calls.append(given) or permit_of(*given))
+    calls, permitted_condition = [], guard.permitted_condition
+    monkeypatch.setattr(guard, "permitted_condition", lambda *given: calls.append(given) or permitted_condition(*given))
 
     def sql(result):
         with CaptureQueriesContext(connection) as queries:
@@ -287,34 +266,6 @@ def test_get_object_may_have_optional_arguments(api, is_async):
 def test_get_queryset_may_have_optional_arguments(api):
     view = {"actions": {"get": "list"}, "get_queryset": lambda _, archived=False: api.Document.objects.all()}  # noqa: ARG005
     assert [each["title"] for each in call(api.Documents, **view).data] == ["own"]
-
-
-@pytest.mark.slow
-def test_a_parent_without_requires_is_logged_once(api, app, monkeypatch, caplog):
-    from django.test import override_settings
-
-    from ringward_client import Related
-    from ringward_client.django import unguarded
-    from ringward_client.django.declared import declarations
-
-    def warned(base, **view):
-        caplog.clear()
-        assert call(base, "post", user="editor", body='{"folder": "top"}', **view).status_code == 201
-        return [each.split()[0] for each in caplog.messages if "requires=" in each]
-
-    create = {"actions": {"post": "create"}}
-    assert warned(api.Documents, **create) == []
-    relations = [("parent", Related("folder")), *app.Document.__ringward__.relations[1:]]
-    monkeypatch.setattr(app.Document.__ringward__, "relations", relations)
-    declarations.cache_clear()
-    assert warned(api.FolderContents, **create) == []
-    with override_settings(RINGWARD_UNGUARDED=["View.folder"]):
-        assert warned(api.Documents, **create) == []
-    with override_settings(RINGWARD_STRICT=True):
-        assert [warned(api.Documents, **create) for _ in range(2)] == [["View.folder"], []]
-    api_titles = api.serializer_of(api.Document, "title")
-    unguarded.log_once.cache_clear()
-    assert warned(api.InFolder, url={"pk": "top"}, serializer_class=api_titles) == ["View.folder"]
 
 
 def test_a_related_managers_add_is_checked_only_if_it_saves(api, app):

@@ -1,4 +1,4 @@
-"""What the guards cannot check is logged, or refused in the strict mode, unless the application accepts it."""
+"""What the guards cannot check is refused, unless the application accepts it."""
 # ruff: noqa: PLC0415 - Django must be configured first, and slow imports would delay every test run
 # ruff: noqa: ARG001 - fixtures that only set something up
 
@@ -26,10 +26,11 @@ def ringward_schema():
 
 
 @pytest.fixture
-def site(app, monkeypatch):
+def site(app):
+    from ringward_client.django import unguarded
     from tests.sdk.drive import site
 
-    monkeypatch.setattr("ringward_client.django.unguarded._logged", set())
+    unguarded.log_once.cache_clear()
     return site
 
 
@@ -63,31 +64,19 @@ def settings(**values):
     return override_settings(**values)
 
 
-def strict(*intended):
-    return settings(RINGWARD_STRICT=True, RINGWARD_UNGUARDED=intended)
-
-
 @pytest.fixture
-def assert_reported(app, caplog, ringward_client):
+def assert_refused(caplog, ringward_client):
     from django.db import transaction
 
-    def mentions(name, send):
-        caplog.clear()
-        with transaction.atomic():
-            assert send().status_code < 300
-            transaction.set_rollback(True)
-        return caplog.text.count(f"add {name!r} to RINGWARD_UNGUARDED")
-
-    def assert_reported(name, send, *others):
+    def assert_refused(name, send):
         before = stored(ringward_client)
-        with strict():
-            assert (send().status_code, stored(ringward_client)) == (403, before)
-        assert f"denies a request: {name} " in caplog.text
-        with strict(name, *others):
-            assert mentions(name, send) == 0
-        assert [mentions(name, send) for _ in range(2)] == [1, 0]
+        assert (send().status_code, stored(ringward_client)) == (403, before)
+        assert f"add {name!r} to RINGWARD_UNGUARDED" in caplog.text
+        with settings(RINGWARD_UNGUARDED=[name]), transaction.atomic():
+            assert send().status_code == 200
+            transaction.set_rollback(True)
 
-    return assert_reported
+    return assert_refused
 
 
 @pytest.fixture
@@ -120,14 +109,13 @@ MOVES = {
 
 
 @pytest.mark.parametrize("way", MOVES)
-def test_a_bulk_write_needs_the_required_permission(app, act, required, assert_reported, way):
+def test_a_bulk_write_needs_the_required_permission(app, act, required, assert_refused, way):
     def move(folder):
         return act(lambda _: MOVES[way](app.Document.objects, app.Folder.objects.get(pk=folder)))
 
-    assert_reported("DocumentAdmin.folder", lambda: move("secret"))
-    with strict():
-        assert move("hidden").status_code == (403 if way == "bulk_create" else 200)  # where document 1 is already
-        assert move("own").status_code == 200
+    assert_refused("DocumentAdmin.folder", lambda: move("secret"))
+    assert move("hidden").status_code == (403 if way == "bulk_create" else 200)  # where document 1 is already
+    assert move("own").status_code == 200
     assert app.Document.objects.filter(folder="own")
 
 
@@ -136,22 +124,19 @@ def test_a_bulk_write_may_use_a_folder_only_if_it_is_really_new(app, act, requir
         app.Folder.objects.bulk_create([app.Folder(name, 1)], **options)
         app.Document.objects.bulk_create([app.Document(folder_id=name)])
 
-    with strict():
-        assert act(lambda _: fill("new")).status_code == 200
-        assert act(lambda _: fill("secret", ignore_conflicts=True)).status_code == 403
+    assert act(lambda _: fill("new")).status_code == 200
+    assert act(lambda _: fill("secret", ignore_conflicts=True)).status_code == 403
 
 
-def test_an_outage_fails_a_bulk_write_only_in_the_strict_mode(app, act, required, outage):
+def test_an_outage_fails_a_bulk_write(app, act, required, outage):
     def move(_view):
         with outage:
             app.Document.objects.filter(pk=1).update(folder="own")
 
-    with strict():
-        assert act(move).status_code == 503
-    assert act(move).status_code == 200
+    assert act(move).status_code == 503
 
 
-def test_a_view_added_to_the_admin_needs_the_required_permission(app, ben, site, required, assert_reported):
+def test_a_view_added_to_the_admin_needs_the_required_permission(app, ben, site, required, assert_refused):
     def add(_request, folder):
         return site.HttpResponse(app.Document.objects.create(folder_id=folder).pk)
 
@@ -160,21 +145,19 @@ def test_a_view_added_to_the_admin_needs_the_required_permission(app, ben, site,
             return [site.path("in/<folder>/", self.admin_site.admin_view(add)), *super().get_urls()]
 
     with settings(ROOT_URLCONF=(*Extended(app.Document, site.admin.site).urls,)):
-        assert_reported("Extended.folder", lambda: ben.post("/in/secret/"))
-        with strict():
-            assert ben.post("/in/own/").status_code == 200
+        assert_refused("Extended.folder", lambda: ben.post("/in/secret/"))
+        assert ben.post("/in/own/").status_code == 200
 
 
 @pytest.mark.parametrize(
     "page", ["drive/folder/", "autocomplete/?app_label=drive&model_name=document&field_name=folder"]
 )
-def test_an_admin_that_bypasses_the_mixin_is_reported(app, ben, site, monkeypatch, assert_reported, page):
+def test_an_admin_that_bypasses_the_mixin_is_refused(app, ben, site, monkeypatch, assert_refused, page):
     rows = app.Folder.objects.order_by("pk")
     monkeypatch.setattr(site.FolderAdmin, "get_queryset", lambda *_: rows.all())
-    assert_reported("FolderAdmin.get_queryset", lambda: ben.get(f"/admin/{page}"))
+    assert_refused("FolderAdmin.get_queryset", lambda: ben.get(f"/admin/{page}"))
     rows = rows.filter(owner=2)
-    with strict():
-        assert ben.get(f"/admin/{page}").status_code == 200
+    assert ben.get(f"/admin/{page}").status_code == 200
 
 
 @pytest.fixture
@@ -188,6 +171,7 @@ def serve(site, monkeypatch):
 
 
 @pytest.mark.parametrize("key", ["id", "pk", "document_ptr_id"])
+@pytest.mark.usefixtures("required")
 def test_creating_a_child_model_does_not_overwrite_a_foreign_parent(app, ben, site, serve, key):
     serve(app.Contract, "title", **{key: site.serializers.IntegerField()})
     app.Document.objects.get(pk=2).viewers.add(2)
@@ -246,11 +230,99 @@ def test_the_system_check_names_a_class_that_admits_everyone_before_the_guard(si
     assert check(IsOwner | guard, guard) == []
 
 
-def test_a_string_is_refused_as_the_list_of_names(ben):
+def test_a_string_is_refused_as_the_list_of_names(app, act, required):
     from django.core.exceptions import ImproperlyConfigured
 
     with (
         settings(RINGWARD_UNGUARDED="folder"),
         pytest.raises(ImproperlyConfigured, match="list of names, not 'folder'"),
     ):
-        ben.post("/documents/", {"folder": "own"})
+        act(lambda _: app.Document.objects.update(folder="secret"))
+
+
+def test_an_admin_cannot_widen_the_rows_of_the_mixin(app, ben, site, monkeypatch):
+    def search(_admin, _request, rows, term):
+        return rows | app.Folder.objects.filter(pk=term), False
+
+    monkeypatch.setattr(site.FolderAdmin, "get_search_results", search)
+    assert ["(secret)" in ben.get(f"/admin/drive/folder/?q={each}").text for each in ("own", "secret")] == [False] * 2
+
+    def get_queryset(admin, request):
+        return site.RingwardAdminMixin.get_queryset(admin, request) | app.Folder.objects.filter(pk="secret")
+
+    monkeypatch.setattr(site.FolderAdmin, "get_queryset", get_queryset)
+    assert ben.get("/admin/drive/folder/").status_code == 403
+
+
+def test_the_system_check_names_an_admin_that_replaces_the_queryset(app, site):
+    class Replacing(site.FolderAdmin):
+        def get_queryset(self, _request):
+            return app.Folder.objects.all()
+
+    class Narrowing(site.DocumentAdmin):
+        def get_queryset(self, request):
+            return super().get_queryset(request).filter(public=False)
+
+    other = site.admin.AdminSite("querysets")
+    other.register(app.Folder, Replacing)
+    other.register(app.Document, Narrowing)
+    assert warned("W004", "super().get_queryset(request)") == ["Replacing.get_queryset"]
+    other.unregister([app.Folder, app.Document])
+
+
+@pytest.mark.slow
+def test_the_admin_changes_a_relation_only_with_the_permission_that_is_named_for_it(app, ben, site, monkeypatch):
+    def owner_after(**named):
+        monkeypatch.setattr(site.DocumentAdmin, "ringward_fields", named, raising=False)
+        assert (
+            ben.post("/admin/drive/document/2/change/", {"title": "new", "owner": 2, "viewers": [2]}).status_code == 302
+        )
+        return app.Document.objects.get(pk=2, title="new").owner_id
+
+    app.Document.objects.get(pk=2).viewers.add(2)
+    monkeypatch.setattr(site.DocumentAdmin, "ringward_permissions", {"change": "view"})
+    assert [owner_after(), owner_after(owner="edit"), owner_after(owner="view")] == [1, 1, 2]
+    monkeypatch.setattr(site.DocumentAdmin, "ringward_fields", {})
+    assert "DocumentAdmin.owner" in warned("W010", "ringward_fields = {'owner': …}")
+
+
+@pytest.mark.slow
+def test_an_inline_changes_memberships_only_with_the_permission_that_is_named_for_them(app, ben, site):
+    class Seats(site.admin.TabularInline):
+        model = app.Membership
+
+    class Teams(site.RingwardAdminMixin):
+        ringward_permissions = {"change": "member"}  # noqa: RUF012
+        inlines = (Seats,)
+
+    def promote(**named):
+        Teams.ringward_fields = named
+        row = {"id": 1, "team": 1, "user": 2, "role": "admin"}
+        data = {f"memberships-0-{name}": value for name, value in row.items()}
+        data |= {"memberships-TOTAL_FORMS": 1, "memberships-INITIAL_FORMS": 1}
+        return ben.post("/teams/drive/team/1/change/", data).status_code
+
+    app.Membership.objects.create(team_id=1, user_id=2)
+    other = site.admin.AdminSite("teams")
+    other.register(app.Team, Teams)
+    with settings(ROOT_URLCONF=type("Urls", (), {"urlpatterns": [site.path("teams/", other.urls)]})):
+        assert warned("W010", "site 'teams'") == ["Teams.memberships"]
+        assert [promote(), promote(memberships="admin"), promote(memberships="member")] == [403, 403, 302]
+    other.unregister(app.Team)
+
+
+@pytest.mark.slow
+def test_the_strict_mode_cannot_be_turned_off(ben):
+    from django.core.checks import run_checks
+    from django.core.exceptions import ImproperlyConfigured
+
+    def errors(**options):
+        return [each.is_serious() for each in run_checks(**options) if "RINGWARD_STRICT" in each.msg]
+
+    with settings(RINGWARD_STRICT=True):
+        assert (errors(), ben.get("/documents/").status_code) == ([], 200)
+    with settings(RINGWARD_STRICT=False):
+        assert (errors(), errors(databases=["default"])) == ([True], [False])  # migrate names its database
+        for page in ("/documents/", "/admin/drive/document/"):
+            with pytest.raises(ImproperlyConfigured, match=r"RINGWARD_STRICT = False .* remove"):
+                ben.get(page)

@@ -13,13 +13,14 @@ from rest_framework.decorators import action
 from rest_framework.response import Response
 
 from ringward_client.django.admin import RingwardAdminMixin
-from ringward_client.django.rest_framework import RingwardGuard
+from ringward_client.django.rest_framework import RingwardGuard, public
 from tests.sdk.drive.models import Document, Folder
 
 
 @admin.register(Document)
 class DocumentAdmin(RingwardAdminMixin, admin.ModelAdmin):
     ringward_permissions = {"change": "edit"}  # noqa: RUF012
+    ringward_fields = {"folder": "edit", "owner": "edit"}  # noqa: RUF012
     list_display = ("id", "title")
     list_editable = ("title",)
     list_filter = ("folder",)
@@ -109,6 +110,7 @@ class Guarded:
     serializer_class = DocumentSerializer
     permission_classes = (RingwardGuard,)
     ringward_permissions = {"change": "edit", "publish": "edit", "title": "view", "count": "view"}  # noqa: RUF012
+    ringward_fields = {"folder": "edit"}  # noqa: RUF012
 
 
 class Documents(Guarded, viewsets.ModelViewSet):
@@ -161,6 +163,11 @@ class Keys(Documents):
 class Folders(Guarded, viewsets.ModelViewSet):
     queryset = Folder.objects.all()
     serializer_class = FolderSerializer
+    ringward_create_fields = ("owner",)
+
+    @public
+    def create(self, request):
+        return super().create(request)
 
 
 class InFolder(Guarded, generics.ListCreateAPIView):

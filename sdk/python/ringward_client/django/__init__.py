@@ -6,14 +6,15 @@ refuses a handler that it cannot decide (docs/adr/0028). Delivery itself is in .
 A *handler* is the method of a view that serves a request. A *key* is a foreign key field, or the value of a primary
 key. A function or class is *stock* if the REST framework defines it, and not the application.
 
-    checks, lists     backend.py, entity_types.py, expressions.py, queries.py
+    checks, lists     backend.py, entity_types.py, expressions.py
     declarations      declared.py, managers.py (their filters), hidden_rows.py (whether hidden rows count)
     the outbox        outbox.py, database.py, tracking.py (commits, migrations), wrappers.py (until there are triggers)
     REST framework    rest_framework.py (exports), guard.py, endpoints.py (what to check), views.py, parents.py,
                       serializers.py, form_choices.py, results.py, responses.py
+    access fields     field_rules.py (which fields request data may set), request_data.py (checks a serializer's input)
     the admin         admin.py, admin_choices.py
     foreign keys      foreign_keys.py (enforces ``requires``), bulk_writes.py
-    warnings          system_checks.py, ineffective.py, routed_views.py, unguarded.py
+    system checks     system_checks.py, ineffective.py, routed_views.py, unguarded.py
     tests             testing.py
 
 Start at backend.py for checks, at outbox.py for declared models, or at guard.py for the REST framework.

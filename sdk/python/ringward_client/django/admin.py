@@ -18,12 +18,13 @@ from django.core.exceptions import PermissionDenied
 from django.db.models import QuerySet
 from django.utils.decorators import decorator_from_middleware
 
-from .admin_choices import Choices, restricted_filter, restricted_form
+from .admin_choices import Choices, link_name, restricted_filter, restricted_form
 from .backend import Middleware, _is_superuser, allows, permitted
-from .bulk_writes import BulkRules, ReportOnlyRules
+from .bulk_writes import BulkRules, CustomViewRules
+from .field_rules import is_access_field, model_field
 from .foreign_keys import pin_key
-from .queries import permits_of
-from .unguarded import report
+from .results import narrows
+from .unguarded import ensure_strict, is_intended, message_of, refuse
 
 _responding_to_outages = decorator_from_middleware(Middleware)
 
@@ -35,9 +36,16 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
 
     Attributes:
         ringward_permissions: The schema's names for ``view``, ``change`` and ``delete``, where they differ.
+        ringward_fields: The permission on a row that changing each field needs, for the fields that decide access.
     """
 
     ringward_permissions: ClassVar[Mapping[str, str]] = {}
+    ringward_fields: ClassVar[Mapping[str, str]] = {}
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        # On the instance, so that they also cover an override that does not call the mixin's method.
+        vars(self).update(get_queryset=self._checked_queryset, get_search_results=self._checked_search_results)
 
     def ringward_rows(self, request: Any, action: str, queryset: Any) -> Any:
         """Return the rows of a queryset on which the user may take an action."""
@@ -49,23 +57,8 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         # ``get_object`` checks its one row instead.
         if getattr(request, "ringward_checks_object", None) is self:
             return rows
-        return self.ringward_rows(request, "view", rows)
-
-    def get_search_results(self, request: Any, queryset: Any, search_term: str) -> Any:
-        """Search as usual, but report a ``get_queryset()`` that bypasses the mixin.
-
-        The test is here because every list and autocomplete calls this method.
-        """
-
-        def has_hidden_rows() -> bool:
-            visible = self.ringward_rows(request, "view", QuerySet(self.model, using=queryset._db))
-            return bool(queryset.exclude(pk__in=visible.values("pk")).exists())
-
-        query = queryset.query
-        if not (_is_superuser(request.user) or query.is_sliced or query.combinator or any(permits_of(query))):
-            problem = "returns rows that the user may not view; start from super().get_queryset()"
-            report(f"{type(self).__name__}.get_queryset", problem, applies=has_hidden_rows)
-        return super().get_search_results(request, queryset, search_term)
+        request.ringward_visible = self.ringward_rows(request, "view", rows)
+        return request.ringward_visible.all()
 
     def get_object(self, request: Any, object_id: str, from_field: str | None = None) -> Any:
         """Return a row that the user may view, by one check instead of a list."""
@@ -96,7 +89,10 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         return super().save_form(request, form, change)
 
     def save_related(self, request: Any, form: Any, formsets: Any, change: bool) -> None:
-        """Refuse a change in an inline that the admin of the inline's model would refuse."""
+        """Refuse a change in an inline that the admin of the inline's model would refuse.
+
+        The rows of a link table, such as memberships, count as a field of the page's row.
+        """
         for formset in formsets:
             if other := self._guarded_admin(formset.model):
                 deleted = formset.deleted_forms
@@ -104,6 +100,10 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
                     action = "delete" if row in deleted else "change"
                     if (row in deleted or row.has_changed()) and not other._allows(request, action, row.instance):
                         raise PermissionDenied
+            elif change and _changes_access(formset):
+                name = link_name(self.model, formset.model)
+                if not self._may_change(request, name, form.instance):
+                    raise PermissionDenied(f"You may not change {name}.")
         super().save_related(request, form, formsets, change)
 
     def changeform_view(self, request: Any, *args: Any, **kwargs: Any) -> Any:
@@ -169,20 +169,21 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
 
     @property
     def urls(self) -> list[Any]:
-        """All URLs, including those that a subclass adds, with views that report foreign keys the user may not set."""
+        """All URLs, including those that a subclass adds, with views that enforce ``Related.requires``."""
         urls = [*super().urls]
         for url in urls:
             if url.callback and not iscoroutinefunction(url.callback):
-                url.callback = self._reporting_keys(url.callback)
+                url.callback = self._checking_keys(url.callback)
         return urls
 
-    def _reporting_keys(self, view: Callable[..., Any]) -> Callable[..., Any]:
+    def _checking_keys(self, view: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(view)
-        def reporting(request: Any, *args: Any, **kwargs: Any) -> Any:
-            with ReportOnlyRules(request.user, type(self).__name__).enforced():
+        def checking(request: Any, *args: Any, **kwargs: Any) -> Any:
+            ensure_strict()
+            with CustomViewRules(request.user, type(self).__name__).enforced():
                 return view(request, *args, **kwargs)
 
-        return reporting
+        return checking
 
     def _create_formsets(self, request: Any, obj: Any, change: bool) -> Any:
         """Restrict inlines here, since applications override the public hooks without calling them."""
@@ -199,7 +200,42 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
             other = self._guarded_admin(model)
             return other and other.ringward_rows(request, "view", QuerySet(model))
 
-        return Choices(request.user, visible)
+        def may_change(row: Any, name: str) -> bool:
+            admin = self if isinstance(row, self.model) else self._guarded_admin(type(row))
+            return not admin or admin._may_change(request, name, row)
+
+        return Choices(request.user, visible, may_change)
+
+    def _may_change(self, request: Any, name: str, row: Any) -> bool:
+        """Return whether the user may change an access field of a row."""
+        permission = self.ringward_fields.get(name)
+        return allows(request.user, permission, row) if permission else _is_superuser(request.user)
+
+    def _checked_queryset(self, request: Any) -> Any:
+        """Return the class's ``get_queryset()``, or refuse the request if it has a row that the user may not view."""
+        rows = type(self).get_queryset(self, request)
+        if not self._may_have_hidden_rows(request, rows):
+            return rows
+        visible = self.ringward_rows(request, "view", QuerySet(self.model, using=rows._db))
+        if rows.exclude(pk__in=visible.values("pk")).exists():
+            problem = "returns rows that the user may not view; start from super().get_queryset(request)"
+            refuse(message_of(f"{type(self).__name__}.get_queryset", problem))
+        return rows
+
+    def _checked_search_results(self, request: Any, queryset: Any, search_term: str) -> Any:
+        """Return the class's ``get_search_results()``, without the rows that the user may not view."""
+        rows, has_duplicates = type(self).get_search_results(self, request, queryset, search_term)
+        if not narrows(rows, queryset) and self._may_have_hidden_rows(request, rows):
+            rows = self.ringward_rows(request, "view", rows)
+        return rows, has_duplicates
+
+    def _may_have_hidden_rows(self, request: Any, rows: Any) -> bool:
+        return not (
+            _is_superuser(request.user)
+            or getattr(request, "ringward_checks_object", None) is self
+            or narrows(rows, getattr(request, "ringward_visible", None))
+            or is_intended(f"{type(self).__name__}.get_queryset")
+        )
 
     def _allows(self, request: Any, action: str, obj: Any) -> bool:
         return obj is None or allows(request.user, self.ringward_permissions.get(action, action), obj)
@@ -222,3 +258,15 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         model = model if self.admin_site.is_registered(model) else model._meta.concrete_model
         admin = self.admin_site.get_model_admin(model) if self.admin_site.is_registered(model) else None
         return admin if isinstance(admin, RingwardAdminMixin) else None
+
+
+def _changes_access(formset: Any) -> bool:
+    """Return whether an inline adds or deletes a row of a link table, or changes one of its access fields."""
+    for form in formset.forms:
+        is_whole = form in formset.deleted_forms or (form.instance._state.adding and form.has_changed())
+        fields = (
+            formset.model._meta.fields if is_whole else [model_field(formset.model, name) for name in form.changed_data]
+        )
+        if any(map(is_access_field, fields)):
+            return True
+    return False

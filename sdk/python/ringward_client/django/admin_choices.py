@@ -14,6 +14,7 @@ from django.db.models import Q, QuerySet
 from django.forms import ModelChoiceField
 
 from .backend import _is_superuser
+from .field_rules import is_access_field, model_field, name_of
 from .foreign_keys import KeyRules
 
 
@@ -22,9 +23,11 @@ class Choices:
 
     Args:
         visible: Returns the rows of a model that the user may view; None if the model is not guarded.
+        may_change: Returns whether the user may change an access field of a row, given the row and the field's name.
     """
 
-    def __init__(self, user: Any, visible: Callable[[Any], Any]) -> None:
+    def __init__(self, user: Any, visible: Callable[[Any], Any], may_change: Callable[[Any, str], bool]) -> None:
+        self._may_change = may_change
         self._rules = KeyRules(user)
         self._visible = cache(visible)
         self._settable = cache(self._rules.settable)
@@ -36,7 +39,10 @@ class Choices:
         """
         if _is_superuser(self._rules.user):
             return
+        row = form.instance
         for name, field in form.fields.items():
+            if not row._state.adding and is_access_field(model_field(type(row), name)):
+                field.disabled = field.disabled or not self._may_change(row, name)
             if not isinstance(field, ModelChoiceField) or field.queryset is None:
                 continue
             key = self._rules.key(type(form.instance), name)
@@ -50,6 +56,17 @@ class Choices:
                     field.widget.label_and_url_for_value = partial(_label, field, field.widget.label_and_url_for_value)
         if hasattr(form, "hand_clean_DELETE"):
             form.hand_clean_DELETE = partial(_clean_deletion, form.hand_clean_DELETE)
+
+
+def link_name(model: Any, table: Any) -> str:
+    """Return the field of a model that stands for the rows of a link table, such as ``memberships`` or ``viewers``."""
+    for field in model._meta.many_to_many:
+        if field.remote_field.through is table._meta.concrete_model:
+            return name_of(field)
+    related = (
+        each for each in model._meta.get_fields() if each.related_model and issubclass(table, each.related_model)
+    )
+    return next(map(name_of, related), table._meta.model_name)
 
 
 def restricted_form(form: Any, choices: Choices) -> Any:

@@ -22,7 +22,6 @@ from ..operations import Options
 from .declared import declarations
 from .entity_types import type_of
 from .expressions import DjangoExpressions
-from .queries import Permit, restricted
 from .testing import RefusingClient, client_setting
 
 log = logging.getLogger("ringward_client")
@@ -96,24 +95,24 @@ def permitted(user: Any, permission: str, queryset: Q, *, limit: int | None = No
     if _is_superuser(user):
         rows = rows.all()
     elif _subject_of(user):
-        rows = restricted(rows, permit_of(user, permission, rows.model, limit=limit, **options))
+        rows = rows.filter(permitted_condition(user, permission, rows.model, limit=limit, **options))
     else:
         rows = rows.none()
     return cast("Q", rows)
 
 
-def permit_of(
+def permitted_condition(
     user: Any, permission: str, model: Any, *, limit: int | None = None, **options: Unpack[Options]
-) -> Permit:
+) -> Any:
     """Return the condition of ``permitted`` for a user who is no superuser."""
     subject = _subject_of(user)
     name = _permission_of(permission, model)
     if not (subject and name):
-        return Permit(subject, name, model, models.Q(pk__in=()))
+        return models.Q(pk__in=())
     declared = declarations().get(type_of(model))
     columns = columns_of(declared) if declared and issubclass(model, declared.table) else None
     found = permitted_rows(client(), subject, name, type_of(model), columns=columns, limit=limit, **options)
-    return Permit(subject, name, model, translated(found, {**(columns or {}), ID: model._meta.pk}, DjangoExpressions()))
+    return translated(found, {**(columns or {}), ID: model._meta.pk}, DjangoExpressions())
 
 
 def entity_of(model: Any, key: object, default_type: str = "") -> str:

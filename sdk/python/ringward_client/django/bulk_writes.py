@@ -1,6 +1,5 @@
-"""Reports bulk writes that violate ``Related.requires``, in the admin.
+"""Enforces ``Related.requires`` for the bulk writes of the admin.
 
-A bulk write is only logged, unless ``RINGWARD_STRICT`` is set, since applications may rely on its being unchecked.
 Django has no signals for bulk writes, so importing this module wraps ``QuerySet.update`` and ``QuerySet.bulk_create``.
 """
 
@@ -15,53 +14,50 @@ from django.db.models import ExpressionWrapper, Model, QuerySet, Value
 
 from .backend import _is_superuser
 from .foreign_keys import KeyRules, enforced_rules, stored_value
-from .unguarded import report
+from .unguarded import is_intended, log_once, message_of
 from .wrappers import _database_of
 
 
 class BulkRules(KeyRules):
-    """``KeyRules`` that also report bulk writes.
+    """``KeyRules`` that also check bulk writes.
 
     Args:
-        place: Names the view in reports.
+        place: Names the view in findings.
     """
 
     def __init__(self, user: Any, place: str) -> None:
         super().__init__(user)
         self._place = place
 
-    def report(self, key: Any, new_values: Callable[[], set[Any]], *, new_rows: Iterable[Any] = ()) -> None:
-        """Report values that the user may not set a key to.
+    def check_values(self, key: Any, new_values: Callable[[], set[Any]], *, new_rows: Iterable[Any] = ()) -> None:
+        """Raise PermissionDenied for values that the user may not set a key to, unless that is listed as intended.
 
         Args:
             new_values: Returns the values. It is called only if the result matters.
             new_rows: The rows that the same statement creates.
         """
-
-        def is_forbidden() -> bool:
-            created = [*self.created_ids(key), *(row.pk for row in new_rows if isinstance(row, key.related_model))]
-            try:
-                for value in new_values() - {*created}:
-                    self.ensure_settable(key, value=value, exempt=created)
-            except PermissionDenied:
-                return True
-            return False
-
-        if not _is_superuser(self.user):
+        name = f"{self._place}.{key.name}"
+        if _is_superuser(self.user) or is_intended(name):
+            return
+        created = [*self.created_ids(key), *(row.pk for row in new_rows if isinstance(row, key.related_model))]
+        try:
+            for value in new_values() - {*created}:
+                self.ensure_settable(key, value=value, exempt=created)
+        except PermissionDenied:
             needed = " and ".join(map(repr, self.permissions[key]))
-            problem = f"is set to a row on which the user lacks {needed}, which {key} requires; check that first"
-            report(f"{self._place}.{key.name}", problem, applies=is_forbidden)
+            log_once(message_of(name, f"gets 403 for a row on which the user lacks {needed}, which {key} requires"))
+            raise
 
 
-class ReportOnlyRules(BulkRules):
-    """Treats ``save()`` like a bulk write."""
+class CustomViewRules(BulkRules):
+    """Treats ``save()`` like a bulk write, so that ``RINGWARD_UNGUARDED`` can exempt a view that an admin adds."""
 
     def check_same_row(self, row: Any, using: str) -> None:
         """Allow any primary key."""
 
     def check_key(self, row: Any, key: Any, using: str) -> None:
-        """Report a key that the user may not set."""
-        self.report(key, partial(_assigned, [row], key, using=using, may_exist=True))
+        """See KeyRules."""
+        self.check_values(key, partial(_assigned, [row], key, using=using, may_exist=True))
 
 
 def _assigned(rows: list[Any], key: Any, *, using: str, may_exist: bool) -> set[Any]:
@@ -89,7 +85,7 @@ def _updated(rows: Any, key: Any, value: Any) -> set[Any]:
 
 @wraps(_unchecked_update := QuerySet.update)
 def _update(rows: Any, /, **values: Any) -> Any:
-    """Report forbidden keys, then update.
+    """Check the keys, then update.
 
     ``bulk_update()`` and a related manager's ``add()`` and ``set()`` call this too.
     """
@@ -98,7 +94,7 @@ def _update(rows: Any, /, **values: Any) -> Any:
         for name, value in values.items():
             key = None if value is None else rules.key(rows.model, name)
             if key:
-                rules.report(key, partial(_updated, rows, key, value))
+                rules.check_values(key, partial(_updated, rows, key, value))
     return _unchecked_update(rows, **values)
 
 
@@ -113,7 +109,7 @@ def _bulk_create(rows: Any, objs: Iterable[Any], *args: Any, **options: Any) -> 
     created = objs if rules.is_target(rows.model) and not may_exist else []
     for key in (each for each in rules.permissions if issubclass(rows.model, each.model)):
         values = partial(_assigned, objs, key, using=_database_of(rows), may_exist=may_exist)
-        rules.report(key, values, new_rows=created)
+        rules.check_values(key, values, new_rows=created)
     result = _unchecked_bulk_create(rows, objs, *args, **options)
     rules.created.extend(created)  # only now is it certain that they are new
     return result

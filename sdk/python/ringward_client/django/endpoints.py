@@ -49,6 +49,7 @@ class Endpoint:
     Attributes:
         action: The action as a viewset names it, or else the handler's name.
         mark: ``public`` or ``checks_itself`` if the handler or the view has that decorator; else empty.
+        mapped: The permission to which the action itself is mapped; else empty.
         permission: The schema's permission that the request needs on a row.
         target: What the guard checks or filters.
     """
@@ -68,10 +69,15 @@ class Endpoint:
 
         if self.action == "partial_update":
             names += ("update", "aupdate")
-        self._mapped: str = next(filter(None, map(self._mapping.get, names)), "")
+        self.mapped: str = next(filter(None, map(self._mapping.get, names)), "")
         verb = _VERBS.get(_METHODS.get(self.action, self.method), "change")
-        self.permission = self._mapped or self.named(verb)
+        self.permission = self.mapped or self.named(verb)
         self.target = self._target()
+
+    @property
+    def is_mapped_action(self) -> bool:
+        """Whether this is no standard action, and has a permission under its own name."""
+        return bool(self.mapped) and self.action not in _METHODS
 
     def named(self, *names: str) -> str:
         """Return the permission of the first name that is mapped, or else the last name.
@@ -84,7 +90,9 @@ class Endpoint:
         """Return why a handler with the target ``UNKNOWN`` doesn't run, and what to do."""
         remedy = "It has no row to check and no list to filter, so mark it"
         if self.action == "create":
-            remedy = "A new row cannot be checked. Set ringward_parent, replace its mapping by requires=, or mark it"
+            remedy = (
+                "A new row cannot be checked. Set ringward_parent, replace its mapping by requires=, or mark create()"
+            )
         elif self.action not in _METHODS and self._target_if_mapped() is not Target.UNKNOWN:
             remedy = f"Name its permission, as in ringward_permissions = {{{self.action!r}: …}}, or mark it"
         elif self.view.kwargs and has_queryset(self.view) and getattr(self.view, "detail", None) is None:
@@ -123,7 +131,7 @@ class Endpoint:
             return Target.METADATA
         if self.action == "create":
             # A mapping suggests a check, but a new row has nothing to check unless it has a parent.
-            if self._mapped and not getattr(view, "ringward_parent", None):
+            if self.mapped and not getattr(view, "ringward_parent", None):
                 return Target.UNKNOWN
             return Target.NEW_ROW
         if self.action == "list":
@@ -131,7 +139,7 @@ class Endpoint:
         if self.action in OBJECT_ACTIONS:
             return Target.ROW if object_getter(view, self.method) else Target.UNKNOWN
         # Any other action must be mapped by its own name, since the guard cannot know what it does.
-        return self._target_if_mapped() if self._mapped else Target.UNKNOWN
+        return self._target_if_mapped() if self.mapped else Target.UNKNOWN
 
     def _target_if_mapped(self) -> Target:
         """Return the target that a custom action has once its permission is mapped."""

@@ -5,7 +5,7 @@ Forms and serializers offer only permitted rows. A view can set a key in many ot
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cached_property
@@ -56,12 +56,6 @@ class KeyRules:
     def is_protected(self, key: Any) -> bool:
         """Return whether a key must not be set from its reverse side, where no guard checks the rows that move."""
         return key in self.permissions
-
-    def report_open_keys(self, model: Any, is_set: Callable[[Any], bool]) -> None:
-        """Report the *open* keys that a view sets: declared foreign keys of the model that require no permission.
-
-        This class reports nothing; subclasses do.
-        """
 
     def settable(self, key: Any) -> Any:
         """Return the rows to which the user may set a key."""
@@ -143,9 +137,6 @@ def _check_save(*, instance: Any, using: str, update_fields: Any, **_: object) -
     if rules is None:
         return
     rules.check_same_row(instance, using)
-    # Only for a new row: for a stored one, it would take a query to see whether the key changes.
-    if instance._state.adding:
-        rules.report_open_keys(type(instance), lambda key: getattr(instance, key.attname) is not None)
     if rules.is_target(instance) and not stored_value(instance, key_owner(instance)._meta.pk, using):
         rules.created.append(instance)
     for key in rules.permissions:

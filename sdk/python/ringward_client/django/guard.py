@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache, partial
 from inspect import iscoroutinefunction
-from typing import Any, NoReturn
+from typing import Any
 
 from asgiref.sync import async_to_sync, sync_to_async
 from django.core import exceptions
@@ -24,16 +24,17 @@ from rest_framework.exceptions import APIException, PermissionDenied
 from rest_framework.permissions import BasePermission
 
 from ..errors import CallFailed, is_outside_schema
-from .backend import _is_superuser, _subject_of, permit_of, verdict
+from .backend import _is_superuser, _subject_of, permitted_condition, verdict
 from .endpoints import Endpoint, Target
 from .entity_types import type_of
 from .foreign_keys import pin_key
 from .form_choices import FormChoices
-from .parents import Parent, ParentRules
+from .parents import Parent, ParentRules, create_refusal
+from .request_data import InputCheck
 from .responses import AuthorizationUnavailable, HiddenRow, responding_to_outages
 from .results import NotRows, restricted_result
 from .serializers import SerializerRules
-from .unguarded import log_once, report
+from .unguarded import ensure_strict, is_intended, log_once, message_of, refuse
 from .views import is_stock, object_getter, url_arguments, wrap
 
 _ROW_SOURCES = ("queryset", "get_queryset", "filter_queryset", "afilter_queryset", "get_object", "aget_object")
@@ -47,9 +48,10 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
     1. A standard action on a row needs ``view``, ``change`` or ``delete`` on it. The view's ``ringward_permissions``
        maps these names, or the names of actions, to other permissions. A row that the user may not view gets 404.
     2. A list has only the rows that the user may view.
-    3. ``create`` needs a signed-in user. ``Related.requires`` holds whenever a row is saved.
+    3. ``create`` needs ``Related.requires``, a parent or a mark. ``requires`` holds whenever a row is saved.
     4. Any other handler gets 403, unless it is marked ``@checks_itself`` or ``@public``.
-    5. What a handler's own code does, and which fields are writable, is up to the application.
+    5. Request data changes a field that decides access only with the permission that ``ringward_fields`` names.
+    6. What a handler's own code does is up to the application.
     """
 
     is_ringward_guard = True  # the system checks look for this, since they cannot import the framework
@@ -59,6 +61,7 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
 
         It never returns False: in ``RingwardGuard | Other``, that would run the handler unguarded.
         """
+        ensure_strict()
         if not request.user or not _subject_of(request.user):
             view.permission_denied(request)
         if getattr(getattr(view, "response", None), "status_code", 0) == AuthorizationUnavailable.status_code:
@@ -67,7 +70,7 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
         if not request.user.is_authenticated and endpoint.target not in (Target.ROW, Target.LIST, Target.METADATA):
             view.permission_denied(request)
         if endpoint.target is Target.UNKNOWN:
-            _refuse(endpoint.refusal())
+            refuse(endpoint.refusal())
         return True
 
     def has_object_permission(self, request: Any, view: Any, obj: Any) -> bool:
@@ -101,10 +104,15 @@ class GuardedView:
         current = self._endpoint
         key = self._parent.key if self._parent and current.mark != "public" else None
         to_create = current.named("create", "acreate", "post", "change")
-        self._rules = ParentRules(self.user, key, to_create, place=type(view).__name__)
+        self._rules = ParentRules(self.user, key, to_create)
         self._choices = FormChoices(view, self.user, to_view=current.named("view"))
         to_change = current.named("update", "change")
-        self._serializers = SerializerRules(self._rules, offered=self._choices.offered, to_change=to_change)
+        self._serializers = SerializerRules(
+            self._rules,
+            input_check=InputCheck(current, self._allows_on_row),
+            offered=self._choices.offered,
+            to_change=to_change,
+        )
         self._last_rows: Any = None  # the result of get_queryset(), which need not be restricted again
         self._unwrapped: dict[str, Any] | None = None  # the view's _ROW_SOURCES, once a decision has wrapped them
 
@@ -121,13 +129,17 @@ class GuardedView:
     def permits(self, request: Any, row: Any) -> bool:
         """Return whether the user has the request's permission on a row, or on its parent if the view has one."""
         endpoint = self.endpoint(request.method)
-        model = row.__class__
-        key = getattr(row, "pk", None)
         pin_key(row)
+        return endpoint.mark == "public" or self._allows_or_hides(endpoint, *self._entity_of(row), hidden=row.__class__)
+
+    def _allows_on_row(self, permission: str, row: Any) -> bool:
+        return self._allows(permission, *self._entity_of(row))
+
+    def _entity_of(self, row: Any) -> tuple[Any, Any]:
+        """Return the model and the key whose permissions apply to a row: those of its parent, or else its own."""
         if self._parent and isinstance(row, self._parent.key.model):
-            model = self._parent.key.related_model
-            key = getattr(row, self._parent.key.attname)
-        return endpoint.mark == "public" or self._allows_or_hides(endpoint, model, key, hidden=row.__class__)
+            return self._parent.key.related_model, getattr(row, self._parent.key.attname)
+        return row.__class__, getattr(row, "pk", None)
 
     def _allows_or_hides(self, endpoint: Endpoint, model: Any, key: Any, *, hidden: Any) -> bool:
         """Return whether the user has the endpoint's permission, or raise a 404 if they may not even view the row.
@@ -155,6 +167,8 @@ class GuardedView:
         """Raise unless the handler may run."""
         view = self._view
         current = self._endpoint
+        if current.target is Target.NEW_ROW and (reason := create_refusal(view)):
+            refuse(reason)
         if self._unwrapped is None:
             self._unwrapped = {name: getattr(view, name) for name in _ROW_SOURCES if hasattr(view, name)}
         else:  # a renderer runs the GET handler too, which has a permission of its own
@@ -281,9 +295,9 @@ class GuardedView:
                 pass
         elif not only_permitted:
             return rows
-        return _refuse(
+        return refuse(
             f"{self._endpoint.name} responds with 403, because RingwardGuard cannot filter a slice, a union or a list."
-            " Return a queryset from get_queryset(), or select the rows with permitted() and mark the view @public"
+            " Return a queryset from get_queryset(), or select the rows with permitted() and mark this handler @public"
         )
 
     def _restricted_result(self, rows: Any, source: Any) -> Any:
@@ -297,10 +311,12 @@ class GuardedView:
         try:
             return restricted_result(rows, partial(self._full_condition, only_permitted=only_permitted), source=source)
         except NotRows as error:
-            # A correct backend may convert the rows that it got, so only the strict mode refuses this.
-            remedy = "return a queryset or a list of model instances from each filter backend"
             name = f"{type(self._view).__name__}.filter_queryset"
-            report(name, f"returns {error}, from which RingwardGuard cannot remove foreign rows; {remedy}")
+            if not is_intended(name):
+                remedy = "return a queryset or a list of model instances from each filter backend"
+                refuse(
+                    message_of(name, f"returns {error}, from which RingwardGuard cannot remove foreign rows; {remedy}")
+                )
             return rows
 
     def _full_condition(self, model: Any, *, only_permitted: bool) -> Any:
@@ -325,10 +341,10 @@ class GuardedView:
 
     def _permitted(self, model: Any) -> Any:
         try:
-            return Q(permit_of(self.user, self._endpoint.permission, model).condition)
+            return Q(permitted_condition(self.user, self._endpoint.permission, model))
         except CallFailed as error:
             if is_outside_schema(error):
-                _refuse(self._outside_schema(self._endpoint.permission, model))
+                refuse(self._outside_schema(self._endpoint.permission, model))
             raise
 
     def _allows(self, permission: str, model: Any, key: Any) -> bool:
@@ -406,8 +422,3 @@ def _guarded(request: Any, view: Any) -> GuardedView:
 
 def _is_async(view: Any, name: str) -> bool:
     return iscoroutinefunction(getattr(view, name, None))
-
-
-def _refuse(reason: str) -> NoReturn:
-    log_once(reason)
-    raise PermissionDenied

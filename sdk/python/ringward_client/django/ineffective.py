@@ -23,7 +23,13 @@ from .unguarded import Finding, warn
 from .views import ASYNC_NAMES, model_of_view, module_of
 
 _SETTINGS = ("ANONYMOUS", "DELIVERY_DATABASES", "STRICT", "TEST", "TYPES", "UNGUARDED")  # after RINGWARD_
-_VIEW_ATTRIBUTES = ("ringward_permissions", "ringward_parent", "ringward_exemption")  # decorators set the last
+_VIEW_ATTRIBUTES = (
+    "ringward_permissions",
+    "ringward_parent",
+    "ringward_fields",
+    "ringward_create_fields",
+    "ringward_exemption",  # the decorators set it
+)
 _VERBS = ("view", "change", "delete")
 
 
@@ -75,7 +81,10 @@ def _unread_attributes(urls: Iterable[Any]) -> Iterator[Finding]:
             readers[owner, name] |= _may_be_guarded(function)
     for (owner, name), is_read in readers.items():
         if name not in _VIEW_ATTRIBUTES:
-            yield f"{owner.__name__}.{name}", f"the guards read no such attribute{_nearest(name, _VIEW_ATTRIBUTES[:2])}"
+            yield (
+                f"{owner.__name__}.{name}",
+                f"the guards read no such attribute{_nearest(name, _VIEW_ATTRIBUTES[:-1])}",
+            )
         elif not is_read and name != "ringward_exemption":
             yield f"{owner.__name__}.{name}", "RingwardGuard is not among the view's permission classes"
 
@@ -132,8 +141,11 @@ def _admins() -> Iterator[Finding]:
             name = type(admin).__name__
             has_mixin = hasattr(admin, "ringward_rows")
             for owner, attribute in _attributes(type(admin)):
-                if attribute != "ringward_permissions":
-                    yield f"{owner.__name__}.{attribute}", "the admin reads only ringward_permissions"
+                if attribute not in ("ringward_permissions", "ringward_fields"):
+                    yield (
+                        f"{owner.__name__}.{attribute}",
+                        "the admin reads only ringward_permissions and ringward_fields",
+                    )
                 elif not has_mixin:
                     yield f"{name}.{attribute}", "the admin lacks RingwardAdminMixin"
             for key in (key for key in _mapping(admin) if has_mixin and key not in _VERBS):

@@ -121,6 +121,11 @@ def check_triggers(*, databases: Iterable[str] | None = None, **_: object) -> li
     return []
 
 
+def error_unless_migrating(text: str, code: str, databases: Iterable[str] | None) -> Any:
+    """Return an error of the system checks, or a warning if they run for some databases, as they do for ``migrate``."""
+    return (checks.Warning if databases else checks.Error)(text, id=f"ringward_client.{code}")
+
+
 def delivery_of(using: str) -> DjangoDelivery:
     """Return the delivery for the outbox of a database."""
     return DjangoDelivery(using, stored_rows(client(using)))

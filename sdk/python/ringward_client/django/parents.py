@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
-from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied, ValidationError
 from django.db.models import ForeignKey, QuerySet
 
 from ..errors import CallFailed, is_outside_schema
 from .backend import _is_superuser
-from .declared import declarations, link_columns
-from .entity_types import key_owner
+from .declared import has_own_permissions, link_columns
+from .field_rules import is_user_key, key_remedy
 from .foreign_keys import KeyRules, id_in, requirements
-from .unguarded import warn
+from .views import written_model
 
 log = logging.getLogger("ringward_client")
 
@@ -65,24 +64,42 @@ class Parent:
         return None
 
 
+def create_refusal(view: Any) -> str:
+    """Return why an unmarked ``create`` does not run, and what to add; empty if a permission is checked for it."""
+    model = written_model(view)
+    parent = getattr(view, "ringward_parent", None)
+    if parent and (parent.lookups or model is None or issubclass(model, parent.key.model)):
+        return ""
+    if model and any(issubclass(model, key.model) for key in requirements()):
+        return ""
+    keys = [each for each in (model._meta.fields if model else ()) if isinstance(each, ForeignKey)]
+    remedies = [
+        f"To require a permission on its {key.name}, {key_remedy(key)}. "
+        for key in keys
+        if has_own_permissions(key.related_model) and not (is_user_key(key) or key.remote_field.parent_link)
+    ]
+    return (
+        f"{type(view).__name__}.create responds with 403, because no permission is named for a new row."
+        f" {''.join(remedies)}If every signed-in user may create rows, give the view @public on its method create()"
+    )
+
+
 class ParentRules(KeyRules):
     """``KeyRules`` that also protect rows that follow a parent.
 
     Args:
         key: The foreign key to the parent of the view's rows, or None.
         permission: What the user needs on that parent to create or move a row.
-        place: Names the view in reports.
 
     Attributes:
         url_id: The id of the only parent that the URL admits.
     """
 
-    def __init__(self, user: Any, key: Any, permission: str, *, place: str) -> None:
+    def __init__(self, user: Any, key: Any, permission: str) -> None:
         super().__init__(user)
         self.url_id: Any = None
         self._key = key
         self._permission = permission
-        self._place = place
 
     @cached_property
     def permissions(self) -> dict[Any, list[str]]:
@@ -99,29 +116,6 @@ class ParentRules(KeyRules):
         """
         is_link = isinstance(key, ForeignKey) and key in link_columns(key.model)
         return super().is_protected(key) or key in parent_keys or is_link
-
-    def report_open_keys(self, model: Any, is_set: Callable[[Any], bool]) -> None:
-        """See KeyRules."""
-        for key in self._open_keys:
-            if issubclass(model, key.model) and is_set(key):
-                warn(
-                    f"{self._place}.{key.name}",
-                    f"lets users put rows of {key.model._meta.label} into any {key.related_model._meta.label}; name the"
-                    f" permission that this needs in the declaration, as in Related({key.name!r}, requires='edit')",
-                )
-
-    @cached_property
-    def _open_keys(self) -> list[Any]:
-        """The declared models' own foreign keys that require nothing, except those to users, such as an owner."""
-        own = (source.value for each in declarations().values() for source in each.sources if source.key is each.key)
-        return [
-            key
-            for key in own
-            if isinstance(key, ForeignKey)
-            and key not in self.permissions
-            and not key.remote_field.parent_link
-            and key_owner(key.related_model)._meta.label_lower != settings.AUTH_USER_MODEL.lower()
-        ]
 
     def settable(self, key: Any) -> Any:
         """See KeyRules."""

@@ -31,12 +31,17 @@ def restricted_result(rows: Any, condition_of: ConditionOf, *, source: Any = Non
         rows = rows.all()
     if not isinstance(rows, QuerySet):
         return _restricted_instances(_instances(rows), condition_of)
-    if isinstance(source, QuerySet) and all(_narrows(each, source.query) for each in _selects(rows.query)):
+    if narrows(rows, source):
         return rows
     rows = rows.all()  # a copy
     for query in _selects(rows.query):
         query.add_q(condition_of(query.model))  # filter() refuses slices and unions
     return rows
+
+
+def narrows(rows: Any, source: Any) -> bool:
+    """Return whether the conditions of a queryset show that it has only rows of another."""
+    return isinstance(source, QuerySet) and all(_narrows(each, source.query) for each in _selects(rows.query))
 
 
 def _selects(query: Any) -> Iterator[Any]:

@@ -17,6 +17,7 @@ from .backend import _is_superuser, allows
 from .declared import has_own_permissions
 from .entity_types import key_owner
 from .foreign_keys import KeyRules
+from .request_data import InputCheck
 from .views import wrap
 
 Offered = Callable[[Any, Sequence[Any]], Any]
@@ -30,8 +31,9 @@ class SerializerRules:
         to_change: The permission needed to overwrite a row by creating a child model with its key; empty for none.
     """
 
-    def __init__(self, rules: KeyRules, *, offered: Offered, to_change: str) -> None:
+    def __init__(self, rules: KeyRules, *, input_check: InputCheck, offered: Offered, to_change: str) -> None:
         self._rules = rules
+        self._input = input_check
         self._offered = offered
         self._to_change = to_change
         self._for_reading: list[Any] = []  # the serializers for ``restrict_for_page``
@@ -72,10 +74,10 @@ class SerializerRules:
         if field.read_only:
             return
         visit_fields(field, self._restrict_field)
+        self._input.install(field)
         rules = self._rules
         model = model_of(serializer)
         source = field.source or name
-        rules.report_open_keys(model, lambda key: source in (key.name, key.attname))
         key = rules.key(model, source)
         rows = updated_rows(serializer)
         # In a nested update the present keys are unknown, so the key is left to the check in ``save()``.

@@ -1,30 +1,31 @@
-"""Reports what the guards cannot check: refuses it with ``RINGWARD_STRICT``, and logs it once otherwise.
+"""Refuses what the guards cannot check, unless the setting ``RINGWARD_UNGUARDED`` lists it as intended.
 
-Each finding has a name, such as ``DocumentSerializer.owner``. The setting ``RINGWARD_UNGUARDED`` lists intended ones.
+Each finding has a name, such as ``DocumentAdmin.get_queryset``.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
 from functools import cache
+from typing import NoReturn
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
-
-from ..errors import CallFailed, TooMany
 
 log = logging.getLogger("ringward_client")
 
 Finding = tuple[str, str]
 """The arguments of ``message_of``."""
 
-_logged: set[str] = set()
 
-
-def is_strict() -> bool:
-    """Return the setting ``RINGWARD_STRICT``."""
-    return bool(getattr(settings, "RINGWARD_STRICT", False))
+def ensure_strict() -> None:
+    """Raise ImproperlyConfigured if the setting ``RINGWARD_STRICT`` asks the guards to admit what they cannot check."""
+    value = getattr(settings, "RINGWARD_STRICT", True)
+    if not value:
+        raise ImproperlyConfigured(
+            f"RINGWARD_STRICT = {value!r} is not supported, because the guards always refuse what they cannot check;"
+            " remove the setting, and list intended exceptions in RINGWARD_UNGUARDED"
+        )
 
 
 def is_intended(name: str) -> bool:
@@ -49,10 +50,7 @@ def message_of(name: str, problem: str) -> str:
 
 
 def warn(name: str, problem: str) -> None:
-    """Log a finding once, unless it is intended.
-
-    Unlike ``report``, it refuses nothing in the strict mode.
-    """
+    """Log a finding once, unless it is intended."""
     if not is_intended(name):
         log_once(message_of(name, problem))
 
@@ -63,23 +61,12 @@ def log_once(text: str) -> None:
     log.warning("%s", text)
 
 
-def report(name: str, problem: str, *, applies: Callable[[], bool] = lambda: True) -> None:
-    """Log a finding once, or raise PermissionDenied in the strict mode.
+def refuse(reason: str, *, detail: str = "") -> NoReturn:
+    """Raise PermissionDenied.
 
     Args:
-        applies: Returns whether the finding holds. It is called only if its result matters.
+        reason: For the developer. It is logged once.
+        detail: For the caller.
     """
-    if is_intended(name) or (name in _logged and not is_strict()):
-        return
-    try:
-        if not applies():
-            return
-    except (CallFailed, TooMany):
-        if is_strict():
-            raise
-        return  # a warning must not fail the request
-    if is_strict():
-        log.warning("RINGWARD_STRICT denies a request: %s", message_of(name, problem))
-        raise PermissionDenied
-    _logged.add(name)
-    log.warning("%s", message_of(name, problem))
+    log_once(reason)
+    raise PermissionDenied(detail) if detail else PermissionDenied

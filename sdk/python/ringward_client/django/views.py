@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial, wraps
 from typing import Any
 
@@ -31,6 +32,18 @@ def model_of_view(view: Any) -> Any:
     """Return the model that the view's ``queryset`` or ``serializer_class`` names; None if neither names one."""
     meta = getattr(getattr(view, "serializer_class", None), "Meta", None)
     return getattr(getattr(view, "queryset", None), "model", None) or getattr(meta, "model", None)
+
+
+def written_model(view: Any) -> Any:
+    """Return the model that the view's current action writes: that of its serializer, else that of its queryset.
+
+    It is None if neither names one. The view's methods may fail, above all outside of a request.
+    """
+    with suppress(Exception):
+        return view.get_serializer_class().Meta.model
+    with suppress(Exception):
+        return model_of_view(view) or type(view).get_queryset(view).model
+    return None
 
 
 def needs_no_arguments(method: Any) -> bool:

@@ -48,6 +48,7 @@ class Generic(Plain, generics.GenericAPIView):
     queryset = Document.objects.order_by("pk")
     serializer_class = serializer_of(Document, "title", "folder")
     ringward_permissions = {"change": "edit"}
+    ringward_fields = {"folder": "edit"}
 
 
 class Documents(viewsets.ModelViewSet, Generic):
@@ -273,6 +274,7 @@ class OwnSeats(viewsets.ModelViewSet, Plain):
 
 class Seats(OwnSeats):
     ringward_parent = Parent(Membership.team)
+    ringward_fields = {"role": "admin"}
     ringward_permissions = {"change": "admin"}
 
 

@@ -6,6 +6,8 @@ which the owner administers.
 """
 # ruff: noqa: PLC0415 - Django must be configured first
 
+from inspect import isawaitable
+
 import pytest
 
 from ringward_client import Related
@@ -66,3 +68,19 @@ def reset(api):
             each.save()
     api.client().write("document:1#editor@user:4", "folder:top#editor@user:4")
     api.MAIL.clear()
+
+
+def call(base, request="get", *, user="stranger", actions=None, url=None, body=None, **attributes):
+    """Send a request such as ``get format=api`` to a subclass of a view. url: its arguments."""
+    from asgiref.sync import async_to_sync
+    from django.contrib.auth.models import User
+    from rest_framework.test import APIRequestFactory, force_authenticate
+
+    async def awaited(response):
+        return await response
+
+    method, _, query = request.partition(" ")
+    sent = APIRequestFactory().generic(method, f"/?{query}", body or "", "application/json")
+    force_authenticate(sent, User.objects.get(pk=USERS[user]))
+    response = type("View", (base,), attributes).as_view(*filter(None, [actions]))(sent, **url or {})
+    return (async_to_sync(awaited)(response) if isawaitable(response) else response).render()

@@ -1,0 +1,166 @@
+"""Decides which access fields request data may set, from the declarations and a view's attributes.
+
+An *access field* is a field of a model whose value decides a declared relation or attribute: an owner, a many-to-many
+field, a column that ``where`` tests, or the reverse side of one of these.
+
+The system checks and the admin use this module too, so it does not import the REST framework.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from functools import cached_property
+from typing import Any
+
+from django.conf import settings
+from django.db.models import ForeignKey, ForeignObjectRel
+
+from ..declarations import Source
+from .declared import declarations
+from .endpoints import Endpoint
+from .entity_types import key_owner
+from .foreign_keys import requirements
+from .unguarded import is_intended, message_of
+
+
+class FieldRules:
+    """The access fields that the requests to one endpoint may set.
+
+    Attributes:
+        permissions: The view's ``ringward_fields``: the permission on a row that changing each field needs.
+    """
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self.permissions: Mapping[str, str] = getattr(endpoint.view, "ringward_fields", {})
+        self._on_create: Collection[str] = getattr(endpoint.view, "ringward_create_fields", ())
+        self._endpoint = endpoint
+        parent = getattr(endpoint.view, "ringward_parent", None)
+        self._parent_keys = {parent.key} if parent and endpoint.mark != "public" else set()
+
+    def refusal(self, field: Any, name: str, *, is_new: bool) -> str:
+        """Return why request data may not set an access field, and what to add; empty if it may.
+
+        Args:
+            name: The field of the view's own row through which the data reaches the access field.
+            is_new: Whether the request creates its row.
+        """
+        if self._endpoint.is_mapped_action:
+            return ""
+        place = f"{type(self._endpoint.view).__name__}.{name}"
+        is_container = _is_container_key(field)
+        is_checked = field in self._parent_keys or field in requirements()
+        if is_container and not (is_checked or is_intended(place)):
+            problem = f"gets 403, because it could name any {field.related_model.__name__}"
+            return message_of(place, f"{problem}. Make it read-only, or {key_remedy(field)}")
+        if _is_far_side(field):
+            return f"{place} gets 403, because it changes who has access to other rows. Make it read-only"
+        if is_new and not (is_container or is_checked or field in self._link_columns or name in self._on_create):
+            return (
+                f"{place} gets 403 for a new row, because it decides who has access. Make it read-only, or let the"
+                f" creator choose with ringward_create_fields = [{name!r}]"
+            )
+        if not (is_new or self.permissions.get(name)):
+            return (
+                f"{place} gets 403 if it changes, because it decides who has access. Make it read-only, or name the"
+                f" permission on the row that a change needs with ringward_fields = {{{name!r}: …}}"
+            )
+        return ""
+
+    @cached_property
+    def _link_columns(self) -> set[Any]:
+        """The columns of link tables for whose new rows a permission is named, such as a new membership's role."""
+        keys = {*requirements(), *(self._parent_keys if self._endpoint.mapped else ())}
+        return {column for source in _sources() if source.key in keys for column in _columns(source)}
+
+
+def model_field(model: Any, name: str) -> Any:
+    """Return the field or reverse relation that an attribute of a model's instances belongs to; None if none does."""
+    if not hasattr(model, "_meta"):
+        return None
+    if name == "pk":
+        return model._meta.pk
+    return next(
+        (each for each in model._meta.get_fields() if name in (name_of(each), getattr(each, "attname", ""))), None
+    )
+
+
+def name_of(field: Any) -> str:
+    """Return the attribute of a field or reverse relation, such as ``owner`` or ``comment_set``."""
+    return str(field.get_accessor_name() if isinstance(field, ForeignObjectRel) else field.name)
+
+
+def is_access_field(field: Any) -> bool:
+    """Return whether setting a field or reverse relation can change a declared relation or attribute."""
+    return field is not None and not _link_keys().union(*map(_columns, _sources())).isdisjoint(_written(field))
+
+
+def key_remedy(key: Any) -> str:
+    """Return how to require a permission on the row that a foreign key refers to."""
+    if any(source.value == key for source in _own_sources()):
+        return f"declare Related({key.name!r}, requires=…)"
+    return f"set ringward_parent = Parent({key.model.__name__}.{key.name})"
+
+
+def is_user_key(key: Any) -> bool:
+    """Return whether a foreign key refers to the user model."""
+    return bool(key_owner(key.related_model)._meta.label_lower == settings.AUTH_USER_MODEL.lower())
+
+
+def _sources() -> Iterator[Source]:
+    return (source for each in declarations().values() for source in each.sources)
+
+
+def _own_sources() -> Iterator[Source]:
+    """Yield the sources that are columns of their entity's own row."""
+    return (source for each in declarations().values() for source in each.sources if source.key is each.key)
+
+
+def _link_keys() -> set[Any]:
+    """Return the columns by which rows of other tables, such as memberships, name the entity that they belong to."""
+    return {source.key for each in declarations().values() for source in each.sources if source.key is not each.key}
+
+
+def _columns(source: Source) -> set[Any]:
+    """Return the columns that decide a source's relationships, except for those that only identify a row."""
+    columns = {source.value, *(column for column, _ in (*source.where, *source.reads))}
+    return {
+        each for each in columns if not each.primary_key or (each.is_relation and not each.remote_field.parent_link)
+    }
+
+
+def _written(field: Any) -> Collection[Any]:
+    """Return the columns that Django writes to set a field."""
+    if field.many_to_many:
+        return [*(field if isinstance(field, ForeignObjectRel) else field.remote_field).through._meta.fields]
+    if isinstance(field, ForeignObjectRel):
+        return [field.field]
+    if hasattr(field, "object_id_field_name"):  # a GenericRelation
+        return [field.related_model._meta.get_field(field.object_id_field_name)]
+    if hasattr(field, "fk_field"):  # a GenericForeignKey
+        return [field.model._meta.get_field(field.fk_field)]
+    return [field]
+
+
+def _is_container_key(field: Any) -> bool:
+    """Return whether a field puts its row into another, as a document's folder and a membership's team do.
+
+    A key to a user or to a subject set only names who gets access.
+    """
+    if not isinstance(field, ForeignKey):
+        return False
+    is_own = any(source.value == field and not source.subject_relation for source in _own_sources())
+    return field in _link_keys() or (is_own and not is_user_key(field))
+
+
+def _is_far_side(field: Any) -> bool:
+    """Return whether a field holds no relation of its own model, as the documents that are shared with a team."""
+    if field.many_to_many:
+        is_reverse = isinstance(field, ForeignObjectRel)
+        forward = field.field if is_reverse else field
+        name = forward.m2m_reverse_field_name() if is_reverse else forward.m2m_field_name()
+        key = forward.remote_field.through._meta.get_field(name)
+    elif isinstance(field, ForeignObjectRel):
+        key = field.field
+    else:
+        return False
+    return key not in _link_keys()

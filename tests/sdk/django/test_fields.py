@@ -1,0 +1,300 @@
+"""Under ``RingwardGuard``, request data changes who has access, or creates a row, only where the view says so."""
+# ruff: noqa: PLC0415 - Django must be configured first
+
+import json
+
+import pytest
+
+from ringward_client import Entity, Related
+from ringward_client.pytest_plugin import ringward_django
+from tests.sdk.drive import stored
+from tests.sdk.drive.fixtures import app, views_installed
+from tests.sdk.drive.views.guarded_fixtures import api, call, ringward_schema
+
+__all__ = ("api", "app", "ringward_django", "ringward_schema", "views_installed")
+
+pytestmark = pytest.mark.parametrize("application_uri", ["sqlite"], indirect=True)
+
+MIGRATES_ONCE = True  # see the fixture app
+ACTIONS = {"patch": "partial_update", "put": "update", "post": "create"}
+
+
+@pytest.fixture
+def send(api, ringward_client):
+    """Send data to a view of row 1 and return the status. A refusal must leave Ringward as it was."""
+
+    def send(method, data, serializer, *, user="editor", base=api.Documents, pk=1, **attributes):
+        before = stored(ringward_client), [*ringward_client.attributes("document")]
+        attributes = {"actions": {method: ACTIONS[method]}, "url": {} if method == "post" else {"pk": pk}, **attributes}
+        response = call(base, method, user=user, body=json.dumps(data), serializer_class=serializer, **attributes)
+        if response.status_code >= 400:
+            assert (stored(ringward_client), [*ringward_client.attributes("document")]) == before
+        return response.status_code
+
+    return send
+
+
+@pytest.fixture
+def unrequired(app, api, monkeypatch):  # noqa: ARG001 - it replaces the declaration of that fixture
+    from ringward_client.django.declared import declarations
+
+    relations = [("parent", Related("folder")), *app.Document.__ringward__.relations[1:]]
+    monkeypatch.setattr(app.Document.__ringward__, "relations", relations)
+    declarations.cache_clear()
+
+
+def public_create(api):
+    return api.public(lambda view, request: api.viewsets.ModelViewSet.create(view, request))  # noqa: PLW0108 - the mark needs a function of its own
+
+
+def warnings(*views):
+    """Return the messages of the system checks about some views, by the name that each begins with."""
+    from django.core.checks import run_checks
+    from django.test import override_settings
+    from django.urls import path
+
+    urls = type("Urls", (), {"urlpatterns": [path("<pk>/", each) for each in views]})
+    with override_settings(ROOT_URLCONF=urls):
+        found = [each for each in run_checks() if each.msg.startswith("View.")]
+    assert not any(each.is_serious() for each in found)
+    return {each.msg.split()[0]: each.msg for each in found}
+
+
+def view_of(base, actions=ACTIONS, **attributes):
+    return type("View", (base,), attributes).as_view({**actions})
+
+
+@pytest.mark.parametrize("method", ["patch", "put"])
+@pytest.mark.parametrize(
+    "data",
+    [{"owner": 4}, {"owner": None}, {"viewers": [2, 3]}, {"viewers": []}, {"teams": [1]}, {"public": True}],
+    ids=str,
+)
+def test_a_field_changes_only_with_the_permission_that_is_named_for_it(api, send, method, data):
+    serializer = api.serializer_of(api.Document, *data)
+    named = {"ringward_fields": dict.fromkeys(data, "manage")}
+    assert [send(method, data, serializer, user=each) for each in ("editor", "owner")] == [403, 403]
+    assert [send(method, data, serializer, user=each, **named) for each in ("editor", "owner")] == [403, 200]
+
+
+def test_a_move_needs_a_permission_on_the_row_and_one_on_the_folder(app, api, send):
+    app.Folder.objects.create(id="mine", owner_id=4)
+    serializer = api.serializer_of(api.Document, "folder")
+    assert send("patch", {"folder": "mine"}, serializer, ringward_fields={}) == 403
+    named = {"ringward_fields": {"folder": "manage"}}
+    assert send("patch", {"folder": "mine"}, serializer, **named) == 403
+    assert [send("patch", {"folder": each}, serializer, user="owner", **named) for each in ("mine", "spare")] == [
+        400,
+        200,
+    ]
+
+
+def test_a_field_is_recognized_under_any_name(app, api, send):
+    fields = api.serializers
+    users = app.User.objects.all()
+
+    class Whole(fields.Field):
+        def to_internal_value(self, data):
+            return {"owner_id": data}
+
+    for field, value in (
+        (fields.IntegerField(source="owner_id"), 4),
+        (fields.SlugRelatedField("username", source="owner", queryset=users), "editor"),
+        (fields.CharField(source="owner.username"), "editor"),
+        (fields.ListField(source="viewers", child=fields.IntegerField()), [3]),
+        (api.serializer_of(api.Document, "owner")(source="*"), {"owner": 4}),
+        (api.serializer_of(app.User, "id", "email")(source="owner"), {"email": ""}),
+        (Whole(source="*"), 4),
+    ):
+        assert (field, send("patch", {"other": value}, api.serializer_of(api.Document, other=field))) == (field, 403)
+    assert send("patch", {"owner_id": 4}, api.serializer_of(api.Document, owner_id=fields.IntegerField())) == 403
+    assert (
+        send("patch", {"owner_id": 4}, type("Plain", (fields.Serializer,), {"owner_id": fields.IntegerField()})) == 403
+    )
+
+
+def test_unchanged_values_and_those_of_the_views_own_code_pass(api, send):
+    fields = api.serializers
+    same = {"title": "new", "folder": "top", "owner": 1, "viewers": [2], "teams": [], "public": False}
+    assert send("put", same, api.serializer_of(api.Document, *same)) == 200
+    assert send("patch", {"owner_id": "1"}, api.serializer_of(api.Document, owner_id=fields.CharField())) == 200
+    hidden = api.serializer_of(api.Document, "title", owner=fields.HiddenField(default=fields.CurrentUserDefault()))
+    assert send("post", {"owner": 1}, hidden, perform_create=lambda _, serializer: serializer.save()) == 201
+    titles = api.serializer_of(api.Document, "title")
+    assert send("patch", {}, titles, perform_update=lambda _, serializer: serializer.save(public=True)) == 200
+    titles.validate = lambda _, values: {**values, "owner_id": 4}
+    assert send("patch", {}, titles) == 200
+    assert api.Document.objects.get(pk=1).owner_id == 4
+
+
+def test_leaving_out_a_field_does_not_reset_it(api, send):
+    fields = api.serializers
+    owner = fields.PrimaryKeyRelatedField(
+        queryset=api.Document.owner.get_queryset(), default=fields.CurrentUserDefault()
+    )
+    serializer = api.serializer_of(api.Document, owner=owner)
+    assert [send(each, {}, serializer) for each in ("put", "patch", "post")] == [403, 200, 201]
+
+
+def test_a_mapped_action_may_change_fields_unless_they_have_a_permission_of_their_own(api, send):
+    serializer = api.serializer_of(api.Document, "viewers")
+    share = {"actions": {"patch": "share"}, "share": api.Documents.update}
+    assert send("patch", {"viewers": [3]}, serializer, user="owner", **share) == 200
+    share |= {"ringward_permissions": {"share": "edit"}, "ringward_fields": {"viewers": "manage"}}
+    assert send("patch", {"viewers": [2]}, serializer, **share) == 403
+    assert send("patch", {"viewers": [2]}, serializer, ringward_permissions={"update": "edit"}) == 403
+    assert send("patch", {"viewers": [2]}, serializer, ringward_exemption="checks_itself") == 403
+
+
+def test_a_superuser_may_change_any_field(app, api, send):
+    app.User.objects.filter(username="stranger").update(is_superuser=True)
+    assert send("patch", {"owner": 3}, api.serializer_of(api.Document, "owner"), user="stranger") == 200
+
+
+def test_a_list_serializer_is_checked_for_each_row(api, send):
+    @api.checks_itself
+    def bulk(view, request, **_):
+        rows = api.Document.objects.order_by("pk")
+        view.get_serializer(rows, data=request.data, many=True, partial=True).is_valid(raise_exception=True)
+        return api.Response()
+
+    serializer = api.serializer_of(api.Document, "title", "owner")
+    view = {"actions": {"patch": "bulk"}, "bulk": bulk, "user": "owner", "ringward_fields": {"owner": "manage"}}
+    assert [send("patch", [each], serializer, **view) for each in ({"title": "a"}, {"owner": 1})] == [200, 403]
+
+
+def test_a_nested_serializer_needs_a_permission_for_the_outer_field(api, send):
+    seats = api.serializer_of(api.Membership, "user", "role")(many=True)
+    teams = {"base": api.Teams, "actions": None, "user": "owner", "perform_update": lambda *_: None}
+    serializer = api.serializer_of(api.Team, memberships=seats)
+    serializer.to_representation = lambda *_: {}
+    for data in ([], [{"user": 3, "role": "admin"}]):
+        assert send("patch", {"memberships": data}, serializer, **teams) == 403
+        assert (
+            send("patch", {"memberships": data}, serializer, **teams, ringward_fields={"memberships": "admin"}) == 200
+        )
+    document = api.serializer_of(api.Document, "title", "owner")()
+    comments = {"base": api.Comments, "perform_update": lambda *_: None}
+    serializer = api.serializer_of(api.Comment, document=document)
+    serializer.to_representation = lambda *_: {}
+    assert [send("patch", {"document": each}, serializer, **comments) for each in ({"title": "a"}, {"owner": 4})] == [
+        200,
+        403,
+    ]
+    serializer = api.serializer_of(api.Comment, owner=api.serializers.IntegerField(source="document.owner_id"))
+    assert send("patch", {"owner": 4}, serializer, **comments) == 403
+
+
+def test_the_relations_of_other_rows_are_not_changed_from_their_far_side(api, send):
+    teams = {"base": api.Teams, "actions": None, "user": "owner", "ringward_fields": {"document_set": "admin"}}
+    assert send("patch", {"document_set": [2]}, api.serializer_of(api.Team, "document_set"), **teams) == 403
+
+
+def test_a_member_cannot_change_their_own_role(api, send):
+    serializer = api.serializer_of(api.Membership, "role", "user")
+    seats = {"base": api.Seats, "ringward_permissions": {"change": "member"}, "ringward_fields": {}}
+    assert [send("patch", each, serializer, **seats) for each in ({"role": "admin"}, {"user": 3})] == [403, 403]
+    seats["ringward_fields"] = {"role": "admin"}
+    assert send("patch", {"role": "admin"}, serializer, **seats) == 403
+    assert send("patch", {"role": "guest"}, serializer, user="owner", **seats) == 200
+
+
+def test_a_membership_is_created_only_with_a_permission_that_is_named_for_that(api, send):
+    serializer = api.serializer_of(api.Membership, "team", "user", "role")
+    data = {"team": 1, "user": 3, "role": "admin"}
+    assert send("post", data, serializer, base=api.Seats, ringward_permissions={"change": "member"}) == 403
+    assert send("post", data, serializer, base=api.OwnSeats, create=public_create(api)) == 403
+    seats = {"base": api.Seats, "ringward_permissions": {"create": "admin"}}
+    assert [send("post", data, serializer, user=each, **seats) for each in ("editor", "owner")] == [400, 201]
+
+
+def test_a_declared_membership_is_created_with_the_permission_that_it_requires(api, send, ringward_schema, monkeypatch):
+    from ringward_client.django.declared import declarations
+
+    api.client().write_schema(f"{ringward_schema} entity membership {{ relation team @team }}")
+    entity = Entity(relations={"team": Related("team", requires="admin")})
+    monkeypatch.setattr(api.Membership, "__ringward__", entity, raising=False)
+    declarations.cache_clear()
+    serializer = api.serializer_of(api.Membership, "team", "user", "role")
+    data = {"team": 1, "user": 3, "role": "admin"}
+    assert [send("post", data, serializer, user=each, base=api.OwnSeats) for each in ("editor", "owner")] == [400, 201]
+
+
+@pytest.mark.parametrize("data", [{"owner": 1}, {"viewers": [3]}, {"public": True}], ids=str)
+def test_a_new_row_takes_only_the_fields_that_the_view_lists(api, send, data):
+    serializer = api.serializer_of(api.Document, "folder", "owner", "viewers", "public")
+    assert send("post", {"folder": "top", "owner": None, "viewers": [], "public": False}, serializer) == 201
+    assert send("post", {"owner": None, **data}, serializer, ringward_fields=dict.fromkeys(data, "manage")) == 403
+    assert send("post", {"owner": None, **data}, serializer, ringward_create_fields=[*data]) == 201
+
+
+@pytest.mark.usefixtures("unrequired")
+def test_creating_needs_a_requirement_a_parent_or_a_mark(api, send):
+    titles = api.serializer_of(api.Document, "title")
+    assert send("post", {}, titles) == 403
+    assert send("post", {}, titles, create=public_create(api)) == 201
+    assert send("post", {"folder": "top"}, api.Generic.serializer_class, base=api.FolderContents) == 201
+    comments = {"base": api.Orphans, "ringward_permissions": {}, "user": "stranger"}
+    assert send("post", {"document": 1}, api.Comments.serializer_class, **comments) == 403
+    assert send("post", {}, titles, ringward_parent=api.Comments.ringward_parent) == 403
+
+
+def test_the_serializer_decides_which_model_is_created(api, send):
+    comments = api.Comments.serializer_class
+    assert send("post", {"document": 1}, None, get_serializer_class=lambda _: comments) == 403
+    assert send("post", {}, None, queryset=None, get_serializer_class=lambda _: api.Generic.serializer_class) == 201
+
+
+@pytest.mark.usefixtures("unrequired")
+def test_request_data_picks_a_folder_only_with_a_requirement(api, send):
+    from django.test import override_settings
+
+    view = {"create": public_create(api), "ringward_fields": {"folder": "manage"}, "ringward_create_fields": ["folder"]}
+
+    def statuses():
+        serializer = api.Generic.serializer_class
+        return [send(each, {"folder": "other"}, serializer, user="owner", **view) for each in ("post", "patch")]
+
+    assert statuses() == [403, 403]
+    with override_settings(RINGWARD_UNGUARDED=["View.folder"]):
+        assert statuses() == [201, 200]
+
+
+def test_a_refused_form_of_the_browsable_api_is_still_a_page(api):
+    view = {"actions": {"patch": "partial_update", "put": "update"}, "url": {"pk": 1}, "body": '{"owner": 4}'}
+    serializer = api.serializer_of(api.Document, "owner")
+    assert call(api.Documents, "put format=api", user="editor", serializer_class=serializer, **view).status_code == 403
+
+
+@pytest.mark.slow
+def test_the_system_check_names_each_field_with_the_line_to_add(api):
+    serializer = api.serializer_of(
+        api.Document, "title", "folder", "viewers", boss=api.serializers.IntegerField(source="owner_id")
+    )
+    found = warnings(view_of(api.Documents, serializer_class=serializer, ringward_fields={}))
+    assert {*found} == {"View.folder", "View.viewers", "View.owner"}
+    assert "ringward_fields = {'owner': …}" in found["View.owner"]
+    assert "ringward_create_fields = ['owner']" in found["View.owner"]
+    assert "ringward_create_fields" not in found["View.folder"]
+    named = {"ringward_fields": dict.fromkeys(("folder", "viewers", "owner"), "manage")}
+    named["ringward_create_fields"] = ["viewers", "owner"]
+    assert warnings(view_of(api.Documents, serializer_class=serializer, **named)) == {}
+    assert warnings(view_of(api.Documents, {"post": "share"}, serializer_class=serializer)) == {}
+
+    def get_serializer_class(view):
+        return serializer if view.action == "update" and view.request.method == "PUT" else None
+
+    dynamic = view_of(api.Documents, {"put": "update"}, get_serializer_class=get_serializer_class)
+    assert "View.owner" in warnings(dynamic)
+    assert "'onwer'" in warnings(view_of(api.Documents, ringward_fields={"onwer": "manage"}))["View.ringward_fields"]
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("unrequired")
+def test_the_system_check_names_a_create_that_needs_a_change(api):
+    found = warnings(view_of(api.Documents, {"post": "create"}))
+    assert "Related('folder', requires=…)" in found["View.create"]
+    assert "@public on its method create()" in found["View.create"]
+    assert "Related('folder', requires=…)" in found["View.folder"]
+    found = warnings(view_of(api.Orphans, {"post": "create"}, ringward_permissions={}))
+    assert "ringward_parent = Parent(Comment.document)" in found["View.create"]
