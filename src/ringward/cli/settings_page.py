@@ -35,11 +35,14 @@ database:
 
 - **File**: a node reads the file that you name with `--config FILE`. Without that flag, it reads `config/config.yaml`
   in the working directory or, if that file is missing, `config/config.yml`. To read no file, pass `--config /dev/null`.
-  An unknown key is an error. If `config/config.yml` has none of Ringward's top-level keys, such as `server` or
-  `database`, the node ignores the file and warns. The node also ignores, with a warning, the other files that Permify
-  looks for, such as `config/config.json`.
+  An unknown key is an error. So is a file that the node would pass over: a second one, a folder in place of the file,
+  or another of the files that Permify looks for, such as `config/config.json`. Name the right file with `--config`,
+  which also reads JSON. A file that has none of Ringward's sections, such as `server` or `database`, belongs to another
+  program, and causes only a warning.
+- **Placeholders** such as `${{TOKEN}}` are not expanded. In a key or a database URI, a placeholder is an error.
 - **Environment**: an unknown variable that begins with `{ENV_PREFIX}` is an error, and an empty variable counts as not
-  set. A node ignores [the variables that point client commands at a node](commands.md#choose-the-node), such as
+  set. An empty variable for keys still [turns authentication on](security.md#who-can-connect).
+  A node ignores [the variables that point client commands at a node](commands.md#choose-the-node), such as
   `{ENV_PREFIX}ADDRESS`. You can also write each variable with the prefix `{COMPATIBLE_ENV_PREFIX}`. If a variable is
   set with both prefixes, the `{ENV_PREFIX}` value applies. Telemetry also reads
   [the `OTEL_*` variables](../guides/tracing.md#the-otel_-variables).

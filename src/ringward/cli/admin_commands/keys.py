@@ -22,7 +22,7 @@ from ringward.model.suggestions import suggestion
 _EPILOG = """\b
 Examples:
   ringward key create shop --role check --role write-data --tenant acme --file keys.yaml
-  ringward serve --authn-enabled --authn-method preshared --authn-keys-file keys.yaml
+  ringward serve --authn-keys-file keys.yaml
   ringward key rotate shop --file keys.yaml
   ringward key revoke shop --old --file keys.yaml
 

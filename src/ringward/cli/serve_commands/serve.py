@@ -13,7 +13,7 @@ from pathlib import Path
 import click
 import structlog
 
-from ringward.api.addresses import is_every_interface
+from ringward.api.addresses import is_every_interface, is_loopback
 from ringward.cli.running import (
     StopRequested,
     cancel_on,
@@ -26,7 +26,7 @@ from ringward.cli.serve_commands.setting_options import SettingsCommand, configu
 from ringward.cli.serve_commands.stdin import on_end_of_stdin
 from ringward.cli.serve_commands.systemd import reported_as_ready
 from ringward.cli.terminal import give_up, require_unix, say, takes_colour
-from ringward.config.loading import Configuration, InvalidConfiguration, node_settings
+from ringward.config.loading import Configuration, InvalidConfiguration, ValueSource, node_settings
 from ringward.config.memory_budget import describe_memory
 from ringward.config.security_checks import open_to_all
 from ringward.node.memory import memory_trimmed, short_thread_slices
@@ -172,6 +172,8 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
         log.info("divided the memory", **describe_memory(configuration.values, configuration.memory))
         if openness := open_to_all(configuration.values):
             log.warning(openness)
+        elif is_loopback(node.host) and configuration.origins["server.host"].source is ValueSource.DEFAULT:
+            log.info("only this machine can connect; to serve others, set authn.keys_file or server.host")
         log.info(
             "node started",
             version=installed_version(),
