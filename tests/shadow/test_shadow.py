@@ -284,3 +284,12 @@ def test_writes_that_ringward_would_refuse_are_reported_but_not_sent(shadow: Sta
     delete, create = sorted(summary["writes"]["refused"])
     assert delete == "Data.Delete: DataDeleteRequest.tuple_filter.entity has no field 'id'; did you mean 'ids'?"
     assert create.startswith("Tenancy.Create: tenant id 'acme corp'")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("host", [(), ("--host=",)], ids=["missing", "empty"])
+def test_the_relay_does_not_expose_the_primary_unless_a_host_is_named(tmp_path: Path, host: tuple[str, ...]) -> None:
+    ports = ("--grpc-port=0", "--http-port=0")
+    with started("shadow", *host, *ports, "--primary=127.0.0.1:1", "--address=127.0.0.1:2", home=tmp_path) as process:
+        assert "--host" in read_until(process, "rror", from_stderr=True)
+        assert process.wait() == 2

@@ -30,9 +30,9 @@ from ringward.shadow.token_filter import LOOPBACK, grpc_filter, http_filter
 
 _EPILOG = """\b
 Examples:
-  ringward shadow --primary permify:3478 --address ringward:3478
-  ringward shadow --primary ringward:3478 --address permify:3478 --take-over     to swap the two
-  ringward shadow --primary localhost:3478 --grpc-port 4478 --http-port 4476 --address localhost:5478
+  ringward shadow --host :: --primary permify:3478 --address ringward:3478
+  ringward shadow --host :: --primary ringward:3478 --address permify:3478 --take-over     to swap the two
+  ringward shadow --host localhost --primary localhost:3478 --grpc-port 4478 --http-port 4476 --address localhost:5478
 
 Exit code: 0 no difference without an explanation, 1 there is one, 2 it cannot start or could compare no call."""
 
@@ -54,6 +54,16 @@ def _address(_context: click.Context, _option: click.Parameter, text: str) -> Ad
     return host.strip("[]"), int(port)
 
 
+def _host(_context: click.Context, _option: click.Parameter, text: str | None) -> str:
+    """Return the host of a ``RelayRoute``, for which an empty text means every interface."""
+    if not text:
+        raise click.UsageError(
+            "--host must be given, since whoever reaches this command reaches the --primary:"
+            " 127.0.0.1 for this machine alone, or :: for every interface"
+        )
+    return "" if text == "::" else text
+
+
 @click.command(cls=ClientCommand, takes_tenant=False, epilog=_EPILOG, short_help="Compare two systems on real calls.")
 @click.option(
     "--primary", required=True, callback=_address, metavar="HOST:PORT", help="gRPC port of the system that answers."
@@ -65,7 +75,7 @@ def _address(_context: click.Context, _option: click.Parameter, text: str) -> Ad
     "--primary-ca", type=_FILE, metavar="FILE", help="CA that signed its certificates; else one trusted here."
 )
 @click.option("--primary-name", default="", metavar="NAME", help="Whom they are made out to, if not to its HOST.")
-@click.option("--host", default="", help="Address to listen on; else every interface.")
+@click.option("--host", callback=_host, help="Address to listen on, which is required; :: means every interface.")
 @click.option("--grpc-port", type=click.IntRange(0, 65535), default=3478, show_default=True, help="Where callers come.")
 @click.option("--http-port", type=click.IntRange(0, 65535), default=_HTTP_PORT, show_default=True, help="For REST.")
 @click.option(
