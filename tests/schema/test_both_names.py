@@ -9,7 +9,6 @@ from ringward.schema.codegen import typescript
 from ringward.schema.compiler import compile_schema
 from ringward.schema.orphans import copied_kinds, new_wildcards, orphaned_kinds, rename_hint, revived_kinds
 from ringward.schema.rename_steps import RenameEffect, rename_steps
-from ringward_client.polarity import negations
 from tests.support.generated_schemas import schemas
 from tests.support.renamed_schemas import BOTH, LIVE, NEITHER, NEW, OLD
 
@@ -32,16 +31,6 @@ def test_typescript_has_the_old_names_as_deprecated():
     assert '/** @deprecated Renamed to `banned`. */\n      blocked: ["user", "team#people", "team#member"],' in source
     assert '/** @deprecated Renamed to `open`. */\n      public: "boolean",' in source
     assert source.count("@deprecated") == 3
-
-
-@pytest.mark.parametrize("excluded", ["b", "parent.b", "@doc.b", "parent.p"])
-def test_a_client_finds_that_the_old_name_of_a_ban_denies(excluded):
-    members = "relation a @doc; relation b @doc renamed from old; relation parent @doc renamed from up"
-    text = f"entity doc {{ {members}; permission p = a; permission view = a not {excluded} }}"
-    schema = schema_to_proto(compile_schema(text))
-    assert {True} in (negations(schema, "doc", "old"), negations(schema, "doc", "up"))
-    assert negations(schema, "doc", "old") == negations(schema, "doc", "b")
-    assert negations(schema, "doc", "up") == negations(schema, "doc", "parent")
 
 
 @given(schemas())

@@ -13,7 +13,7 @@ attributes. The *outbox* copies their changes to Ringward. A *list filter* is an
                       idle_timer.py (silent streams)
     tracing           instrumented.py (streams under OpenTelemetry's instrumentation)
     the wire          contract.py (message classes), encoding.py (values to messages and back)
-    declared models   declarations.py, outbox/ (delivers their changes), rows.py (compares), polarity.py (grant or ban)
+    declared models   declarations.py, outbox/ (delivers their changes), rows.py (compares)
     list filters      conditions.py, keys.py (ids to column values)
     Django            django/, and the application: apps.py, models.py, migrations/, management/
     SQLAlchemy        sqlalchemy/, metadata.py (the outbox's tables), __main__.py (the outbox's commands)

@@ -30,7 +30,7 @@ class Related:
         type: The type of the subjects, if the path does not lead to a model.
         relation: Makes each subject a subject set with this relation, such as ``member``.
         where: For each column, the value or the list of values that a row must have to count.
-        all_rows: Whether rows that a Django manager hides count. Without it, such a manager causes a warning.
+        all_rows: Whether rows that a Django manager hides count. Such a manager makes it required.
         requires: The permission that Django's guards require on a row before a user sets the foreign key to it.
     """
 
@@ -106,7 +106,9 @@ class Source(NamedTuple):
         conditions: Further conditions, as the ORM's expressions.
         entity_conditions: Conditions that only require the entity to be of the declared subclass.
         requires: As in ``Related``.
-        manager: In Django, the ``ManagerFilter`` if there is one.
+        option: In Django, a text that stands for ``all_rows`` in the version of the triggers.
+        undecided: Why it is unknown whether the rows that ``conditions`` exclude count; else empty. A delivery then
+            neither writes nor deletes their relationships.
     """
 
     name: str
@@ -121,7 +123,8 @@ class Source(NamedTuple):
     conditions: Sequence[Any] = ()
     entity_conditions: Sequence[Any] = ()
     requires: str = ""
-    manager: Any = None
+    option: str = ""
+    undecided: str = ""
 
     def restricted(self, rows: Restriction, entities: Restriction) -> Source:
         """Return the source with these ``conditions`` and ``entity_conditions``, and their ``reads``."""
@@ -179,6 +182,17 @@ def ensure_same_value(given: object, converted: object) -> None:
     has_text = isinstance(given, str | int | float | UUID) and not isinstance(given, bool | Enum)
     if given != converted and not (has_text and str(given) == str(converted)):
         raise ValueError(f"expected a constant of type {type(converted).__name__}")
+
+
+def undecided(declarations: Iterable[Declaration]) -> list[str]:
+    """Return what to add to each declaration that does not say whether its hidden rows count."""
+    return [source.undecided for each in declarations for source in each.sources if source.undecided]
+
+
+def ensure_decided(declarations: Iterable[Declaration]) -> None:
+    """Raise InvalidDeclaration if a source is ``undecided``, since a soft-deleted row may then still grant access."""
+    if found := undecided(declarations):
+        raise InvalidDeclaration("; ".join(found))
 
 
 def ensure_admitted(declarations: Collection[Declaration], schema: Any) -> None:

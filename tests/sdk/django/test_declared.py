@@ -12,8 +12,6 @@ from tests.sdk.drive import settings, stored
 
 __all__ = ("ringward_django",)
 
-BANS = "entity person {} entity doc { relation owner @person  relation guest @person  permission p = guest not owner }"
-
 
 @pytest.fixture
 def ringward_schema():
@@ -96,12 +94,12 @@ def of_both_books(people):
 @pytest.mark.parametrize(
     ("model", "path"),
     [
-        *(("Book", path) for path in ("shares.person", "seats.person", "readers", "clerks", "sharers")),
+        *(("Book", path) for path in ("shares.person", "seats.person", "readers", "clerks")),
         *(("Novel", path) for path in ("shares.person", "readers", "notes.person")),
     ],
 )
 def test_a_relation_equals_its_collection(app, declare, reconciled, model, path):
-    declare(path, model)
+    declare(Related(path, all_rows=False), model)
     assert reconciled() == loaded(getattr(app, model), path) != set()
 
 
@@ -115,65 +113,105 @@ def test_a_manager_filters_as_it_does_outside_of_requests(app, declare, reconcil
     monkeypatch.setattr(app.Alive, "get_queryset", app.FOLLOWED[name])
     request = copy_context()
     request.run(app.TENANT.set, 1)
-    request.run(declare, "shares.person")
+    request.run(declare, Related("shares.person", all_rows=False))
     assert request.run(reconciled) == loaded(app.Book, "shares.person") != set()
 
 
 @pytest.mark.extended
 def test_a_manager_that_may_vary_is_refused_unless_all_rows_count(app, declare, reconciled, monkeypatch):
+    from ringward_client.django import verify
+
     for method in app.REFUSED.values():
         monkeypatch.setattr(app.Alive, "get_queryset", method)
-        declare("shares.person")
-        for refused in (reconciled, lambda: declare(Related("shares.person", all_rows=False))):
+        for option in (None, False):
+            declare(Related("shares.person", all_rows=option))
             with pytest.raises(InvalidDeclaration, match=r"manager Alive of library\.Share .*all_rows=True"):
-                refused()
+                verify()
         declare(Related("shares.person", all_rows=True))
         assert reconciled() == of_both_books([1, 2, 3])
 
 
-@pytest.mark.parametrize("manager", ["method", "tenant or none"])
-def test_a_hidden_ban_still_bans_in_a_new_tenant(app, declare, reconciled, ringward_client, monkeypatch, manager):
-    from django.conf import settings
-
-    from ringward_client.django import check_declarations, testing
-
-    ringward_client.write_schema(BANS)
-    monkeypatch.setattr(app.Alive, "get_queryset", (app.FOLLOWED | app.REFUSED)[manager])
-    declare("shares.person")
-    testing.load_rows(["default"], settings.RINGWARD)
-    assert stored(ringward_client) == reconciled() == of_both_books([1, 2, 3])
-    assert "keep that with all_rows=True" in check_declarations()[0].msg
+def test_the_option_applies_to_the_manager_of_a_through_model(app, declare, reconciled, ringward_client):
+    declare(Related("sharers", all_rows=True))
+    assert reconciled() == of_both_books([1, 2, 3])
+    declare(Related("sharers", all_rows=False))
+    assert reconciled() == of_both_books([1, 2])
+    app.Share.objects.filter(person=1).update(deleted=True)
+    assert stored(ringward_client) == of_both_books([2])
 
 
-@pytest.mark.slow
-def test_a_relation_that_grants_and_bans_needs_the_option(app, declare, reconciled, ringward_client):
-    from ringward_client.django import check_declarations, outbox_status
+@pytest.mark.parametrize("path", ["shares.person", "sharers", "readers"])
+def test_a_manager_that_hides_rows_needs_the_option(app, declare, reconciled, path):
+    from types import SimpleNamespace
 
-    declare("shares.person")
+    from ringward_client.django import Backend, check_declarations, permitted, verify
+
+    declare(path)
+    (error,) = check_declarations()
+    assert error.is_serious()
+    assert f"Related({path!r}, all_rows=False)" in error.msg
+    assert [each.is_serious() for each in check_declarations(databases=["default"])] == [False]  # as for migrate
     reconciled()
-    ringward_client.write_schema(BANS.replace("not owner", "not owner  permission appeal = owner"))
-    assert [each.id for each in check_declarations()] == ["ringward_client.E002"]
-    app.Share.objects.filter(book=1, person=1).update(deleted=True)
+    user = SimpleNamespace(pk=1, is_active=True, ringward_type="person")
+    for ask in (
+        verify,
+        lambda: Backend().has_perm(user, "owner", app.Book(1)),
+        lambda: permitted(user, "owner", app.Book.objects),
+    ):
+        with pytest.raises(InvalidDeclaration, match="all_rows=False"):
+            ask()
+
+
+@pytest.mark.parametrize("counted", [True, False])
+def test_without_the_option_hidden_rows_keep_their_state_and_all_else_is_delivered(
+    app, declare, reconciled, ringward_client, counted
+):
+    from ringward_client.django import outbox_status
+
+    declare(Related("shares.person", all_rows=counted))
+    before = reconciled()
+    declare("shares.person")
+    assert reconciled() == before
+    app.Share.objects.filter(person=1).delete()
+    assert stored(ringward_client) == before - of_both_books([1])
+    app.Share.objects.filter(person=2).update(deleted=True)
     assert "all_rows=False" in outbox_status().refused["doc:1"]
-    app.Share._base_manager.filter(book=2, person__in=[1, 3]).delete()
-    assert "doc:2#owner@person:1" not in stored(ringward_client)
     declare(Related("shares.person", all_rows=False))
-    assert (reconciled(), check_declarations()) == (of_both_books([2]), [])
+    assert reconciled() == set()
+
+
+@pytest.mark.parametrize(
+    ("option", "version"), [(True, "5900790bd592"), (False, "ee1654e90d2f"), (None, "082d0d2cc716")]
+)
+@pytest.mark.parametrize("application_uri", ["sqlite"], indirect=True)
+@pytest.mark.usefixtures("reconciled")
+def test_the_version_of_installed_triggers_stays_the_same(declare, option, version):
+    from ringward_client.django.database import DjangoDatabase
+
+    declare(Related("shares.person", all_rows=option))
+    assert [each.version for each in DjangoDatabase("default").watches if each.sources] == [version]
 
 
 def test_where_takes_a_wrapped_constant_and_another_column(app, declare, reconciled, ringward_client):
-    declare(Related("shares.person", where={"state": app.models.Value("banned"), "person": app.models.F("tenant")}))
+    declare(
+        Related(
+            "shares.person",
+            all_rows=False,
+            where={"state": app.models.Value("banned"), "person": app.models.F("tenant")},
+        )
+    )
     assert reconciled() == of_both_books([1])
     app.Share.objects.update(tenant=9)
     assert stored(ringward_client) == set()
 
 
 def test_a_manager_with_an_unknown_instruction_is_refused(declare, monkeypatch):
-    from ringward_client.django import managers
+    from ringward_client.django import managers, verify
 
     monkeypatch.setattr(managers, "_NAME_OPERATIONS", managers._NAME_OPERATIONS - {"LOAD_GLOBAL"})
+    declare(Related("shares.person", all_rows=False))
     with pytest.raises(InvalidDeclaration, match=r"Alive .* LOAD_GLOBAL is unknown"):
-        declare(Related("shares.person", all_rows=False))
+        verify()
 
 
 def test_where_replaces_the_managers_condition_on_its_column(app, declare, reconciled, monkeypatch):
@@ -186,7 +224,7 @@ def test_a_source_names_the_columns_that_it_reads(app, declare, monkeypatch):
     def reads(*declared):
         return {(str(column), key and key.name) for column, key in declare(*declared).reads}
 
-    assert reads("sharers", "Novel") == {("library.Novel.book_ptr", "book")}
+    assert reads("sharers", "Novel") == {("library.Novel.book_ptr", "book"), ("library.Share.deleted", None)}
     monkeypatch.undo()
     assert reads("shares.person") == {("library.Share.deleted", None)}
     assert reads("clerks") == {("library.Person.deleted", "clerk")}
@@ -217,7 +255,7 @@ def test_keys_of_other_models_are_refused(declare, model, path, message):
     ],
 )
 def test_where_selects_rows_with_any_of_the_values(declare, reconciled, where, people):
-    declare(Related("shares.person", where=where))
+    declare(Related("shares.person", all_rows=False, where=where))
     assert reconciled() == of_both_books(people)
 
 

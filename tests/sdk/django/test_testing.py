@@ -75,6 +75,13 @@ class Overridden(TransactionTestCase):
         Note.objects.create(id=1, owner="ann")
         assert "ann" in owners()
 """
+SHARED_TENANT = """
+class Commits(TransactionTestCase):
+    def test_writes(self):
+        Note.objects.create(id=2, owner="ann")
+        assert "ann" in owners()
+        client().write("note:7#owner@user:ann")
+"""
 CLASS_DATA = """
 class Data(*BASES):
     @classmethod
@@ -204,8 +211,9 @@ def test_the_plugin_gives_each_test_a_tenant_with_the_class_data(project):
 
 @pytest.mark.extended
 def test_one_line_keeps_the_tenant_of_a_test_settings_module(project):
-    words = ("manage.py", "test", "-k", "same_tenant")
-    assert "note:1#owner@user:ann" in project(*words, tests=UNPREPARED, setting="RINGWARD_TEST = RINGWARD")
+    found = project("manage.py", "test", tests=SHARED_TENANT, setting="RINGWARD_TEST = RINGWARD")
+    assert "note:7#owner@user:ann" in found
+    assert "note:2#owner@user:ann" not in found  # the flush after the test has deleted its row
 
 
 @pytest.mark.extended

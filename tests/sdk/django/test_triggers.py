@@ -76,10 +76,9 @@ def test_migrations_install_the_triggers_and_are_recorded(project, ringward_clie
     project.manage("migrate")
     project.manage("ringward", "verify")
     project.manage("ringward", "deliver", "--once")
-    assert stored(ringward_client) == (left := {f"note:2#owner@user:{ANN}", "note:2#guest@user:cy"})
+    assert stored(ringward_client) == {f"note:2#owner@user:{ANN}", "note:2#guest@user:cy"}
     project.manage("flush", "--noinput")
-    project.manage("ringward", "deliver", "--once")
-    assert stored(ringward_client) == left
+    assert stored(ringward_client) == set()
     project.manage("migrate", "ringward_client", "zero")
     project.manage("migrate", "notes", "zero")
 

@@ -4,6 +4,7 @@ from argparse import Namespace
 
 import pytest
 
+from ringward.local.ports import free_port
 from ringward_client import Entity, Related
 from ringward_client.outbox import commands
 from tests.sdk.drive import stored
@@ -34,12 +35,13 @@ rule within(stored string) { %s }
 SCHEMA = """
 entity staff {}
 entity group { relation member @staff }
-entity box { relation owner @staff  attribute deleted boolean }
+entity box { relation owner @staff  relation guest @staff  attribute deleted boolean }
 entity note { relation box @box  relation reader @staff @group#member }
 """
 MODELS = """
 from django.contrib.auth.models import Group, User
 from django.db import models
+from ringward.local.ports import free_port
 from ringward_client import Entity, Related
 
 class Alive(models.Manager):
@@ -60,7 +62,7 @@ class Note(models.Model):
     box = models.ForeignKey(Box, models.CASCADE)
     readers, groups = models.ManyToManyField(User, through="Share"), models.ManyToManyField(Group)
     __ringward__ = Entity(
-        relations={"box": "box", "reader": [Related("readers", where={}), Related("groups", relation="member")]}
+        relations={"box": "box", "reader": [Related("readers", all_rows=False), Related("groups", relation="member")]}
     )
 
 class Share(models.Model):
@@ -145,22 +147,37 @@ def project(tmp_path, application_uri, ringward_address, ringward_tenant, ringwa
 
 
 @pytest.mark.extended
-def test_flush_names_the_command_that_removes_old_grants(project, ringward_client):
+@pytest.mark.parametrize("is_down", [False, True])
+def test_flush_revokes_the_grants_of_the_flushed_rows(project, ringward_client, is_down):
     project.manage("migrate")
-    project.run("Box.objects.create(owner=User.objects.create())")
-    remedy = "ringward reconcile --repair --allow-mass-deletion"
-    assert remedy in project.manage("flush", "--noinput")
-    assert stored(ringward_client) == {"box:1#owner@staff:1"}
-    project.manage(*remedy.split())
-    assert stored(ringward_client) == set()
+    project.run("Note.objects.create(box=Box.objects.create(owner=User.objects.create())).groups.create()")
+    ringward_client.write("box:1#guest@staff:9", "box:9#guest@staff:1", kept := "box:9#guest@staff:9")
+    access = project.settings["RINGWARD"]
+    if is_down:
+        project.settings["RINGWARD"] = {"address": f"127.0.0.1:{free_port()}", "timeout": 0.2}
+    project.manage("flush", "--noinput")
+    if is_down:
+        project.settings["RINGWARD"] = access
+        project.manage("ringward", "deliver", "--once")
+    assert stored(ringward_client) == {kept}
 
 
 @pytest.mark.extended
 @on_sqlite
 def test_soft_deletion_that_revokes_nothing_is_reported(project):
-    output = project.manage("check")
-    assert [f"W006) Note.{each} " in output for each in ("box", "readers", "groups")] == [True, True, False]
-    models = MODELS.replace("where={}", "where={'deleted': False}").replace("attributes=[]", "attributes=['deleted']")
+    (project.folder / "notes/models.py").write_text(MODELS.replace("all_rows=False", ""))
+    assert "E004" in project.manage("migrate")
+    project.manage("ringward", "deliver", "--once")
+    assert "all_rows=False" in project.manage("ringward", "verify", code=2)
+    output = project.manage("check", code=1)
+    assert [each in output for each in ("W006) Note.box ", "E004) note.reader (from 'readers')", "groups")] == [
+        True,
+        True,
+        False,
+    ]
+    models = MODELS.replace("all_rows=False", "where={'deleted': False}").replace(
+        "attributes=[]", "attributes=['deleted']"
+    )
     (project.folder / "notes/models.py").write_text(models)
     project.settings["INSTALLED_APPS"].append("django.contrib.admin")  # whose GroupAdmin needs no mixin
     project.settings["SILENCED_SYSTEM_CHECKS"] = [f"admin.E{each}" for each in range(403, 411)]

@@ -17,6 +17,7 @@ from django.utils.deprecation import MiddlewareMixin
 
 from ..clients import Client, permitted_rows
 from ..conditions import ID, columns_of, translated
+from ..declarations import ensure_decided
 from ..errors import CallFailed, Unavailable, is_outside_schema
 from ..operations import Options
 from .declared import declarations
@@ -52,7 +53,7 @@ class Backend(BaseBackend):  # type: ignore[misc]  # Django has no types
         """Return whether the user has the permission on the object.
 
         It is False without an object, for an inactive user, and for a model or permission outside the schema. Raises
-        CallFailed and ImproperlyConfigured.
+        CallFailed, ImproperlyConfigured and InvalidDeclaration.
         """
         return bool(_check(user_obj, perm, obj, getattr(obj, "pk", None)))
 
@@ -109,6 +110,7 @@ def permitted_condition(
     name = _permission_of(permission, model)
     if not (subject and name):
         return models.Q(pk__in=())
+    ensure_decided(declarations().values())
     declared = declarations().get(type_of(model))
     columns = columns_of(declared) if declared and issubclass(model, declared.table) else None
     found = permitted_rows(client(), subject, name, type_of(model), columns=columns, limit=limit, **options)
@@ -123,6 +125,7 @@ def entity_of(model: Any, key: object, default_type: str = "") -> str:
 def _check(user: Any, name: str, model: Any, key: object) -> bool | None:
     if not hasattr(model, "_meta") or key is None:
         return False
+    ensure_decided(declarations().values())
     subject = _subject_of(user)
     permission = _permission_of(name, model)
     try:

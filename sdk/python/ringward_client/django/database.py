@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cache, partial
 from typing import Any
@@ -23,12 +23,6 @@ from ..outbox.watches import Column, Watch, digest, watches_of
 from .declared import all_rows, caseless_key, declarations, source_rows
 from .expressions import key_of, target_of
 
-CountsHidden = Callable[["DjangoTransaction", Source], bool]
-"""Decides whether hidden rows count for a source without ``all_rows``; see hidden_rows.py.
-
-It is needed only to read such a source.
-"""
-
 
 class DjangoDatabase:
     """Implements ``Database``.
@@ -40,9 +34,8 @@ class DjangoDatabase:
     install_step = "run manage.py migrate"
     bypass_step = "name a connection with the same NAME in RINGWARD_DELIVERY_DATABASES"
 
-    def __init__(self, using: str, counts_hidden: CountsHidden | None = None) -> None:
+    def __init__(self, using: str) -> None:
         self._using = using
-        self._counts_hidden = counts_hidden
         if connections[using].vendor not in DIALECTS:
             raise InvalidDeclaration(f"the outbox needs PostgreSQL or SQLite, not {connections[using].display_name}")
 
@@ -53,16 +46,8 @@ class DjangoDatabase:
 
     @property
     def watches(self) -> Sequence[Watch]:
-        """The watches of the declarations.
-
-        Their versions include each source's ``all_rows``, unlike those of ``plain_watches``.
-        So hidden_rows.py can tell these triggers from those of 0.3.0.
-        """
-        watches = []
-        for watch in plain_watches(is_sqlite=connections[self._using].vendor == "sqlite"):
-            options = sorted(f"{each.manager.key} {each.manager.all_rows}" for each in watch.sources if each.manager)
-            watches.append(watch._replace(version=digest(watch.version, options)) if options else watch)
-        return watches
+        """See Database."""
+        return _watches(is_sqlite=connections[self._using].vendor == "sqlite")
 
     @property
     def table_names(self) -> Collection[str]:
@@ -98,7 +83,7 @@ class DjangoDatabase:
             connection.close_if_unusable_or_obsolete()
         is_outermost = not connection.in_atomic_block and connection.get_autocommit()
         with naming_hidden_rows(self), atomic(connection.alias):
-            transaction = DjangoTransaction(connection.alias, self._counts_hidden)
+            transaction = DjangoTransaction(connection.alias)
             if is_outermost and not transaction.is_sqlite:
                 level = "REPEATABLE READ" if is_snapshot else "READ COMMITTED"
                 # Use the driver's cursor: an execute wrapper might run a query first, and then it is too late.
@@ -115,9 +100,8 @@ class DjangoTransaction:
 
     schema = ""
 
-    def __init__(self, using: str, counts_hidden: CountsHidden | None = None) -> None:
+    def __init__(self, using: str) -> None:
         self.using = using
-        self._counts_hidden = counts_hidden
         self._connection = connections[using]
         self.is_sqlite: bool = self._connection.vendor == "sqlite"
         self._sees_all = self.is_sqlite
@@ -145,12 +129,6 @@ class DjangoTransaction:
                 rows = rows.filter(**{f"{value}__in": values})
         if ids is not None:
             rows = rows.filter(**{f"{key}__in": keys_of(ids, partial(key_of, source.key))})
-        manager = source.manager
-        if manager and manager.all_rows is None:
-            assert self._counts_hidden
-            # Decide whether hidden rows count only if some may be hidden: deciding can call Ringward, or raise.
-            if not rows.exclude(*manager.conditions).exists() or not self._counts_hidden(self, source):
-                rows = rows.none() if manager.refusal else rows.filter(*manager.conditions)
         found: Iterable[Sequence[Any]] = rows.iterator(10_000) if ids is None else list(rows)
         return found
 
@@ -221,9 +199,13 @@ def _canonical_key(field: Any) -> Any:
 
 
 @cache
-def plain_watches(*, is_sqlite: bool) -> Sequence[Watch]:
-    """Return the watches with the versions that they had in 0.3.0."""
-    return watches_of(declarations().values(), _DjangoCatalog(is_sqlite=is_sqlite))
+def _watches(*, is_sqlite: bool) -> Sequence[Watch]:
+    """Return the watches of the declarations, whose versions include each source's ``all_rows``."""
+    watches = []
+    for watch in watches_of(declarations().values(), _DjangoCatalog(is_sqlite=is_sqlite)):
+        options = sorted(each.option for each in watch.sources if each.option)
+        watches.append(watch._replace(version=digest(watch.version, options)) if options else watch)
+    return watches
 
 
-setting_changed.connect(lambda **_: plain_watches.cache_clear(), weak=False)
+setting_changed.connect(lambda **_: _watches.cache_clear(), weak=False)

@@ -6,9 +6,9 @@ Here a table is a model, and a column is one of its concrete fields.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from functools import cache
-from typing import Any, NamedTuple
+from typing import Any
 
 from django.apps import apps
 from django.conf import settings
@@ -41,26 +41,6 @@ _KINDS = (
     (models.FloatField | models.DecimalField, float),
     (models.CharField | models.TextField | models.UUIDField | models.DateField, str),
 )
-
-
-class ManagerFilter(NamedTuple):
-    """Says whether a source includes the rows that its Django manager hides, such as soft-deleted ones.
-
-    Attributes:
-        type: The entity type of the declaration.
-        key: Identifies the source in the database.
-        label: Identifies it in messages.
-        all_rows: As in ``Related``.
-        conditions: The manager's conditions, if hidden_rows.py decides whether they apply.
-        refusal: Why the manager's filter cannot be applied; empty if it can.
-    """
-
-    type: str
-    key: str
-    label: str
-    all_rows: bool | None
-    conditions: Sequence[Any] = ()
-    refusal: str = ""
 
 
 @cache
@@ -163,7 +143,7 @@ def _sources(model: Any, entity_type: str, entity: Entity) -> Iterator[Source]:
             raise InvalidDeclaration(f"requires: {related.path} is no foreign key of {model._meta.label}")
         if related.requires and source.subject_type != type_of(target):
             raise InvalidDeclaration(f"requires: {related.path} leads to the type {type_of(target)!r}; remove type=")
-        rows, manager = _manager_filter(entity_type, related, field=field, source=source)
+        rows, source = _with_managers(entity_type, related, field=field, source=source)
         # A ``where`` that compares two columns depends on the other column too.
         compared = (each.name for each in related.where.values() if isinstance(each, models.F))
         rows &= Restriction(reads=[(_column(table, each), None) for each in compared])
@@ -171,7 +151,7 @@ def _sources(model: Any, entity_type: str, entity: Entity) -> Iterator[Source]:
         spelled = caseless_key(value) if value.is_relation else None
         if spelled:
             rows &= Restriction([models.Q((f"{value.attname}__isnull", False))], [(spelled, value)])
-        yield source._replace(requires=related.requires, manager=manager).restricted(rows, _own_rows(model, field, key))
+        yield source._replace(requires=related.requires).restricted(rows, _own_rows(model, field, key))
     for name, column in entity.attributes.items():
         value = _column(model, column)
         kind = next((kind for fields, kind in _KINDS if isinstance(value, fields)), None)
@@ -213,41 +193,39 @@ def _is_generic(field: Any) -> bool:
     return hasattr(field, "object_id_field_name")
 
 
-def _manager_filter(
-    kind: str, related: Related, *, field: Any, source: Source
-) -> tuple[Restriction, ManagerFilter | None]:
-    """Return the restriction that a manager puts on a source, and the ``ManagerFilter`` if one is needed.
-
-    Without ``all_rows``, the triggers watch the manager's columns whether or not its conditions apply.
-    """
+def _with_managers(kind: str, related: Related, *, field: Any, source: Source) -> tuple[Restriction, Source]:
+    """Return the restriction that managers put on a source, and the source with its ``option`` and ``undecided``."""
     where = sorted((column.name, sorted(map(id_text, values))) for column, values in source.where)
-    key = f"{kind}.{source.name}:{digest(related.path, source.subject_type, source.subject_relation, where)}"
-    manager = ManagerFilter(kind, key, f"{kind}.{source.name} (from {related.path!r})", related.all_rows)
+    # Installed triggers contain a digest of this text, so it must stay the same in every release.
+    option = f"{kind}.{source.name}:{digest(related.path, source.subject_type, source.subject_relation, where)}"
+    with_option = source._replace(option=f"{option} {related.all_rows}")
+    label = f"{kind}.{source.name} (from {related.path!r})"
     if related.all_rows:
-        return Restriction(), manager
-    if related.all_rows is not None:
-        return _shown_rows(field, source), manager
+        return Restriction(), with_option
     try:
         rows = _shown_rows(field, source)
-    except InvalidDeclaration as error:
-        return Restriction(), manager._replace(refusal=str(error))
-    watched = Restriction(reads=rows.reads)
-    if not rows.conditions:  # the manager hides nothing
-        return watched, None
-    return watched, manager._replace(conditions=rows.conditions)
+    except InvalidDeclaration as error:  # any row may be hidden
+        return Restriction([models.Q(pk__in=())]), with_option._replace(undecided=f"{label}: {error}")
+    if related.all_rows is not None:
+        return rows, with_option
+    if not rows.conditions:
+        return rows, source
+    return rows, with_option._replace(
+        undecided=f"{label} has a manager that hides rows. If hiding a row removes its relationship, as for a grant,"
+        f" declare Related({related.path!r}, all_rows=False); if it stays, as for a ban, all_rows=True"
+    )
 
 
 def _shown_rows(field: Any, source: Source) -> Restriction:
-    """Return the restriction of the manager that Django uses for a collection.
-
-    That is never the manager of a ``through`` model.
-    """
+    """Return the restriction of the managers of a collection's rows, and of its ``through`` model."""
+    replaced = [column for column, _ in source.where]
     if field.many_to_many:
-        return restriction_of(field.related_model._default_manager, key=source.value)
+        links = restriction_of(source.table._default_manager, replaced=replaced)
+        return restriction_of(field.related_model._default_manager, key=source.value) & links
     if field.concrete:
         return Restriction()
     manager = field.related_model._base_manager if field.one_to_one else field.related_model._default_manager
-    return restriction_of(manager, replaced=[column for column, _ in source.where])
+    return restriction_of(manager, replaced=replaced)
 
 
 def _own_rows(model: Any, field: Any, key: Any) -> Restriction:

@@ -9,12 +9,13 @@ from typing import Any
 from django.apps import apps
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.db import DEFAULT_DB_ALIAS, connections, router
+from django.db import DEFAULT_DB_ALIAS, connections
 
 from ..clients import Client, stored_rows
-from ..declarations import InvalidDeclaration, ensure_admitted
+from ..declarations import InvalidDeclaration, ensure_admitted, ensure_decided, undecided
 from ..errors import CallFailed
 from ..outbox import reconciliation
+from ..outbox.delivery import Delivery
 from ..outbox.reconciliation import MAX_DELETIONS, Reconciliation
 from ..outbox.tables import DIALECTS, OutboxStatus
 from ..outbox.triggers.installation import audit, verify_triggers
@@ -22,7 +23,6 @@ from ..outbox.worker import deliver_due
 from .backend import client
 from .database import DjangoDatabase, DjangoTransaction
 from .declared import declarations
-from .hidden_rows import DjangoDelivery, ambiguous_sources
 from .testing import is_test_database, may_deliver
 
 
@@ -67,7 +67,7 @@ def reconcile(
 
 
 def verify(other: Client | None = None, *, using: str = DEFAULT_DB_ALIAS) -> None:
-    """Raise InvalidDeclaration if the schema does not admit the declarations, or if triggers are outdated.
+    """Raise InvalidDeclaration if a declaration is incomplete or does not fit the schema, or triggers are outdated.
 
     A database that cannot be reached, or has no triggers yet, gives a warning in the log.
 
@@ -75,9 +75,9 @@ def verify(other: Client | None = None, *, using: str = DEFAULT_DB_ALIAS) -> Non
         other: The client to ask, in place of that of the settings.
     """
     verify_schema(other)
+    ensure_decided(declarations().values())
     if declarations():
         verify_triggers(DjangoDatabase(using), raises=True)
-        DjangoDelivery(using, stored_rows(other or client())).verify_meanings()
 
 
 def verify_schema(other: Client | None = None) -> None:
@@ -90,23 +90,24 @@ def verify_schema(other: Client | None = None) -> None:
         ensure_admitted(declarations().values(), stored_rows(other or client()).schema())
 
 
-def check_declarations(**_: object) -> list[Any]:
+def check_declarations(*, databases: Iterable[str] | None = None, **_: object) -> list[Any]:
     """Return the system check messages about the declarations.
 
     A failed call is only a warning, so that an application can start while Ringward is down or has no schema yet.
     """
+    found = []
     try:
         if declarations() and not apps.is_installed("ringward_client"):
             raise InvalidDeclaration("declared models need ringward_client in INSTALLED_APPS")
+        found += [error_unless_migrating(each, "E004", databases) for each in undecided(declarations().values())]
         verify_schema()
-        deliveries = [(delivery_of(router.db_for_write(each.table)), each) for each in ambiguous_sources()]
-        return [checks.Warning(each.warning(source), id="ringward_client.W003") for each, source in deliveries]
     except InvalidDeclaration as error:
-        return [checks.Error(str(error), id="ringward_client.E002")]
+        found.append(checks.Error(str(error), id="ringward_client.E002"))
     except CallFailed as error:
-        return [checks.Warning(f"the declarations are not verified: {error}", id="ringward_client.W001")]
+        found.append(checks.Warning(f"the declarations are not verified: {error}", id="ringward_client.W001"))
     except ImproperlyConfigured:  # check_types reports it
-        return []
+        pass
+    return found
 
 
 def check_triggers(*, databases: Iterable[str] | None = None, **_: object) -> list[Any]:
@@ -126,9 +127,9 @@ def error_unless_migrating(text: str, code: str, databases: Iterable[str] | None
     return (checks.Warning if databases else checks.Error)(text, id=f"ringward_client.{code}")
 
 
-def delivery_of(using: str) -> DjangoDelivery:
+def delivery_of(using: str) -> Delivery:
     """Return the delivery for the outbox of a database."""
-    return DjangoDelivery(using, stored_rows(client(using)))
+    return Delivery(DjangoDatabase(using), stored_rows(client(using)))
 
 
 checks.register(check_declarations)

@@ -251,21 +251,15 @@ def _admits_all(permission: Any) -> bool:
 
 
 def _managers() -> Iterator[Finding]:
-    """Find soft deletion that revokes nothing: Django follows a relation without these managers."""
+    """Find soft deletion that revokes nothing: Django follows a foreign key without the manager of its target."""
     for model in (each for each in apps.get_models() if "__ringward__" in vars(each) and has_own_permissions(each)):
         for _, related in model.__ringward__.relations:
             field = model._meta.get_field(related.path.partition(".")[0])
-            if field.many_to_many:
-                table = getattr(field, "through", None) or field.remote_field.through
-                columns = related.where
-                remedy = "select the rows with where="
-            elif field.concrete and has_own_permissions(field.related_model):
-                table = field.related_model
-                columns = table.__ringward__.attributes.values()
-                remedy = "declare the manager's columns as attributes, and test them in the schema"
-            else:
+            table = field.related_model
+            if field.many_to_many or not (field.concrete and has_own_permissions(table)) or related.all_rows:
                 continue
-            if not related.all_rows and _hides_rows(table, except_by=columns):
+            if _hides_rows(table, except_by=table.__ringward__.attributes.values()):
+                remedy = "declare the manager's columns as attributes, and test them in the schema"
                 problem = f"also counts the rows that the manager of {table._meta.label} hides; {remedy}"
                 yield f"{model.__name__}.{related.path}", problem
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Collection, Mapping
-from contextlib import ExitStack, suppress
-from functools import cache, partial, wraps
+from contextlib import suppress
+from functools import cache, wraps
 from typing import Any, NoReturn
 from uuid import uuid4
 
@@ -28,7 +28,6 @@ from ..outbox.tables import DIALECTS
 from ..rows import Row, differences
 from .database import DjangoDatabase, has_table
 from .declared import declarations
-from .hidden_rows import counts_hidden
 
 log = logging.getLogger("ringward_client")
 
@@ -105,19 +104,15 @@ def load_rows(aliases: Collection[str], arguments: Mapping[str, Any]) -> None:
         arguments: The client's arguments. They are read only when needed, since reading them may start a node.
     """
     rows: list[Row] = []
-    with ExitStack() as stack:
-        stored = cache(lambda: stored_rows(stack.enter_context(Client(**arguments))))
-        for alias in connections if aliases == "__all__" else aliases:
-            for declaration in (
-                each for each in declarations().values() if _is_loadable(connections[alias], each.table)
-            ):
-                database = DjangoDatabase(alias, partial(counts_hidden, stored))
-                # Under row-level security a test starts without rows, instead of failing before it begins.
-                with suppress(InvalidDeclaration), database.transaction(as_application=True) as reading:
-                    rows += [*Selection(declaration).wanted(reading)]
-        if rows:
+    for alias in connections if aliases == "__all__" else aliases:
+        for declaration in (each for each in declarations().values() if _is_loadable(connections[alias], each.table)):
+            # Under row-level security a test starts without rows, instead of failing before it begins.
+            with suppress(InvalidDeclaration), DjangoDatabase(alias).transaction(as_application=True) as reading:
+                rows += [*Selection(declaration).wanted(reading)]
+    if rows:
+        with Client(**arguments) as client:
             # A test may have frozen the clock, and nothing else writes to the tenant yet.
-            for row, error in stored().repair(differences(rows, ()), reason="test", not_after=lambda: 2**32):
+            for row, error in stored_rows(client).repair(differences(rows, ()), reason="test", not_after=lambda: 2**32):
                 log.error("Ringward refused a change of %r: %r", row.entity, error)
 
 

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import logging
 import math
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from typing import Any
 
 from django.db import connections
@@ -20,15 +18,11 @@ from ..outbox.receipts import Observer, Receipt
 from ..outbox.tables import DIALECTS
 from ..outbox.triggers.installation import MigrationRun, audit
 from ..outbox.wrappers import WrappedTypes
-from .database import DjangoDatabase, DjangoTransaction
-from .declared import declarations
-from .hidden_rows import ambiguous_sources, store_meanings
+from .database import DjangoDatabase, DjangoTransaction, has_table
 from .outbox import delivery_of
 from .testing import is_test_database, may_deliver
 
-log = logging.getLogger("ringward_client")
-
-_is_flush = re.compile(r'(?:TRUNCATE|DELETE FROM) .*"ringward_outbox".*;').match
+_TABLES = ("ringward_outbox", "ringward_leases")
 _is_insert = re.compile(r"\s*(?:INSERT|REPLACE)\b", re.IGNORECASE).match
 _wrapped: dict[tuple[str, object], WrappedTypes] = defaultdict(WrappedTypes)
 
@@ -60,6 +54,7 @@ def tracker_of(connection: Any) -> Tracker:
     if not found:
         found = Tracker(connection)
         wrappers.insert(0, found)
+        _keep_outbox_in_flush(connection)
     return found
 
 
@@ -90,9 +85,6 @@ class Tracker:
         observer = Observer(connection.connection, text, is_sqlite=is_sqlite)
         result = execute(statement, values, many, context)
         receipts = observer.receipts(cursor)
-        if _is_flush(text) and connection.in_atomic_block:
-            # An entry of ``run_on_commit`` is (savepoint ids, callback, robust). This one must run before any delivery.
-            connection.run_on_commit.insert(0, ({*connection.savepoint_ids}, self._discard_marks, False))
         if receipts and is_sqlite and not connection.in_atomic_block and (cursor.description or _is_insert(text)):
             # RETURNING commits when its rows have been read, and a delivery would change last_insert_rowid().
             self._receipts.update(receipts)
@@ -131,20 +123,27 @@ class Tracker:
         if (receipts or entities) and may_deliver(self._connection.alias):
             deliver_committed(delivery_of(self._connection.alias), receipts, entities)
 
-    def _discard_marks(self) -> None:
-        """Discard the marks that ``flush`` has caused.
 
-        It empties the outbox, but on SQLite perhaps before it empties the other tables.
-        """
-        self._receipts.clear()
-        DjangoTransaction(self._connection.alias).execute("DELETE FROM ringward_outbox")
-        if not is_test_database(self._connection.alias):
-            log.warning(
-                "the database %r was flushed, but Ringward keeps its relationships, which apply to new rows with the"
-                " same ids. Unless you load the same rows again, use a new tenant, or run manage.py ringward reconcile"
-                " --repair --allow-mass-deletion and delete the undeclared relationships",
-                self._connection.alias,
-            )
+def _keep_outbox_in_flush(connection: Any) -> None:
+    """Make ``flush`` leave the outbox alone, so that its deletions are delivered like any others.
+
+    Otherwise the grants of the flushed rows would stay, and apply to the new rows that reuse their ids.
+    """
+    operations = connection.ops
+
+    def sql_flush(style: Any, tables: Iterable[str], **options: Any) -> Any:
+        return type(operations).sql_flush(
+            operations, style, [each for each in tables if each not in _TABLES], **options
+        )
+
+    def execute_sql_flush(statements: Any) -> None:
+        type(operations).execute_sql_flush(operations, statements)
+        # What a test could not deliver must not reach the tenant of the next one.
+        if is_test_database(connection.alias) and has_table(_TABLES[0], connection.alias):
+            for table in _TABLES:
+                DjangoTransaction(connection.alias).execute(f"DELETE FROM {table}")  # noqa: S608 - constants
+
+    vars(operations).update(sql_flush=sql_flush, execute_sql_flush=execute_sql_flush)
 
 
 def _is_in_transaction(driver: Any) -> bool:
@@ -162,7 +161,6 @@ def _connected(*, connection: Any, **_: object) -> None:
 
 def _before_migrations(*, using: str, **_: object) -> None:
     if connections[using].vendor in DIALECTS:
-        store_meanings(using)
         with atomic(using):
             tracker_of(connections[using]).migration = MigrationRun(DjangoDatabase(using), DjangoTransaction(using))
 
@@ -178,9 +176,6 @@ def _after_migrations(*, using: str, **_: object) -> None:
     tracker.migration = None
     with atomic(using):
         migration.finish()
-    if any(ambiguous_sources()) and may_deliver(using):
-        with suppress(Exception):  # the first delivery does it otherwise, and reports the failure
-            delivery_of(using).settle(declarations())
     types = _wrapped[using, connections[using].settings_dict["NAME"]] = WrappedTypes()
     found = audit(DjangoDatabase(using), DjangoTransaction(using))
     if found.types:

@@ -35,9 +35,4 @@ class Migration(migrations.Migration):  # type: ignore[misc]  # Django has no ty
             ],
             options={"db_table": "ringward_leases", "default_permissions": ()},
         ),
-        migrations.RunSQL(  # no earlier release has used this outbox; see django/hidden_rows.py
-            "INSERT INTO ringward_leases (entity, holder, ends_at) VALUES ('all_rows/', 'unknown', 0)",
-            migrations.RunSQL.noop,
-            hints={"model_name": "outboxlease"},
-        ),
     )

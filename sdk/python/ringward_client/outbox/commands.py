@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from itertools import count
 from typing import NoReturn
 
-from ..declarations import InvalidDeclaration
+from ..declarations import InvalidDeclaration, ensure_decided
 from ..errors import CallFailed, Unavailable
 from ..rows import Difference
 from .delivery import Delivery
@@ -126,6 +126,7 @@ def _triggers(delivery: Delivery, command: str, out: Print) -> int:
     database = delivery.database
     if command == "verify":
         delivery.verify()
+        ensure_decided(database.declarations.values())
     with database.transaction(as_application=True) as transaction:
         if command == "uninstall":
             uninstall(transaction)

@@ -105,13 +105,15 @@ class Delivery:
                 marks = tables.marks_of(transaction, lease.entities)
                 unmarked = [Mark(each, None) for each in lease.entities if compares_all]
                 selections, wanted, refused = self._read(transaction, [*marks.values(), *unmarked])
+                hidden = _hidden_rows(transaction, selections, wanted)
             marked = {mark.entity for mark in marks.values()}
             deletions = [mark for mark in marks.values() if mark.is_deleted and mark.entity not in refused]
             # ``_rows_of_deleted`` reads all rows of deleted entities, so the selections skip them.
             gone = {mark.entity for mark in deletions}
             stored = [row for each in selections for row in each.without(gone).stored(self.stored)]
             removed, dependents = self._rows_of_deleted(deletions)
-            found = differences(wanted, self.without_twins([*stored, *removed]))
+            decided = (row for row in stored if row not in hidden)
+            found = differences(wanted, self.without_twins([*decided, *removed]))
             result = result._replace(marked=marked, differences=found)
             if is_dry:
                 return result
@@ -127,6 +129,7 @@ class Delivery:
             # A deletion stays pending only if the entity could not be read. Otherwise it has just been sent.
             kept = [mark if mark.entity in refused else mark._replace(is_deleted=False) for mark in marks.values()]
             refused |= {_owner(each, lease.entities): f"{each}: {error}" for each, error in refusals}
+            refused |= {f"{row[0]}:{row[1]}": reason for row, reason in hidden.items()}
             entry = JournalEntry(tokens, {each: each in gone for each in lease.entities}) if tokens else None
             lease.finish(marks, [*self._marks_of_dependents(dependents), *marks_of_refused(refused, kept)], entry)
             return result._replace(dependents=dependents, refused=refused)
@@ -201,6 +204,14 @@ def marks_of_refused(refused: Mapping[str, str], marks: Collection[Mark]) -> Ite
     for entity, error in refused.items():
         log.error("a change of %r is not delivered: %r", entity, error)
         yield Mark(entity, since.get(entity) or now, entity in deleted, now + _RETRY_REFUSED_S, error[:1000])
+
+
+def _hidden_rows(transaction: Transaction, selections: Iterable[Selection], wanted: Iterable[Row]) -> dict[Row, str]:
+    """Return the rows that stay as Ringward has them, because it is undecided whether they count, with the reasons."""
+    found = dict(pair for each in selections for pair in each.undecided(transaction))
+    for row in wanted if found else ():
+        found.pop(row, None)
+    return found
 
 
 def _owner(row: Difference, leased: Collection[str]) -> str:

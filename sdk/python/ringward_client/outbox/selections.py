@@ -57,6 +57,12 @@ class Selection(NamedTuple):
                 if subject and (subjects is None or subject in subjects):
                     yield kind, id_text(entity), source.name, source.subject_type, subject, source.subject_relation, ""
 
+    def undecided(self, transaction: Transaction) -> Iterator[tuple[Row, str]]:
+        """Yield what the ``undecided`` sources would produce if all their rows counted, each row with the reason."""
+        for source in (each for each in self.declaration.sources if each.undecided):
+            whole = self.declaration._replace(sources=[source._replace(conditions=())])
+            yield from ((row, source.undecided) for row in self._replace(declaration=whole).wanted(transaction))
+
     def stored(self, stored: StoredRows) -> Iterator[Row]:
         """Yield the rows that Ringward has."""
         # In a filter, an empty list of ids would match all entities.

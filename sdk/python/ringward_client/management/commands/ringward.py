@@ -9,7 +9,6 @@ from typing import Any
 from django.core.management.base import BaseCommand
 from django.db import DEFAULT_DB_ALIAS
 
-from ...django.hidden_rows import store_meanings
 from ...django.outbox import delivery_of
 from ...django.testing import may_deliver
 from ...outbox import commands
@@ -31,8 +30,5 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
         if options["command"] in ("deliver", "reconcile") and not may_deliver(options["database"]):
             return
         delivery = delivery_of(options["database"])
-        # The meaning of hidden rows is derived from the present triggers, so store it before they change.
-        if options["command"] in ("install", "uninstall"):
-            store_meanings(options["database"])
         if code := commands.run(delivery, Namespace(**options), out=self.stdout.write, err=self.stderr.write):
             sys.exit(code)
