@@ -30,6 +30,7 @@ SET_BY_CHART = (
     "distributed.cluster_key_file",
     "distributed.enabled",
     "distributed.forward",
+    "distributed.host",
     "distributed.port",
     "distributed.scope",
     "distributed.tls.",
@@ -37,6 +38,7 @@ SET_BY_CHART = (
     "logger.level",
     "logger.output",
     "metrics.",
+    "server.default_host",
     "server.drain_delay",
     "server.grpc.port",
     "server.grpc.tls.",
@@ -100,7 +102,7 @@ _POD_TERMS = _object(
 
 CONSTRAINTS: Mapping[str, Schema] = {
     "affinity": _object(nodeAffinity={"type": "object"}, podAffinity=_POD_TERMS, podAntiAffinity=_POD_TERMS),
-    "authn.method": _one_of("none", "preshared", "oidc"),
+    "authn.method": _one_of("", "none", "preshared", "oidc"),
     "authn.oidc.clientIds": _NAMES,
     "autoscaling.callsInProgress": _integer(0, 100_000),
     "autoscaling.cpuPercent": _integer(1, 1000),
@@ -116,6 +118,7 @@ CONSTRAINTS: Mapping[str, Schema] = {
     "cluster.scope": _one_of("cluster", "zone"),
     "commonLabels": _STRING_MAP,
     "database.engine": _one_of("postgres", "sqlite", "memory"),
+    "defaultsVersion": _integer(1, 1),
     "deploymentAnnotations": _STRING_MAP,
     "deploymentLabels": _STRING_MAP,
     "disruptionBudget.maxUnavailable": {"type": ["integer", "string"], "pattern": "^[0-9]{1,2}%$|^100%$", "minimum": 1},

@@ -1,6 +1,9 @@
 # All values with their defaults. values.schema.json, which rejects unknown values, is generated from this file.
 # Other settings of a node go into `config`.
 
+# Lets the chart notice when `helm upgrade --reuse-values` replaces these defaults with older ones. Don't set it.
+defaultsVersion: 1
+
 # Name of all objects; empty combines the names of the release and the chart.
 fullnameOverride: ""
 # Labels of all objects and pods; never part of a selector (README.md#labels-and-annotations).
@@ -85,9 +88,9 @@ cluster:
   forward: auto
   # Address family that nodes use among each other: IPv4 or IPv6.
   ipFamily: IPv4
-  # Secret with the key that nodes use to authenticate each other. Strongly recommended.
+  # Secret with the key that nodes use to authenticate each other. No client may have this key.
   keySecret:
-    # Name of the Secret. If empty, nodes use the first preshared key, if there is one.
+    # Name of the Secret. A cluster needs it, or `tls.peers`.
     name: ""
     # Key in the Secret.
     key: cluster-key
@@ -111,7 +114,7 @@ cluster:
       profile: lan
       # Secret with the keys that encrypt the gossip, in the format of serf's keyring file: a JSON list of `serf keygen` keys.
       keyringSecret:
-        # Name of the Secret; empty means unencrypted gossip.
+        # Name of the Secret. The engine serf needs it.
         name: ""
         # Key in the Secret.
         key: keyring.json
@@ -219,8 +222,9 @@ migrations:
   podAnnotations: {}
 
 authn:
-  # How callers authenticate: none, preshared (keys) or oidc (tokens).
-  method: none
+  # How callers authenticate: preshared (keys), oidc (tokens), or none, which lets anyone who can connect read and change
+  # everything. You must choose, except for a sidecar or with `tls.public.clientCertificates` (README.md#authentication).
+  method: ""
   # Secret with the preshared keys, separated by commas.
   presharedSecret:
     # Name of the Secret.
@@ -233,6 +237,7 @@ authn:
     name: ""
     # Key in the Secret.
     key: keys.yaml
+  # The issuer of tokens. Also set `roles_claim` or `roles` in `config.authn.oidc`.
   oidc:
     # URL of the issuer.
     issuer: ""

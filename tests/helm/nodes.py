@@ -79,7 +79,8 @@ class ChartNode(OwnProcess):
         self.variables["RINGWARD_DISTRIBUTED_ADVERTISE"] = self.address
         self.variables["RINGWARD_DISTRIBUTED_ADDRESS"] = f"static://{self.address}"
         ports = "--grpc-port={grpc} --http-port={http} --distributed-port={peers} --metrics-port={operations}"
-        flags = ["--server-host=127.0.0.1", *ports.format(**self._ports).split()]
+        hosts = [f"--{section}-host=127.0.0.1" for section in ("server", "metrics", "distributed")]
+        flags = [*hosts, *ports.format(**self._ports).split()]
         super().__init__([*arguments_of(release.node, written(release, folder)), *flags], self.log)
 
     def _spawn(self, **streams: IO[bytes]) -> subprocess.Popen[bytes]:

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.extended
 
 OF_THE_PLATFORM = {
     "addresses": "server.host server.grpc.port server.http.port metrics.port server.name_override database.uri"
-    " distributed.address distributed.advertise distributed.port distributed.zone",
+    " metrics.host distributed.host distributed.address distributed.advertise distributed.port distributed.zone",
     "where the secrets are": "authn.keys_file authn.preshared.keys database.password_file distributed.cluster_key"
     " distributed.cluster_key_file distributed.tls.cert distributed.tls.key distributed.tls.client_ca"
     " server.grpc.tls.cert server.grpc.tls.key server.http.tls.cert server.http.tls.key",

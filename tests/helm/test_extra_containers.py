@@ -7,8 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.chart import CHART, Object, Refused, application_chart, container, copied, helm, rendered
-from tests.support.releases import source_of
+from tests.support.chart import Object, Refused, application_chart, container, helm, rendered
 
 pytestmark = pytest.mark.extended
 
@@ -106,19 +105,9 @@ def test_names_and_ports_that_are_free_in_this_release_are_accepted() -> None:
 
 
 def test_a_subchart_refuses_sidecars_on_an_old_kubernetes(tmp_path: Path) -> None:
-    values = "sidecar.enabled=true database.uriSecret.name=d extraSidecars[0].name=proxy extraSidecars[0].image=i"
+    values = "sidecar.enabled=true database.uriSecret.name=d cluster.keySecret.name=k"
+    values += " extraSidecars[0].name=proxy extraSidecars[0].image=i"
     command = ("template", str(application_chart(tmp_path)), *(f"--set=ringward.{it}" for it in values.split()))
     assert "name: proxy" in helm(*command, "--kube-version=1.30.0-gke.1")
     with pytest.raises(Refused, match=r"proxy is a native sidecar, .* 1\.30 or newer, not v1\.28"):
         helm(*command, "--kube-version=1.28.9")
-
-
-@pytest.mark.parametrize("file", ["aurora", "gossip", "one-node", "sidecar", "three-az"])
-def test_the_defaults_of_0_3_render_like_the_current_ones(file: str, tmp_path: Path) -> None:
-    """``helm upgrade --reuse-values`` keeps the old chart's defaults, which lack the newer values."""
-    chart = copied(CHART, tmp_path / "ringward")
-    (chart / "values.yaml").write_bytes((source_of("0.3.0") / "helm" / "ringward" / "values.yaml").read_bytes())
-    assert (
-        rendered(file, chart=chart).text
-        == rendered(file, cluster__forward="costly" if file == "three-az" else "all").text
-    )

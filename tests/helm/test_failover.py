@@ -94,7 +94,7 @@ def test_preloading_is_a_variable_of_which_0_7_0_only_warns(tmp_path: Path) -> N
 def test_the_readme_merges_the_two_files_for_a_sidecar() -> None:
     block = (CHART / "README.md").read_text(encoding="utf-8").partition("```yaml\nringward:\n")[2].partition("```")[0]
     values = yaml.safe_load(block)
-    assert rendered(**values).text == rendered("sidecar", "failover", authn=values["authn"]).text
+    assert rendered(**values).text == rendered("sidecar", "failover").text
 
 
 @pytest.mark.parametrize("example", EXAMPLES)

@@ -55,7 +55,7 @@ def test_egress_can_be_restricted() -> None:
 
 
 def test_gossip_has_the_same_network_policy_as_peer_traffic() -> None:
-    release = rendered("aurora", cluster__membership__engine="serf")
+    release = rendered("gossip")
     assert frozenset({5000, 7946}) in ingress(release)
     ports = {port["name"]: port for port in release.one("Service", "ringward-peers")["spec"]["ports"]}
     assert ports["gossip"]["port"] == ports["gossip-udp"]["port"] == 7946
@@ -102,7 +102,7 @@ def test_an_ingress_is_made_for_each_host_with_its_own_annotations() -> None:
 
 def test_custom_ports_replace_the_defaults_everywhere() -> None:
     ports = {"grpc": 13478, "http": 13476, "peers": 15000, "operations": 19464, "gossip": 17946}
-    release = rendered("aurora", ports=ports, cluster__membership__engine="serf")
+    release = rendered("gossip", ports=ports)
     for old in (3478, 3476, 5000, 9464, 7946):
         assert f" {old}" not in release.text
         assert f":{old}" not in release.text

@@ -231,7 +231,7 @@ def test_the_image_defaults_to_that_of_the_chart() -> None:
 def test_the_serf_agent_is_in_the_image_of_the_nodes_or_in_another() -> None:
     def image(name: str) -> str:
         engine = {"engine": "serf", "serf": {"image": name}}
-        return str(container(rendered(**DATABASE, cluster__membership=engine).pod, "serf")["image"])
+        return str(container(rendered("gossip", cluster__membership=engine).pod, "serf")["image"])
 
     assert image("") == f"ringward:{installed_version()}"
     assert image("registry.example/serf:1") == "registry.example/serf:1"

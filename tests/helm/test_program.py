@@ -23,7 +23,10 @@ MORE: dict[str, dict[str, Any]] = {
     "oidc": {
         "authn": {"method": "oidc", "oidc": {"issuer": "https://login.example.com", "audience": "authz"}},
         "cluster__keySecret__name": "cluster",
-        "config": {"authn": {"oidc": {"valid_methods": ["ES256"]}}, "service": {"watch": {"enabled": True}}},
+        "config": {
+            "authn": {"oidc": {"valid_methods": ["ES256"], "roles": ["check"]}},
+            "service": {"watch": {"enabled": True}},
+        },
         "database": {"uri": "postgres://app@db/ringward", "passwordSecret": {"name": "password"}},
     },
     "secrets": {
@@ -34,7 +37,7 @@ MORE: dict[str, dict[str, Any]] = {
         "secretEnv": {"RINGWARD_TRACER_HEADERS": {"name": "collector", "key": "headers"}},
     },
     "serf": {
-        "cluster__membership__engine": "serf",
+        "cluster__membership": {"engine": "serf", "serf": {"keyringSecret": {"name": "gossip"}}},
         "database__uriSecret__name": "database",
         "zone": {"from": "value", "value": "eu-1a"},
     },
@@ -48,8 +51,7 @@ MORE: dict[str, dict[str, Any]] = {
 }
 
 
-WARNINGS = ("tokens travel unencrypted", "distributed.cluster_key: not given")
-"""What the program says about clusters that their values leave open."""
+WARNING = "tokens travel unencrypted"
 
 
 def releases() -> list[Any]:
@@ -73,12 +75,12 @@ def shown(release: Rendered, node: dict[str, Any], home: Path) -> tuple[int, str
 def test_the_program_accepts_the_rendered_configuration(release: Any, tmp_path: Path) -> None:
     made = release()
     if not made.all("Deployment"):  # a sidecar's container is rendered by the application's chart alone
-        cluster = rendered("sidecar", sidecar__enabled=False)
-        assert made.config == cluster.config
+        cluster = deepcopy(rendered("sidecar", sidecar__enabled=False))
+        cluster.all("ConfigMap")[0]["data"] = made.files
         made = cluster
     code, settings, complaints = shown(made, made.node, tmp_path)
     assert code == 0, complaints
-    said = [line for line in complaints.splitlines() if not any(warning in line for warning in WARNINGS)]
+    said = [line for line in complaints.splitlines() if WARNING not in line]
     assert said == []
     values = {line.split()[0]: line.split()[1] for line in settings.splitlines()}
     for key, value in _leaves(made.config).items():

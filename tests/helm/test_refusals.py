@@ -78,13 +78,7 @@ def test_an_invalid_value_is_reported_with_its_path(values: dict[str, Any], said
         ),
         ({**DATABASE, "cluster__membership__address": "dns:///x:5000"}, "whose address the chart makes"),
         ({**DATABASE, "authn__method": "preshared"}, "authn.presharedSecret.name: must be given"),
-        ({**DATABASE, "authn__keysSecret__name": "k"}, "authn.keysSecret: needs authn.method preshared"),
-        ({**DATABASE, "authn__method": "preshared", "authn__keysSecret__name": "k"}, "a named key never opens"),
         ({**DATABASE, "authn__method": "oidc"}, "authn.oidc: issuer and audience must be given"),
-        (
-            {**DATABASE, "authn": {"method": "oidc", "oidc": {"issuer": "https://i", "audience": "a"}}},
-            "cluster.keySecret.name: must be given, or tls.peers.enabled be true",
-        ),
         ({**DATABASE, "commonLabels": {"app.kubernetes.io/name": "a"}}, "commonLabels: the chart selects by the label"),
         (
             {**DATABASE, "podLabels": {"app.kubernetes.io/component": "test"}},

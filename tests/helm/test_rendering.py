@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.chart import (
     CHART,
+    REQUIRED,
     VALUE_FILES,
     Refused,
     helm,
@@ -28,12 +29,12 @@ def test_helm_lint_passes() -> None:
 
 @pytest.mark.parametrize("file", VALUE_FILES)
 def test_helm_lint_passes_with_values(file: str) -> None:
-    assert "0 chart(s) failed" in helm("lint", "--strict", CHART, "--values", values_file(file))
+    assert "0 chart(s) failed" in helm("lint", "--strict", CHART, "--values", REQUIRED, "--values", values_file(file))
 
 
 @pytest.mark.parametrize("file", VALUE_FILES)
 def test_rendering_is_deterministic(file: str) -> None:
-    again = helm("template", "ringward", CHART, "--namespace", "authz", "--values", values_file(file))
+    again = helm("template", "ringward", CHART, "--namespace", "authz", "-f", REQUIRED, "-f", values_file(file))
     assert again == rendered(file).text
 
 
@@ -61,23 +62,7 @@ def test_an_old_kubernetes_version_is_rejected_with_a_reason() -> None:
 def test_notes_show_the_address_and_warn_of_unauthenticated_access(file: str, tmp_path: Path) -> None:
     notes = notes_of(file, tmp_path)
     assert ("whoever reaches the Service may ask" in notes) == (file in ("one-node", "aurora", "cloud-sql", "gossip"))
-    assert ("whoever reaches a pod may ask" in notes) == (file == "sidecar")
     assert ("ringward.authz.svc:3478" in notes) == (file != "sidecar")
-
-
-@pytest.mark.parametrize(
-    ("authn", "who"),
-    [
-        ({"method": "none"}, "whoever reaches port 5000"),
-        (
-            {"method": "preshared", "presharedSecret": {"name": "keys"}},
-            "whoever has the first preshared key and reaches port 5000",
-        ),
-    ],
-)
-def test_notes_state_which_callers_are_trusted_as_peers(authn: dict[str, str], who: str, tmp_path: Path) -> None:
-    notes = notes_of("aurora", tmp_path, authn=authn, cluster__keySecret__name="")
-    assert f"{who} is taken for a node" in notes
 
 
 def test_notes_say_that_extra_containers_miss_the_migration(tmp_path: Path) -> None:
@@ -93,13 +78,13 @@ def test_notes_say_when_a_rollout_needs_a_spare_machine(version: str, warns: boo
 
 @pytest.mark.parametrize("file", VALUE_FILES)
 def test_notes_list_no_default_as_unused(file: str, tmp_path: Path) -> None:
-    assert unused_in(notes_of(file, tmp_path)) == ({"networkPolicy.egress.rules"} if file == "cloud-sql" else set())
+    unused = unused_in(notes_of(file, tmp_path, **({"cluster__keySecret__name": ""} if file == "one-node" else {})))
+    assert unused == ({"networkPolicy.egress.rules"} if file == "cloud-sql" else set())
 
 
 UNUSED = {
     "aurora": {
-        "authn.oidc.issuer": "https://id.example.com",
-        "authn.presharedSecret.name": "keys",
+        "authn.oidc.audience": "authz",
         "autoscaling.maxReplicas": 20,
         "cluster.membership.serf.keyringSecret.name": "gossip",
         "database.passwordSecret.key": "other",

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 import pytest
-import yaml
 
 from tests.helm.nodes import arguments_of, variables_of, written
-from tests.support.chart import CHART, Object, copied, notes_of, rendered, values_file
+from tests.support.chart import Object, notes_of, rendered
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import started
-from tests.support.releases import source_of
 
 pytestmark = pytest.mark.extended
 
@@ -30,17 +27,6 @@ def test_retention_adds_a_window_of_30_days_and_nothing_else(file: str) -> None:
     expected = rendered(file).config
     expected["database"].setdefault("garbage_collection", {}).update(enabled=True, window=f"{30 * 24}h")
     assert rendered(file, "retention").config == expected
-
-
-@pytest.mark.parametrize("file", ["aurora", "cloud-sql", "gossip", "one-node", "sidecar", "three-az"])
-@pytest.mark.parametrize("release", ["0.5.0", "0.6.0"])
-def test_a_released_example_renders_what_it_did(release: str, file: str, tmp_path: Path) -> None:
-    old = copied(source_of(release) / "helm" / "ringward", tmp_path / "ringward")
-    assert yaml.safe_load(values_file(file).read_text()) == yaml.safe_load((old / f"values/{file}.yaml").read_text())
-    # The version, and the alerts, dashboards and scripts that the chart only carries, change with each release.
-    shutil.copy(CHART / "Chart.yaml", old)
-    shutil.copytree(CHART / "files", old / "files", dirs_exist_ok=True)
-    assert rendered(file).objects == rendered(file, chart=old).objects
 
 
 @pytest.mark.parametrize("in_config", [None, False, True])

@@ -17,7 +17,8 @@ def parent_chart(folder: Path, **dependency: Any) -> Path:
     copied(CHART, folder / "charts" / "ringward")
     ours = {"name": "ringward", "version": "*", **dependency}
     chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [ours]}
-    values = {dependency.get("alias", "ringward"): yaml.safe_load(values_file("aurora").read_text())}
+    aurora = yaml.safe_load(values_file("aurora").read_text()) | {"authn": {"method": "none"}}
+    values = {dependency.get("alias", "ringward"): aurora}
     (folder / "Chart.yaml").write_text(yaml.safe_dump(chart))
     (folder / "values.yaml").write_text(yaml.safe_dump(values))
     return folder

@@ -6,30 +6,22 @@ import json
 import tarfile
 from pathlib import Path
 
-import h11
-import uvicorn
-
 from ringward.version import installed_version
 from tests.support.image import image_archive
-from tests.support.releases import NEWEST, source_of
-
-FIRST_CHART = "0.1.0-2"
-OLD_TAGS = {FIRST_CHART: "first", NEWEST: "previous"}
-"""The tags of earlier releases. These run their own source with today's libraries, on the grpcio transport."""
 
 _OLD_MAIN = "import sys; sys.path.insert(0, '/old/src'); from ringward.cli.main import main; main()"
 
 
-def write_images(path):
-    """Write all images into one archive in Docker's format."""
+def write_images(path, previous):
+    """Write all images into one archive in Docker's format.
+
+    previous: the source of the previous release. Its image runs it with today's libraries, on the grpcio transport.
+    """
     variants = {
         "example/application:1": (["tini", "--", "sleep", "infinity"], {}),
         "example/sql-proxy:1": (["python", "/proxy.py"], {"proxy.py": Path(__file__).with_name("sql_proxy.py")}),
+        "ringward:previous": (["tini", "--", "python", "-c", _OLD_MAIN], {"old": previous}),
     }
-    former_libraries = {f"old/src/{each.__name__}": each.__path__[0] for each in (h11, uvicorn)}
-    for release, tag in OLD_TAGS.items():
-        files = {"old": source_of(release)} | former_libraries
-        variants[f"ringward:{tag}"] = (["tini", "--", "python", "-c", _OLD_MAIN], files)
     with tarfile.open(image_archive()) as ours, tarfile.open(path, "w") as archive:
         (manifest,) = json.load(ours.extractfile("manifest.json"))
         for name in (manifest["Config"], *manifest["Layers"]):
@@ -39,6 +31,8 @@ def write_images(path):
             layer = _add(archive, _layer(files))
             config = json.load(ours.extractfile(manifest["Config"]))
             config["config"] |= {"Entrypoint": entrypoint, "Cmd": []}
+            # A node refuses a variable that it does not know.
+            config["config"]["Env"] = [it for it in config["config"]["Env"] if not it.startswith("RINGWARD_")]
             config["rootfs"]["diff_ids"].append(f"sha256:{layer}")
             name = _add(archive, json.dumps(config).encode())
             manifests.append({"Config": name, "RepoTags": [tag], "Layers": [*manifest["Layers"], layer]})

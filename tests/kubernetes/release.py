@@ -14,10 +14,13 @@ from tests.kubernetes.api import ApiError, Object, collection
 from tests.kubernetes.cluster import PATIENCE_S, Cluster, until
 from tests.kubernetes.machines import MACHINE_RANGE, inside
 from tests.support.certificates import chain_of
-from tests.support.chart import CHART, RELEASE, nested, values_file
+from tests.support.chart import CHART, RELEASE, REQUIRED, nested, values_file
 from tests.support.root import as_root
 
 KEY = "a-preshared-key-of-the-tests"
+WITH_KEY = {"authn": {"method": "preshared", "presharedSecret": {"name": "ringward"}}}
+"""The values that require KEY. Without a key, the tests could not reach a sidecar from outside its pod."""
+
 NODES = "app.kubernetes.io/component=node"
 RESTRICTED = {f"pod-security.kubernetes.io/{mode}": "restricted" for mode in ("enforce", "warn")}
 
@@ -63,6 +66,8 @@ class Release:
         return done.stdout
 
     def try_deploy(self, *flags: object, chart: Path = CHART, **values: Any) -> subprocess.CompletedProcess[str]:
+        if not any(str(flag).endswith("reuse-values") for flag in flags):
+            flags = ("--values", REQUIRED, *flags)
         arguments = ("upgrade", "--install", RELEASE, chart, f"--timeout={PATIENCE_S}s", *flags, "--values", "-")
         # test_manifests.py validates all fields.
         return self.helm(*arguments, "--disable-openapi-validation", stdin=yaml.safe_dump(nested(values)))

@@ -13,9 +13,8 @@ import yaml
 from tests.kubernetes.api import Object, collection
 from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import Load
-from tests.kubernetes.release import Release
+from tests.kubernetes.release import WITH_KEY, Release
 from tests.support.chart import CHART, EXAMPLES, application_chart, container, nested, values_file
-from tests.support.releases import source_of
 
 pytestmark = MARKS
 
@@ -63,7 +62,7 @@ def start(release: Release, folder: Path, *files: str, **more: Any) -> Object:
     is_sidecar = "sidecar" in values
     selector = "app=ringward" if is_sidecar else "app.kubernetes.io/component=node"
     if is_sidecar:
-        release.deploy(chart=application_chart(folder), ringward=values)
+        release.deploy(chart=application_chart(folder), ringward=values | WITH_KEY)
     else:
         release.deploy(**values)
     release.issue_certificates()
@@ -128,15 +127,3 @@ def test_decisions_reach_a_collector(release: Release, tmp_path: Path) -> None:
     }
     pod = start(release, tmp_path, **POSTGRES, config=config, extraSidecars=[collector])
     until(lambda: "user:u2" in release.log(pod, "collector"), "the denial has arrived")
-
-
-def test_the_restrictions_stop_a_node_of_chart_0_5_that_logs_decisions(release: Release) -> None:
-    version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
-    old = source_of("0.5.0") / "helm" / "ringward"
-    values = POSTGRES | {"config__decisions__enabled": True, "image__tag": version}
-    release.deploy(chart=old, **values)
-    (pod,) = until(release.pods, "there is a pod")
-    refusal = "cannot write decisions.jsonl: read-only file system"
-    until(lambda: refusal in release.log(pod), "the node has failed")
-    release.deploy("--reuse-values", "--wait")
-    Load(release).write_data()

@@ -12,9 +12,8 @@ import yaml
 from tests.kubernetes.api import Object
 from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import Load
-from tests.kubernetes.release import Release
+from tests.kubernetes.release import WITH_KEY, Release
 from tests.support.chart import CHART, application_chart, values_file
-from tests.support.releases import source_of
 
 pytestmark = MARKS
 
@@ -70,24 +69,10 @@ def test_containers_share_a_volume_and_wait_for_a_late_secret(release: Release) 
     until(lambda: release.get("jobs")[0]["status"].get("succeeded"), "the Job has ended")
 
 
-def test_a_release_of_0_3_gains_the_proxy_with_reused_values(release: Release) -> None:
-    values = example(release) | {"autoscaling": {"enabled": True, "minReplicas": 1}}
-    sidecars = values.pop("extraSidecars")
-    release.deploy(chart=source_of("0.3.0") / "helm" / "ringward", **values)  # its image is missing here
-    release.deploy("--reuse-values", "--wait", "--wait-for-jobs")
-    Load(release).write_data()
-    connect_through_the_proxy(release)
-    release.deploy("--reuse-values", "--wait", "--wait-for-jobs", extraSidecars=sidecars)
-    (pod,) = release.wait_for_pods(1)
-    assert pod["spec"]["initContainers"][0]["name"] == "cloud-sql-proxy"
-    assert Load(release).allows(1, "u1")
-    assert [it["type"] for it in release.get("horizontalpodautoscalers")[0]["spec"]["metrics"]] == ["ContainerResource"]
-
-
 def test_a_node_beside_an_application_migrates_through_the_proxy(release: Release, tmp_path: Path) -> None:
     connect_through_the_proxy(release)
     values = example(release) | {"sidecar": {"enabled": True}, "migrations": {"by": "node"}}
-    release.deploy("--wait", chart=application_chart(tmp_path), ringward=values)
+    release.deploy("--wait", chart=application_chart(tmp_path), ringward=values | WITH_KEY)
     load = Load(release)
     load.write_data()
     assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)

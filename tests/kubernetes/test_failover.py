@@ -5,6 +5,7 @@ import yaml
 
 from tests.kubernetes.cluster import MARKS, postgres_for_pods, until
 from tests.kubernetes.load import Load
+from tests.kubernetes.release import WITH_KEY
 from tests.support.chart import CHART, application_chart, values_file
 from tests.support.postgres import replica_of
 
@@ -23,7 +24,7 @@ def test_a_rollout_and_a_promotion_fail_no_check(release, is_sidecar, tmp_path):
             release.put_secret("ringward-cluster", {"cluster-key": "the-cluster-key-of-the-tests"})
             printed = (CHART / "README.md").read_text().partition("## Sidecar\n")[2].split("```")[1]
             values = yaml.safe_load(printed.removeprefix("yaml"))["ringward"]
-            release.deploy("--wait", chart=application_chart(tmp_path), ringward=values | shutdown)
+            release.deploy("--wait", chart=application_chart(tmp_path), ringward=values | shutdown | WITH_KEY)
         else:
             values = {"database__uriSecret__name": "ringward-database", "replicas": 2, "size": "small"}
             release.deploy("--wait", "--values", values_file("failover"), **values, **shutdown)

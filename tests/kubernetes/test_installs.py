@@ -12,25 +12,33 @@ import pytest
 import trustme
 import yaml
 
+from tests.kubernetes.api import Object
 from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import SCHEMA, CallFailed, Load, post
-from tests.kubernetes.release import Release
-from tests.support.chart import application_chart, values_file
+from tests.kubernetes.release import WITH_KEY, Release
+from tests.support.chart import CHART, application_chart, values_file
 
 pytestmark = MARKS
 
 ONE_POD = {"database__uriSecret__name": "ringward", "replicas": 1, "shutdown__drainSeconds": 3, "size": "small"}
 MIGRATIONS = "app.kubernetes.io/component=migration"
+CONNECT = """
+import errno, socket, sys
+for port in sys.argv[2:]:
+    print(errno.errorcode.get(socket.socket().connect_ex((sys.argv[1], int(port))), "open"))
+"""
 
 
 def test_one_node_keeps_its_data_on_a_volume(release: Release) -> None:
     release.add_volume()
-    notes = release.deploy("--values", values_file("one-node"), "--wait", shutdown__drainSeconds=3)
-    assert "names no registry" in notes
+    flags = ("--values", values_file("one-node"), "--wait")
+    assert "names no registry" in release.deploy(*flags, **WITH_KEY, shutdown__drainSeconds=3)
     assert release.passes_helm_test()
     load = Load(release)
     load.write_data()
-    release.deploy("--values", values_file("one-node"), "--wait", shutdown__drainSeconds=3, log__level="warn")
+    with pytest.raises(CallFailed, match=": 401 "):
+        post(f"{load.host}:3476", "schemas/write", {"schema": SCHEMA}, authorization="")
+    release.deploy(*flags, **WITH_KEY, shutdown__drainSeconds=3, log__level="warn")
     release.wait_for_pods(1)
     load = Load(release)
     assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)
@@ -142,10 +150,32 @@ def test_serf_agents_find_each_other_and_leave_when_their_pod_stops(release: Rel
     until(lambda: f"EventMemberLeave: {name}" in release.log(staying, "serf"), "the agent has left")
 
 
-def test_a_node_runs_beside_an_application(release: Release, tmp_path: Path) -> None:
+def sidecar_values() -> Object:
     values = yaml.safe_load(values_file("sidecar").read_text())
     values["database"]["uriSecret"]["name"] = values["cluster"]["keySecret"]["name"] = "ringward"
-    release.deploy("--wait", chart=application_chart(tmp_path), ringward=values | {"shutdown": {"drainSeconds": 3}})
+    return dict(values) | {"shutdown": {"drainSeconds": 3}}
+
+
+def test_a_sidecar_without_keys_answers_only_its_own_pod(release: Release, tmp_path: Path) -> None:
+    def in_application(pod: Object, *command: str) -> str:
+        return release.kubectl("exec", pod["metadata"]["name"], "--container=application", "--", *command)
+
+    release.deploy(chart=application_chart(tmp_path), ringward=sidecar_values())
+    release.kubectl("scale", "deployment/ringward", "--replicas=2")
+    first, second = pods = release.wait_for_pods(2, "app=ringward")
+    until(lambda: all(release.metric(it, "ringward_ring_members") == 2 for it in pods), "a ring forms")
+
+    script = (CHART / "files" / "ask.py").read_text()
+    said = in_application(first, "env", "TENANT=shop", "python", "-c", script, "http://localhost:3476")
+    assert "both checks are right" in said
+    assert in_application(first, "ringward", "health", "--address=localhost:3478").split()[-1] == "serving"
+    ports = ("3476", "3478", "5000", "9464")
+    reached = in_application(second, "python", "-c", CONNECT, first["status"]["podIP"], *ports)
+    assert reached.split() == ["ECONNREFUSED", "ECONNREFUSED", "open", "open"]
+
+
+def test_a_sidecar_with_keys_answers_other_pods(release: Release, tmp_path: Path) -> None:
+    release.deploy("--wait", chart=application_chart(tmp_path), ringward=sidecar_values() | WITH_KEY)
     load = Load(release)
     load.write_data()
     assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)

@@ -9,7 +9,7 @@ import pytest
 from tests.kubernetes.api import Object
 from tests.kubernetes.cluster import MARKS, until
 from tests.kubernetes.load import CallFailed, Load
-from tests.kubernetes.release import NODES, Release
+from tests.kubernetes.release import NODES, WITH_KEY, Release
 from tests.support.chart import application_chart, nested
 
 pytestmark = MARKS
@@ -65,9 +65,8 @@ def test_a_password_rotates_without_a_restart(release: Release, way: str, is_sid
     values = ONE_NODE | WAYS[way] | {"database__uri": create_user(release, user, FIRST)}
     release.put_secret("password", {"password": FIRST})
     if is_sidecar:
-        release.deploy(
-            "--wait", chart=application_chart(tmp_path), ringward=nested(values | {"sidecar__enabled": True})
-        )
+        values |= WITH_KEY | {"sidecar__enabled": True, "cluster__keySecret__name": "ringward"}
+        release.deploy("--wait", chart=application_chart(tmp_path), ringward=nested(values))
     else:
         release.deploy("--wait", "--wait-for-jobs", **values, migrations__by="job")
     selector = "app=ringward" if is_sidecar else NODES

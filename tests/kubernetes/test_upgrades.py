@@ -5,15 +5,12 @@ from __future__ import annotations
 from copy import deepcopy
 
 import pytest
-import yaml
 
 from ringward.version import installed_version
 from tests.kubernetes.cluster import MARKS, PATIENCE_S, until
-from tests.kubernetes.images import OLD_TAGS
 from tests.kubernetes.load import Load
-from tests.kubernetes.release import Release
-from tests.support.chart import CHART, RELEASE, rendered_with
-from tests.support.releases import source_of
+from tests.kubernetes.release import WITH_KEY, Release
+from tests.support.chart import CHART, RELEASE, rendered_with, values_file
 
 pytestmark = MARKS
 
@@ -31,24 +28,39 @@ UNSCHEDULED = {"database__uriSecret__name": "ringward", "nodeSelector": {"no": "
 """For tests that only count pods."""
 
 
-@pytest.mark.parametrize(("old", "tag"), OLD_TAGS.items())
-def test_an_upgrade_and_its_rollback_fail_no_call(release: Release, old: str, tag: str) -> None:
-    release.deploy("--wait", chart=source_of(old) / "helm" / "ringward", image__tag=tag, **SMALL)
+def test_an_upgrade_and_its_rollback_fail_no_call(release: Release) -> None:
+    def images() -> set[str]:
+        return {pod["spec"]["containers"][0]["image"] for pod in release.wait_for_pods(2)}
+
+    release.deploy("--wait", chart=release.cluster.previous_chart, image__tag="previous", **SMALL, **WITH_KEY)
     load = Load(release)
     load.write_data()
     with load.running():
-        release.deploy("--wait", **SMALL)
-        assert f"ringward:{tag}" not in {pod["spec"]["containers"][0]["image"] for pod in release.wait_for_pods(2)}
+        release.deploy("--wait", "--reuse-values", image__tag="")
+        assert images() == {f"ringward:{installed_version()}"}
         load.wait_for_answers()
         release.roll_back(1, "--wait")
-        assert {pod["spec"]["containers"][0]["image"] for pod in release.wait_for_pods(2)} == {f"ringward:{tag}"}
+        assert images() == {"ringward:previous"}
     assert (load.wrong, load.failed) == ([], [])
 
 
-@pytest.mark.parametrize("start", ["first chart", "this chart"])
-def test_failed_upgrades_leave_the_old_revision_able_to_start_pods(release: Release, start: str) -> None:
-    values = SMALL | {"replicas": 1, "shutdown__drainSeconds": 3, "image__tag": installed_version()}
-    release.deploy("--wait", chart=release.cluster.first_chart if start == "first chart" else CHART, **values)
+def test_a_release_that_was_open_by_default_upgrades_only_with_a_choice(release: Release) -> None:
+    release.add_volume()
+    old = ("--values", values_file("one-node"), "--set=image.tag=previous,shutdown.drainSeconds=3", "--wait")
+    assert release.helm("install", RELEASE, release.cluster.previous_chart, *old).returncode == 0
+    Load(release).write_data()
+
+    assert "--reset-then-reuse-values" in release.try_deploy("--reuse-values").stderr
+    assert "choose how callers authenticate" in release.try_deploy("--reset-then-reuse-values").stderr
+    release.deploy("--reset-then-reuse-values", "--wait", image__tag="", authn__method="none")
+    release.wait_for_pods(1)
+    assert Load(release).allows(1, "u1")
+    release.deploy("--reuse-values")  # the choice is kept from now on
+
+
+def test_failed_upgrades_leave_the_old_revision_able_to_start_pods(release: Release) -> None:
+    values = SMALL | {"replicas": 1, "shutdown__drainSeconds": 3}
+    release.deploy("--wait", **values)
     (old,) = release.wait_for_pods(1)
     for level in ("warn", "error"):
         assert release.try_deploy("--wait", "--timeout=2s", **values, **BROKEN, log__level=level).returncode == 1
@@ -92,52 +104,6 @@ def test_autoscaling_never_resets_the_number_of_pods(release: Release, server_si
 def test_an_autoscaled_release_starts_with_its_minimum(release: Release) -> None:
     release.deploy(**UNSCHEDULED, autoscaling={"enabled": True, "minReplicas": 4})
     assert "from 0 to 4" in until(lambda: _scalings(release), "the Deployment has scaled")[0]
-
-
-def test_an_autoscaled_release_of_the_first_chart_keeps_its_pods(release: Release) -> None:
-    values = UNSCHEDULED | {"autoscaling__enabled": True}
-    release.deploy("--server-side=false", chart=release.cluster.first_chart, **values)
-    until(lambda: replicas(release) == 3, "the autoscaler has acted")
-    release.kubectl("scale", "deployment/ringward", "--replicas=5")
-    release.deploy(**values)
-    assert replicas(release) == 5
-    release.roll_back(1)
-    assert replicas(release) == 5
-
-
-def test_reused_values_of_0_7_keep_forwarding_all_checks(release: Release) -> None:
-    def forwarding() -> str | None:
-        volumes = release.get("deployments")[0]["spec"]["template"]["spec"]["volumes"]
-        (name,) = {it["configMap"]["name"] for it in volumes if "configMap" in it}
-        (files,) = [it["data"] for it in release.get("configmaps") if it["metadata"]["name"] == name]
-        return yaml.safe_load(files["config.yaml"])["distributed"].get("forward")
-
-    release.deploy(chart=source_of("0.7.0") / "helm" / "ringward", **UNSCHEDULED)
-    release.deploy("--reuse-values")
-    assert forwarding() == "all"
-    release.deploy("--reuse-values", cluster__forward="auto")
-    assert forwarding() is None
-
-
-def test_an_upgrade_may_reuse_the_values_of_the_first_chart(release: Release) -> None:
-    first = release.cluster.first_chart
-    release.deploy("--values", first / "values" / "three-az.yaml", chart=first, nodeSelector={"no": "machine"})
-    release.deploy("--reuse-values")
-    assert len(release.get("backendtlspolicies")) == 1
-    (spread,) = release.get("deployments")[0]["spec"]["template"]["spec"]["topologySpreadConstraints"]
-    assert spread["minDomains"] == 2
-
-
-def test_an_upgrade_from_0_4_keeps_the_pod_template_and_may_add_labels(release: Release) -> None:
-    old = source_of("0.4.0") / "helm" / "ringward"
-    release.deploy(chart=old, **UNSCHEDULED, migrations__by="job", podLabels={"team": "a"}, image__tag="first")
-    before = release.get("deployments")[0]["spec"]
-    release.deploy("--reuse-values", cluster__forward="auto")  # which the chart omits, as it once omitted `all`
-    assert release.get("deployments")[0]["spec"] == before
-    release.deploy("--reuse-values", commonLabels={"year": "2024"}, migrations__podAnnotations={"proxy": "false"})
-    assert release.get("deployments")[0]["spec"]["selector"] == before["selector"]
-    (job,) = release.get("jobs")
-    assert job["spec"]["template"]["metadata"]["annotations"] == {"proxy": "false"}
 
 
 def test_an_upgrade_on_kubernetes_1_30_needs_no_spare_machine(release: Release) -> None:

@@ -55,7 +55,7 @@ securityContext: {{- include "ringward.container-security" . | nindent 2 }}
           name: kube-root-ca.crt
           items: [{key: ca.crt, path: ca.crt}]
 {{ end -}}
-{{- if and .Values.cluster.enabled (eq .Values.cluster.membership.engine "serf") .Values.cluster.membership.serf.keyringSecret.name -}}
+{{- if and .Values.cluster.enabled (eq .Values.cluster.membership.engine "serf") -}}
 - name: keyring
   secret:
     secretName: {{ .Values.cluster.membership.serf.keyringSecret.name | toYaml }}
@@ -85,9 +85,7 @@ nobody but itself in DNS: so the probe joins again and again, which brings toget
     - -profile={{ $serf.profile }}
     - -retry-join={{ $all }}
     - -retry-interval=2s
-    {{- if $serf.keyringSecret.name }}
     - -keyring-file=/keyring/keyring.json
-    {{- end }}
   env:
     - name: POD_IP
       valueFrom: {fieldRef: {fieldPath: status.podIP}}
@@ -109,7 +107,5 @@ nobody but itself in DNS: so the probe joins again and again, which brings toget
   securityContext: {{- include "ringward.container-security" . | nindent 4 }}
   volumeMounts:
     - {name: ringward-config, mountPath: /etc/ringward, readOnly: true}
-    {{- if $serf.keyringSecret.name }}
     - {name: keyring, mountPath: /keyring, readOnly: true}
-    {{- end }}
 {{ end }}

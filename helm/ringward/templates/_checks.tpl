@@ -68,23 +68,9 @@
 {{- else if or $membership.address $membership.addressSecret.name -}}
   {{- $problems = append $problems (printf "cluster.membership.address: is given, but the engine is %s, whose address the chart makes" $membership.engine) -}}
 {{- end -}}
-{{- if and (eq .Values.authn.method "preshared") (not .Values.authn.presharedSecret.name) -}}
-  {{- if not (.Values.authn.keysSecret).name -}}
-    {{- $problems = append $problems "authn.presharedSecret.name: must be given (or authn.keysSecret.name), since authn.method is preshared" -}}
-  {{- else if and .Values.cluster.enabled (not .Values.cluster.keySecret.name) (not .Values.tls.peers.enabled) -}}
-    {{- $problems = append $problems "cluster.keySecret.name: must be given, or tls.peers.enabled be true, since a named key never opens the peer port" -}}
-  {{- end -}}
-{{- end -}}
-{{- if and (.Values.authn.keysSecret).name (eq .Values.authn.method "none") -}}
-  {{- $problems = append $problems "authn.keysSecret: needs authn.method preshared or oidc; with none, no key is asked for" -}}
-{{- end -}}
-{{- if eq .Values.authn.method "oidc" -}}
-  {{- if not (and .Values.authn.oidc.issuer (or .Values.authn.oidc.audience .Values.authn.oidc.clientIds)) -}}
-    {{- $problems = append $problems "authn.oidc: issuer and audience must be given, since authn.method is oidc (or clientIds instead of the audience)" -}}
-  {{- end -}}
-  {{- if and .Values.cluster.enabled (not .Values.cluster.keySecret.name) (not .Values.tls.peers.enabled) -}}
-    {{- $problems = append $problems "cluster.keySecret.name: must be given, or tls.peers.enabled be true, since callers must show tokens: whoever reaches the peer port could ask anything" -}}
-  {{- end -}}
+{{- $problems = concat $problems (include "ringward.authn-problems" . | fromJsonArray) (include "ringward.placeholder-problems" . | fromJsonArray) -}}
+{{- if and .Values.cluster.enabled $isPostgres -}}
+  {{- $problems = concat $problems (include "ringward.peer-problems" . | fromJsonArray) -}}
 {{- end -}}
 {{- with .Values.tls.public -}}
   {{- if and .enabled (not (or .secretName .issuer.name)) -}}

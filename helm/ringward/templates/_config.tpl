@@ -14,7 +14,13 @@
 
 {{- define "ringward.decided-config" -}}
 {{- $size := include "ringward.size" . | fromYaml -}}
+{{- $host := include "ringward.keyless-host" . -}}
+{{- /* The kubelet, Prometheus and other nodes call the pod's address, even if the API is on loopback. */ -}}
+{{- $isOnLoopback := eq $host "127.0.0.1" -}}
 server:
+  {{- with $host }}
+  host: {{ quote . }}
+  {{- end }}
   drain_delay: {{ include "ringward.drain-delay-seconds" . }}s
   rate_limit: {{ .Values.rateLimit.perSecond | int }}
   grpc:
@@ -32,11 +38,14 @@ server:
   {{- end }}
 metrics:
   enabled: true
+  {{- if $isOnLoopback }}
+  host: "::"
+  {{- end }}
   port: {{ .Values.ports.operations }}
 logger:
   level: {{ .Values.log.level }}
   output: {{ .Values.log.output }}
-{{- if ne .Values.authn.method "none" }}
+{{- if include "ringward.needs-token" . }}
 authn:
   enabled: true
   method: {{ .Values.authn.method }}
@@ -87,6 +96,9 @@ distributed:
   enabled: true
   {{- with include "ringward.membership-address" . }}
   address: {{ . }}
+  {{- end }}
+  {{- if $isOnLoopback }}
+  host: "::"
   {{- end }}
   port: {{ .Values.ports.peers }}
   scope: {{ .Values.cluster.scope }}

@@ -106,9 +106,6 @@ earlier releases installed with them. A value counts as set if it is neither emp
 - when: {{ ne $v.authn.method "oidc" }}
   because: authn.method is not oidc
   values: [authn.oidc, config.authn.oidc]
-- when: {{ eq $v.authn.method "none" }}
-  because: authn.method is none
-  values: [config.authn, secretEnv.RINGWARD_AUTHN_PRESHARED_KEYS]
 - when: {{ or (eq $v.authn.method "oidc") (and (eq $v.authn.method "preshared") (not $v.authn.presharedSecret.name)) }}
   because: helm test has no preshared key to write with
   values: [test.tenant]

@@ -1,5 +1,6 @@
 # Amazon Aurora PostgreSQL, or any other with a replica: writes and heads go to the writer, reads to the replicas as far
 # as they have caught up. The Secrets of the two may be one; the cluster endpoint is the writer, cluster-ro the reader.
+# Also choose how callers authenticate (README.md, "Authentication").
 replicas: 3
 
 database:

@@ -8,6 +8,8 @@
 #   kubectl create secret generic ringward --from-literal=cluster-key="$(openssl rand -hex 32)" \
 #     --from-literal=uri='postgres://ringward_app:PASSWORD@127.0.0.1:5432/ringward?sslmode=disable' \
 #     --from-literal=owner-uri='postgres://ringward_owner:PASSWORD@127.0.0.1:5432/ringward?sslmode=disable'
+#
+# 4. Choose how callers authenticate (README.md, "Authentication").
 replicas: 3
 
 serviceAccount:

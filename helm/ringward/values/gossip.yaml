@@ -2,6 +2,8 @@
 #
 #   kubectl create secret generic ringward --from-literal=uri='postgres://ringward:PASSWORD@db.example/ringward' \
 #     --from-literal=cluster-key="$(openssl rand -hex 32)" --from-literal=keyring.json="[\"$(openssl rand -base64 32)\"]"
+#
+# Also choose how callers authenticate (README.md, "Authentication").
 replicas: 3
 
 database:

@@ -1,4 +1,5 @@
 # One node with its data on a volume: to try it out, and where a minute without answers now and then is fine.
+# Also choose how callers authenticate (README.md, "Authentication").
 replicas: 1
 size: small
 cluster: {enabled: false}

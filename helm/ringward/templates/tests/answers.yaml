@@ -1,7 +1,7 @@
 {{- if not .Values.sidecar.enabled }}
 {{- $scheme := .Values.tls.public.enabled | ternary "https" "http" -}}
 {{- $place := printf "%s.%s.svc" (include "ringward.name" .) .Release.Namespace -}}
-{{- $mayWrite := and .Values.test.tenant (or (eq .Values.authn.method "none") (and (eq .Values.authn.method "preshared") .Values.authn.presharedSecret.name)) -}}
+{{- $mayWrite := and .Values.test.tenant (or (not (include "ringward.needs-token" .)) (and (eq .Values.authn.method "preshared") .Values.authn.presharedSecret.name)) -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
