@@ -50,13 +50,15 @@ LABEL org.opencontainers.image.title="Ringward" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
 COPY --from=build /opt/ringward /opt/ringward
+# A published port cannot reach the container's loopback interface. Any server.host takes precedence over the default.
 ENV PATH=/opt/ringward/bin:/usr/local/bin:/usr/bin:/bin \
     HOME=/data \
     XDG_DATA_HOME=/data \
-    PYTHONDONTWRITEBYTECODE=1
+    PYTHONDONTWRITEBYTECODE=1 \
+    RINGWARD_SERVER_DEFAULT_HOST=::
 USER 10001:10001
 # A configuration file is found in /etc/ringward/config, or, as in Permify's image, in /config. The links above also
-# cover the names that only cause a warning.
+# cover the names that a node does not read, so that such a file stops the start.
 WORKDIR /etc/ringward
 VOLUME ["/data"]
 # gRPC, REST, peers, and metrics with probes

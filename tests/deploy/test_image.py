@@ -17,6 +17,12 @@ CONFINED = f"""
 --read-only --read-only-tmpfs=false --tmpfs /tmp --cap-drop all --security-opt no-new-privileges --network none
 --memory {MEMORY_LIMIT} --ulimit nofile=1024:1024 --ulimit nproc=4096:4096
 """.split()
+# The container has no network, so further loopback addresses stand for its other interfaces.
+LISTENING_HOSTS = """
+import socket
+hosts = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
+print(*(host for host in hosts if not all(socket.socket().connect_ex((host, port)) for port in (3476, 3478))))
+"""
 SCHEMA = "entity user {}\nentity document {\n relation owner @user\n permission view = owner\n}"
 
 
@@ -51,6 +57,26 @@ def test_the_image_serves_confined_and_keeps_its_data_over_a_restart(engine):
     assert engine.in_node("ringward", "check", "user:ann", "view", "document:1").endswith("allowed")
     assert engine.in_node("ringward", "check", "user:bob", "view", "document:1", check=False).endswith("denied")
     stop(engine)
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(2400)
+def test_the_image_listens_on_every_interface_unless_a_host_is_configured(engine):
+    engine.podman("load", "--input", image_archive())
+    config = engine.folder / "config.yaml"
+    config.write_text("server: {host: 127.0.0.3}", encoding="utf-8")
+    config.chmod(0o644)
+    ways = {
+        "127.0.0.1 127.0.0.2 127.0.0.3": (IMAGE,),
+        "127.0.0.1": (IMAGE, "serve", "--server-host=127.0.0.1"),
+        "127.0.0.2": ("--env", "PERMIFY_SERVER_HOST=127.0.0.2", IMAGE),
+        "127.0.0.3": ("--volume", f"{config}:/config/config.yaml:ro", IMAGE),
+    }
+    for hosts, arguments in ways.items():
+        engine.podman("create", "--replace", "--name", NODE, *CONFINED, *arguments)
+        start(engine)
+        assert engine.in_node("python", "-c", LISTENING_HOSTS) == hosts
+        stop(engine)
 
 
 def start(engine):
