@@ -4,7 +4,8 @@
 #   cp deploy/env.example deploy/.env      # and give it secrets of your own
 #   docker compose -f deploy/compose.yaml up --build --wait
 #
-# The machine serves 3478 (gRPC), 3476 (REST), and to itself alone 3000 (Grafana), 9090 (Prometheus), 8404 (balancer).
+# All ports are on loopback: 3478 (gRPC), 3476 (REST), 3000 (Grafana), 9090 (Prometheus) and 8404 (balancer).
+# PUBLIC_ADDRESS opens the first two to other machines.
 name: ringward
 
 x-hardened: &hardened
@@ -84,6 +85,9 @@ services:
   balancer:
     <<: *hardened
     image: haproxy:3.2-alpine
+    user: haproxy
+    environment:
+      STATISTICS_HOST: 0.0.0.0 # within the container; the port is published on loopback only
     command: [haproxy, -W, -db, -f, /usr/local/etc/haproxy/haproxy.cfg]
     stop_signal: SIGUSR1 # finish what is under way
     volumes: ["./haproxy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]

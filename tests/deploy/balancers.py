@@ -9,6 +9,7 @@ import re
 import ssl
 from contextlib import contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import grpc
 import trustme
@@ -32,12 +33,10 @@ HOSTS = {name: f"127.0.1.{name}" for name in "123"}
 USUAL_PORTS = ("3476", "3478", "8404", "9464")
 
 _ENVOY = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "ringward/envoy-1.39.3/envoy/_bin/envoy")
-# Under root, nginx's worker would become nobody, who cannot write to the test's folder.
-_NGINX_OPTIONS = "daemon off; user root;" if os.getuid() == 0 else "daemon off;"
 _COMMANDS = {
     "envoy": ("envoy.yaml", [str(_ENVOY), "--disable-hot-restart", "--concurrency", "1", "--config-path"]),
     "haproxy": ("haproxy.cfg", ["haproxy", "-f"]),
-    "nginx": ("nginx.conf", ["nginx", "-e", "stderr", "-g", _NGINX_OPTIONS, "-c"]),
+    "nginx": ("nginx.conf", ["nginx", "-e", "stderr", "-g", "daemon off;", "-c"]),
 }
 _WITH_USUAL_FILE_LIMIT = ["sh", "-c", 'ulimit -Sn 1024 && exec "$@"', "sh"]  # that of a shell, and of systemd
 
@@ -74,23 +73,28 @@ def running_balancer(name, ports, folder, tls, edit=str):
     folder = folder / name
     folder.mkdir()
     command = _write_deployed(name, folder, tls) if name in DEPLOYED else _write_generated(name, folder)
-    for file in folder.iterdir():
-        text = _on_loopback(edit(file.read_text()), ports, folder)
-        file.write_text(text.replace("/etc/ringward-balancer", str(tls.balancer)) if tls else text)
-    process = OwnProcess([*_WITH_USUAL_FILE_LIMIT, *command], folder / "balancer.log")
-    process.start()
-    try:
-        for usual in ("3476", "3478"):
-            process.wait_until_listening(ports[usual])
-        yield
-    finally:
-        process.end()  # killing nginx would leave its worker
+    # Under root, nginx's worker becomes nobody, who cannot reach the test's folder.
+    with TemporaryDirectory(prefix="ringward-balancer-", dir="/tmp") as spool:
+        for file in folder.iterdir():
+            text = _on_loopback(edit(file.read_text()), ports, spool)
+            file.write_text(text.replace("/etc/ringward-balancer", str(tls.balancer)) if tls else text)
+        process = OwnProcess([*_WITH_USUAL_FILE_LIMIT, *command], folder / "balancer.log")
+        process.start()
+        try:
+            for usual in ("3476", "3478"):
+                process.wait_until_listening(ports[usual])
+            yield process
+        finally:
+            process.end()  # killing nginx would leave its worker
 
 
 def _write_deployed(name, folder, tls):
     file, command = _COMMANDS[name]
     source = file.replace(".", "-tls.") if tls else file
-    (folder / file).write_text((ROOT / "deploy" / name / source).read_text())
+    text = (ROOT / "deploy" / name / source).read_text()
+    if os.getuid() != 0:  # only root can change its user
+        text = re.sub(r"(?m)^  (user|group) haproxy.*\n", "", text)
+    (folder / file).write_text(text)
     return [*command, str(folder / file)]
 
 

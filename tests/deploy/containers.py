@@ -91,6 +91,9 @@ class Container:
         given = [f"{name}={value}" for name, value in {**variables, **self._service.environment}.items()]
         user = plain_user() if self.name == "postgres" else None
         as_user = ("setpriv", f"--reuid={user}", "--clear-groups") if user else ()
+        if self.name == "balancer":  # it must start without the right to change its user
+            name = self._service.given["user"]
+            as_user = ("setpriv", f"--reuid={name}", f"--regid={name}", "--init-groups")
         return (*command_of_root("ip", "netns", "exec", self._namespace), "env", "-i", *given, *as_user, *command)
 
     def _program(self, words: Sequence[str]) -> Sequence[str]:

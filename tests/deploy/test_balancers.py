@@ -5,6 +5,7 @@ The files in deploy/ are tested with and without TLS. The local cluster has none
 
 import asyncio
 import csv
+import os
 import re
 import secrets
 import ssl
@@ -12,6 +13,7 @@ from collections import Counter
 from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from functools import partial
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -271,6 +273,21 @@ async def test_long_headers_and_bad_requests_fail_no_check(balancer, session, ch
         assert await checks_pass()
 
 
+@pytest.mark.usefixtures("fleet")
+@each_balancer
+async def test_a_node_tells_its_own_pages_from_others_behind_a_balancer(balancer, ports, tls, session, checks_pass):
+    """That needs the Host header as the browser has sent it, with its port."""
+
+    async def status_for(port):
+        origin = f"{'https' if tls else 'http'}://127.0.0.1:{port}"
+        async with session.post(CHECK, json=MEMBER, headers={"origin": origin}) as answer:
+            return answer.status
+
+    with balancer():
+        await eventually(checks_pass)
+        assert (await status_for(ports["3476"]), await status_for(ports["8404"])) == (200, 403)
+
+
 @pytest.mark.parametrize("name", ["envoy"])
 async def test_a_node_logs_why_it_refuses_the_health_checks_of_envoy(balancer, fleet):
     pytest.importorskip("ringward._native")
@@ -511,5 +528,39 @@ async def test_the_plain_file_marks_the_nodes_down_if_they_expect_tls(balancer, 
             await all_up_except(*((node, usual) for node in HOSTS for usual in API_PORTS))
 
 
-def test_the_statistics_of_haproxy_with_tls_are_on_loopback():
-    assert re.findall(r"bind (\S*):8404", (ROOT / "deploy/haproxy/haproxy-tls.cfg").read_text()) == ["127.0.0.1"]
+# --- privileges and open ports ---
+
+
+@pytest.mark.parametrize("has_tls", [True, False])
+@pytest.mark.parametrize("name", ["haproxy", "nginx"])
+async def test_a_balancer_that_root_starts_handles_calls_as_another_user(name, balancer):
+    """Envoy cannot change its user, so the README starts it as another one."""
+    if os.getuid() != 0:
+        pytest.skip("only root can start a program that changes its user")
+    with balancer() as process:
+
+        def users():
+            children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
+            workers = children if name == "nginx" else [process.pid]
+            states = "".join(Path(f"/proc/{pid}/status").read_text() for pid in workers)
+            return set(" ".join(re.findall(r"^[UG]id:(.*)$", states, re.MULTILINE)).split())
+
+        # Both listen before they give up root.
+        await wait_until(lambda: users() and "0" not in users())
+
+
+@pytest.mark.parametrize("file", ["haproxy.cfg", "haproxy-tls.cfg"])
+def test_the_statistics_of_haproxy_are_on_loopback(file):
+    text = (ROOT / "deploy/haproxy" / file).read_text()
+    for variable, default in re.findall(r"presetenv (\w+) (\S+)", text):
+        text = text.replace(f"${{{variable}}}", default)
+    assert re.findall(r'bind "?(\S*):8404', text) == ["127.0.0.1"]
+
+
+@pytest.mark.parametrize(
+    "file", ["envoy/envoy.yaml", "envoy/envoy-tls.yaml", "nginx/nginx.conf", "nginx/nginx-tls.conf"]
+)
+def test_envoy_and_nginx_open_only_the_ports_of_the_api(file):
+    text = (ROOT / "deploy" / file).read_text()
+    assert re.findall(r"(?:^ *listen |0\.0\.0\.0, port_value: )(\d+)", text, re.MULTILINE) == list(API_PORTS)
+    assert not re.search("^admin:|stub_status", text, re.MULTILINE)

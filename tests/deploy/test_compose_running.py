@@ -74,6 +74,11 @@ async def test_rest_through_the_balancer_works_with_a_token(running: dict[str, C
     assert [tenant["id"] for tenant in answer["tenants"]] == ["t1"]
 
 
+def test_the_statistics_of_the_balancer_reach_its_published_port(running: dict[str, Container]) -> None:
+    with urllib.request.urlopen(f"http://{running['balancer'].address}:8404/;csv", timeout=PATIENCE_S) as answer:
+        assert b"node-1" in answer.read()
+
+
 def test_prometheus_scrapes_every_node_and_loads_every_rule(running: dict[str, Container]) -> None:
     api = f"http://{running['prometheus'].address}:9090/api/v1"
 

@@ -92,6 +92,12 @@ def test_a_node_has_its_share_and_neither_privileges_nor_the_files_of_root(site)
     assert divided["source"].endswith("divided by 4 instances")
 
 
+def test_the_balancer_handles_calls_as_its_own_user(site):
+    master = site.balancer.run("systemctl show --value --property MainPID haproxy").strip()
+    workers = site.balancer.run(f"cat /proc/{master}/task/{master}/children").split()
+    assert {site.balancer.run(f"stat --format %U:%G /proc/{pid}").strip() for pid in workers} == {"haproxy:haproxy"}
+
+
 @pytest.mark.usefixtures("callers")
 def test_a_revoked_key_is_refused_without_a_restart(site):
     machine = site.machines[0]
