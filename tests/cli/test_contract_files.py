@@ -75,7 +75,9 @@ def test_a_node_runs_with_the_configuration_of_a_single_node(tmp_path: Path) -> 
 
 @pytest.mark.slow
 def test_cluster_configuration_is_fully_parsed_and_secrets_are_hidden(tmp_path: Path) -> None:
-    result = finished("config", "-c", str(CONFIGURATIONS / "cluster.yaml"), home=tmp_path)
+    command = ("config", "-c", str(CONFIGURATIONS / "cluster.yaml"))
+    assert "error: distributed.cluster_key: must be given" in finished(*command, home=tmp_path).stderr
+    result = finished(*command, "--distributed-cluster-key=the-key-of-the-nodes", home=tmp_path)
 
     assert result.returncode == 0, result.stderr
     assert result.stderr.count("service.circuit_breaker") == 1

@@ -10,6 +10,7 @@ import trustme
 
 from ringward.api.settings import TlsSettings
 from ringward.config.loading import Configuration, load_configuration, node_settings
+from ringward.node.cluster import address_of
 from ringward.node.settings import ClusterSettings
 from ringward.version import installed_version
 
@@ -167,6 +168,12 @@ def test_cluster_settings_reach_the_node() -> None:
         server_name="nodes.example",
     )
     assert "hush" not in repr(cluster)
+
+
+@pytest.mark.parametrize("host", ["::", "::0", "0.0.0.0"])
+def test_a_node_on_every_interface_advertises_its_own_address(host: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ringward.node.cluster.own_host", lambda: "10.0.0.1")
+    assert address_of(node_settings(load(CLUSTER | {"server.host": host, KEY: "hush"}))) == "10.0.0.1:5000"
 
 
 def test_clustering_is_off_by_default() -> None:

@@ -4,7 +4,7 @@ The *contract* is the API as the files in ``proto/`` define it. Both transports 
 handlers and table of errors. A call is authenticated and admitted before its request is parsed.
 
     listeners   grpc_host.py and rest/ serve clients, and share context.py; operations/ serves operators;
-                tls.py, addresses.py, health.py, reflection.py
+                tls.py, health.py, reflection.py
     admission   auth/ identifies the caller, limits/ admits the call, observation/ reports it
     requests    services.py makes an endpoint of each RPC; headers.py, validation.py, request_cache.py,
                 ignored_input.py

@@ -10,10 +10,10 @@ from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
 
-from ringward.api.addresses import LOOPBACK
 from ringward.cluster.redis_server import RedisServer
 from ringward.model.caller import Role
 from ringward.telemetry.destinations import Destination
+from ringward.transport.addresses import LOOPBACK
 
 ASYMMETRIC_METHODS = frozenset(
     {"RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"}

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
-from ringward.api.addresses import LOOPBACK
 from ringward.config.setting import Value
+from ringward.transport.addresses import LOOPBACK
 
 _CREDENTIALS = ("authn.preshared.keys", "authn.keys_file", "authn.oidc.issuer", "insight.keys")
 _PORT_NAMES = {"grpc": "gRPC", "http": "REST"}

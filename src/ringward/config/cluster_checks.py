@@ -6,12 +6,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from ringward.api.addresses import is_loopback
 from ringward.cluster.hashring.ring import MAX_WEIGHT
 from ringward.cluster.membership.backends import gossip_address, membership_of
 from ringward.config.access import has_authentication
 from ringward.config.setting import Value, items_of
 from ringward.model.errors import Misconfigured
+from ringward.transport.addresses import is_loopback
 
 _KEY = "distributed.cluster_key"
 _NEW_KEY = "give all nodes the same new secret, such as from `openssl rand -hex 32`"

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from urllib.parse import urlsplit
 
-from ringward.api.addresses import is_loopback
 from ringward.api.settings import ASYMMETRIC_METHODS, SHARED_SECRET_METHODS
 from ringward.cluster.redis_server import RedisServer
 from ringward.config.access import open_ports
@@ -17,6 +16,7 @@ from ringward.config.setting import Value, items_of
 from ringward.model.caller import Role
 from ringward.model.errors import Misconfigured
 from ringward.text.placeholders import UNFILLED, has_placeholder
+from ringward.transport.addresses import is_loopback
 
 _SHORT_KEY = 16  # characters
 _LONG_SKEW_S = 300

@@ -88,8 +88,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.host",
-        "Address to listen on; :: means every interface, with IPv4 and IPv6. If empty, a node listens on every "
-        "interface if its callers must authenticate, and otherwise on 127.0.0.1.",
+        "Address to listen on; :: means every interface, with IPv4 and IPv6. If empty: every interface if callers must "
+        "authenticate, else 127.0.0.1.",
     ),
     Setting(
         "server.default_host",
@@ -164,9 +164,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.http.cors_allowed_origins",
-        "Web origins that may call the REST API from a browser, such as https://app.example.com or "
-        "https://*.example.com; * allows all origins. Requests from other origins than these and the node's own are "
-        "refused.",
+        "Web origins that may call the REST API besides the node's own, such as https://app.example.com or "
+        "https://*.example.com; * allows all origins.",
         ValueKind.LIST,
     ),
     Setting(
@@ -178,8 +177,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.http.public_url",
-        "URL at which clients reach the REST API. Pages under this URL count as the node's own, and AuthZEN's "
-        "discovery document links to it. If empty, discovery works only for clients that call localhost.",
+        "URL at which clients reach the REST API. Its pages count as the node's own, and AuthZEN's discovery "
+        "document links to it. If empty, discovery works only under localhost.",
     ),
     Setting(
         "server.http.console",
@@ -759,8 +758,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "distributed.cluster_key",
-        "Secret with which nodes authenticate each other; no client may have it. A cluster needs this key or "
-        "distributed.tls, unless it runs on loopback without authentication.",
+        "Secret with which nodes authenticate each other. A cluster needs this key or distributed.tls, unless it runs "
+        "on loopback without authentication.",
         secrecy=Secrecy.WHOLE,
     ),
     Setting(

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from ringward.api.addresses import is_every_interface, wanted_address
 from ringward.api.health import NodeStatus
 from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.tls import ListenerTls
@@ -45,6 +44,7 @@ from ringward.node.cluster_admin import NodeClusterAdmin
 from ringward.node.load import LoadReporter
 from ringward.node.settings import NodeSettings
 from ringward.node.transports import Transports
+from ringward.transport.addresses import is_every_interface, wanted_address
 
 if TYPE_CHECKING:
     from ringward.telemetry.tracing import Tracer

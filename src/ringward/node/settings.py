@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
 
-from ringward.api.addresses import LOOPBACK
 from ringward.api.settings import (
     AuthSettings,
     DecisionLogSettings,
@@ -26,6 +25,7 @@ from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.telemetry.settings import TelemetrySettings
+from ringward.transport.addresses import LOOPBACK
 
 
 class DatabaseEngine(Enum):

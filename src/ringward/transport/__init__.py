@@ -10,5 +10,6 @@ Rust crate in native/ was not built (docs/adr/0012-the-native-transport.md). Sta
     grpcio_bursts.py starts its waiting checks together
     health.py        the gRPC health service
     fair_limit.py    limits open streams fairly among connections
+    addresses.py     the hosts and addresses of listeners
     open_files.py    the process's limit of open files
 """

@@ -87,7 +87,7 @@ async def test_rest_and_grpc_share_a_batch_and_its_task() -> None:
 @pytest.mark.parametrize(
     ("kind", "header", "status"),
     [
-        ("new", b"origin: https://example.com\r\nx-request-id: r1\r\n", 200),
+        ("new", b"origin: http://localhost\r\nsec-fetch-site: same-origin\r\nx-request-id: r1\r\n", 200),
         ("new", b"ringward-max-staleness: 5\r\n", 200),
         ("new", b"ringward-max-staleness: soon\r\n", 400),
         ("new", b"grpc-timeout: soon\r\n", 400),

@@ -46,7 +46,7 @@ def test_prints_its_addresses_and_stops_on_sigterm(tmp_path: Path) -> None:
 
 def test_with_json_each_line_is_an_event(tmp_path: Path) -> None:
     arguments = ["--grpc-port=0", "--http-port=0", "--database-engine=memory", "--log-output=json", "--account-id=me"]
-    with started("serve", *arguments, home=tmp_path) as process:
+    with started("serve", *arguments, "--server-host=::", home=tmp_path) as process:
         warning = json.loads(read_until(process, "account_id", from_stderr=True))
         openness = json.loads(read_until(process, "no authentication", from_stderr=True))
         event = json.loads(read_until(process, "node started", from_stderr=True))
@@ -109,7 +109,7 @@ def test_all_configuration_errors_are_reported_before_the_start(tmp_path: Path) 
     result = finished("serve", "--authn-enabled", "--grpc-port=x", home=tmp_path)
 
     assert result.returncode == 1
-    assert "authn.method: expected preshared or oidc" in result.stderr
+    assert "authn.preshared.keys: at least one key must be given" in result.stderr
     assert "server.grpc.port: expected a port" in result.stderr
     assert result.stdout == ""
     assert not list(tmp_path.iterdir())
@@ -143,16 +143,38 @@ def test_metrics_port_in_use_is_reported_in_one_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("host", ["", "::", "::0"])
-def test_every_port_of_a_node_on_every_interface_takes_ipv4_and_ipv6(tmp_path: Path, host: str) -> None:
+@pytest.mark.parametrize(
+    "option", ["--authn-preshared-keys=a-key-of-some-length", "--server-host=::", "--server-host=::0"]
+)
+def test_every_port_of_a_node_on_every_interface_takes_ipv4_and_ipv6(tmp_path: Path, option: str) -> None:
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError:
         pytest.skip("this machine has no IPv6")
     ports = dict(zip(("grpc", "http", "metrics"), free_ports(3), strict=True))
     arguments = [f"--{name}-port={port}" for name, port in ports.items()]
-    arguments += [f"--server-host={host}", "--database-engine=memory", "--metrics-enabled"]
+    arguments += [option, "--database-engine=memory", "--metrics-enabled"]
     with started("serve", *arguments, home=tmp_path) as process:
         read_until(process, "metrics")
         for address in product(("127.0.0.1", "::1"), ports.values()):
             socket.create_connection(address, timeout=PATIENCE_S).close()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("options", "reachable_ports"), [((), []), (("--metrics-host=::",), ["metrics"])])
+def test_a_node_without_authentication_listens_on_one_address_only(tmp_path: Path, options, reachable_ports) -> None:
+    ports = dict(zip(("grpc", "http", "metrics"), free_ports(3), strict=True))
+    arguments = [f"--{name}-port={port}" for name, port in ports.items()]
+
+    def open_ports(host: str) -> list[str]:
+        found = []
+        for name, port in ports.items():
+            with socket.socket() as probe:
+                found += [] if probe.connect_ex((host, port)) else [name]
+        return found
+
+    with started("serve", *arguments, "--database-engine=memory", "--metrics-enabled", *options, home=tmp_path) as node:
+        read_until(node, "metrics")
+        assert open_ports("127.0.0.1") == list(ports)
+        assert open_ports("127.0.0.2") == reachable_ports
+        read_until(node, "to serve others, set authn.keys_file or server.host", from_stderr=True)

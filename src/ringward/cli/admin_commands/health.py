@@ -16,7 +16,6 @@ from typing import Any, NoReturn
 import click
 import grpc
 
-from ringward.api.addresses import is_every_interface
 from ringward.cli.addresses import refuse_urls
 from ringward.cli.ignored_options import given_flags, warn_of_ignored
 from ringward.cli.node_commands.output import format_options
@@ -28,6 +27,7 @@ from ringward.config.settings_table import SETTINGS_BY_KEY
 from ringward.config.sources import from_environment, from_file
 from ringward.text.encoding import in_plain_utf8
 from ringward.text.value_forms import parse_duration
+from ringward.transport.addresses import is_every_interface
 
 NOT_SERVING = 1
 UNKNOWN = 2  # the exit code if no node was reached or its address is not known

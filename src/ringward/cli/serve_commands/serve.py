@@ -13,7 +13,6 @@ from pathlib import Path
 import click
 import structlog
 
-from ringward.api.addresses import is_every_interface, is_loopback
 from ringward.cli.running import (
     StopRequested,
     cancel_on,
@@ -37,6 +36,7 @@ from ringward.schema.rules.cel_library import HAS_CEL, NO_CEL
 from ringward.telemetry.logs import LogLevel, LogTap, configure_logs
 from ringward.telemetry.otel_environment import drop_unusable_variables
 from ringward.text.memory_limit import set_memory_limit
+from ringward.transport.addresses import is_every_interface, is_loopback
 from ringward.version import installed_version
 
 _EPILOG = """\b

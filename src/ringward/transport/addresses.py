@@ -17,7 +17,10 @@ def is_loopback(host: str) -> bool:
 
 def is_every_interface(host: str) -> bool:
     """Return whether a listener on that host listens on every interface."""
-    return host in ("", "0.0.0.0", "::")  # noqa: S104 - compared, not bound
+    try:
+        return not host or ip_address(host).is_unspecified
+    except ValueError:
+        return False
 
 
 def wanted_address(host: str, port: int) -> str:
