@@ -177,8 +177,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.http.public_url",
-        "URL at which clients reach the REST API. Its pages count as the node's own, and AuthZEN's discovery "
-        "document links to it. If empty, discovery works only under localhost.",
+        "URL at which clients reach the REST API, for the console and AuthZEN's discovery. If empty, discovery works "
+        "only under localhost.",
     ),
     Setting(
         "server.http.console",
