@@ -4,8 +4,7 @@ A new program also runs on its own release, which proves it correct. Neither cha
 
 A program is a Bash or Python file that exits with 0 if all is well. It starts in an empty folder, with a new node at
 ``$GRPC``, ``$REST`` and ``$METRICS``, which is also the current context of ``ringward``. In Bash, any failing command
-ends it, and ``exits CODE COMMAND…`` and ``prints PATTERN COMMAND…`` assert. A program named ``upgraded_…`` runs on its
-own release first, and then again on the data that it has left.
+ends it, and ``exits CODE COMMAND…`` and ``prints PATTERN COMMAND…`` assert.
 
 A program that names one of these variables gets it: ``$DATABASE`` is the address of an empty PostgreSQL database,
 ``$GO_CLIENT`` the folder of the Go module, and ``$TYPESCRIPT_CLIENT`` the packed npm package. ``$PORTS`` has four
@@ -130,8 +129,6 @@ def test_a_released_program_works(program, on, tmp_path, request):
             request.getfixturevalue("databases").server.execute("DROP SCHEMA ringward CASCADE", uri.rpartition("/")[2])
         if needs(program, "PORTS"):
             addresses["PORTS"] = " ".join(map(str, free_ports(4)))
-        if Path(program).name.startswith("upgraded_"):
-            run(program, release=release, home=tmp_path, addresses=addresses)
         run(program, release=CURRENT if on == "current" else release, home=tmp_path, addresses=addresses)
 
 

@@ -12,7 +12,18 @@ import grpc
 import pytest
 import trustme
 
-from ringward_client import Attribute, Client, Commit, Relationship, Tls, Unavailable, encoding, steps
+from ringward_client import (
+    AsyncClient,
+    Attribute,
+    Client,
+    Commit,
+    InvalidReference,
+    Relationship,
+    Tls,
+    Unavailable,
+    encoding,
+    steps,
+)
 from ringward_client.clients import stored_rows
 from tests.sdk.awaited import Awaited
 from tests.sdk.languages.proxies import Faults, grpc_proxy
@@ -166,6 +177,7 @@ async def test_other_tasks_run_while_watch_decodes_a_large_commit(new_relay, con
 
 FORKING = """
 import asyncio, os, signal, sys
+from ringward_client import InvalidReference, AsyncClient, Client
 from ringward_client import AsyncClient, Client
 assert not any(name.split(".")[0] == "ringward" for name in sys.modules)
 blocking, awaited = (kind(sys.argv[1], tenant=sys.argv[2], timeout=30) for kind in (Client, AsyncClient))
@@ -219,6 +231,9 @@ async def test_a_watch_leaves_a_stream_without_heartbeats(connect, ringward_addr
         await commits.aclose() if is_async else commits.close()
 
 
-def test_a_tenant_of_none_gives_a_warning(ringward_client, ringward_tenant):
-    with pytest.warns(UserWarning, match=f"keeps the tenant '{ringward_tenant}'"):
-        assert not ringward_client.using(tenant=None).check(*QUESTION)
+@pytest.mark.parametrize("tenant", [None, ""])
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_a_missing_tenant_is_refused(kind, tenant):
+    for make in (kind, kind().using):
+        with pytest.raises(InvalidReference, match=f"expected the id of a tenant, got {tenant!r}"):
+            make(tenant=tenant)

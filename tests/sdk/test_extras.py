@@ -14,7 +14,7 @@ import pytest
 import sqlalchemy as sa
 
 from ringward.local.ports import free_port
-from ringward_client import AsyncClient, Attribute, TooMany
+from ringward_client import AsyncClient, Attribute, Everyone, InvalidReference, Match, Relationship, TooMany
 from ringward_client.sqlalchemy import permitted, permitted_async
 from tests.support.programs import ROOT
 
@@ -42,13 +42,13 @@ async def test_a_select_has_the_permitted_rows(ringward_client, ringward_async_c
         permitted(ringward_client, "user:ann", "view", "document", table.c.id, limit=2)
 
 
-async def status_of(client, path):
+async def status_of(client, path, subject="user:ann"):
     from fastapi import FastAPI
 
     from ringward_client.fastapi import Guard
 
     app = FastAPI()
-    guard = Guard(client, subject=lambda: "user:ann")
+    guard = Guard(client, subject=lambda: subject)
     app.get("/{name}", dependencies=[guard.require("view", "document:{name}")])(lambda name: name)
     async with client:
         return await response_status(app, path)
@@ -75,6 +75,25 @@ async def test_fastapi_tells_denials_from_outages(ringward_client, ringward_asyn
     paths = ("/plan", "/other", "/plan#owner", "/a<b")
     assert [await status_of(ringward_async_client, path) for path in paths] == [200, 403, 403, 403]
     assert await status_of(AsyncClient(f"127.0.0.1:{free_port()}", timeout=0.2), "/plan") == 503
+
+
+@pytest.mark.parametrize(("subject", "status"), [("user:ann", 200), (f"user:{None}", 403), ("user:", 403), (None, 403)])
+async def test_fastapi_refuses_a_caller_without_an_id(ringward_client, ringward_async_client, subject, status):
+    ringward_client.write(Relationship("document:plan", "viewer", Everyone("user")))
+    assert await status_of(ringward_async_client, "/plan", subject) == status
+
+
+def test_a_subject_without_an_id_gets_no_rows_and_no_grant(ringward_client):
+    nobody = f"user:{None}"
+    for call in (
+        lambda: permitted(ringward_client, nobody, "view", "document", sa.column("id")),
+        lambda: ringward_client.permissions(nobody, "document:plan"),
+        lambda: ringward_client.write(f"document:plan#owner@{nobody}"),
+    ):
+        with pytest.raises(InvalidReference, match="user:None"):
+            call()
+    ringward_client.write("document:None#owner@user:ann")
+    assert ringward_client.delete(f"document:plan#owner@{nobody}", Match(subject=nobody)).deleted == 0
 
 
 class Shelf(Enum):

@@ -7,7 +7,7 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import DeclarativeBase, mapped_column
 
-from ringward_client import Entity, Related
+from ringward_client import Entity, InvalidDeclaration, Related
 from ringward_client.sqlalchemy import Outbox
 from ringward_client.sqlalchemy.declared import declarations_of
 from tests.sdk.drive.fixtures import views_installed
@@ -126,13 +126,24 @@ def test_a_sqlalchemy_declaration_without_effect_is_logged(caplog):
     class Document(Base):
         __tablename__ = "documents"
         folder_id = mapped_column(sa.ForeignKey(Folder.id))
-        __ringward__ = Entity(relations={"parent": Related("folder_id", requires="edit", all_rows=False)})
+        __ringward__ = Entity(relations={"parent": "folder_id"})
 
     assert [*declarations_of([Document.__mapper__, Folder.__mapper__])] == ["document", "folder"]
     assert {each.partition(" has no effect")[0] for each in caplog.messages} == {
-        *("Folder.ringward_type", "Folder.ringward"),
-        *("Document.folder_id: requires='edit'", "Document.folder_id: all_rows=False"),
+        "Folder.ringward_type",
+        "Folder.ringward",
     }
+
+
+@pytest.mark.parametrize("option", [{"requires": "edit"}, {"all_rows": False}])
+def test_a_sqlalchemy_class_cannot_ask_for_a_protection_that_it_would_not_get(option):
+    class Base(DeclarativeBase):
+        id = mapped_column(sa.Integer, primary_key=True)
+
+    entity = Entity(relations={"parent": Related("folder_id", type="folder", **option)})
+    members = {"__tablename__": "documents", "folder_id": mapped_column(sa.Integer), "__ringward__": entity}
+    with pytest.raises(InvalidDeclaration, match=f"Document.folder_id: {next(iter(option))}=.* only in Django"):
+        type("Document", (Base,), members)
 
 
 def test_an_outbox_without_declared_classes_says_so(ringward_client, caplog):

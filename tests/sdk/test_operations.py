@@ -24,7 +24,6 @@ from ringward_client import (
     Subjects,
     SubjectSet,
     TooMany,
-    encoding,
 )
 from tests.support.programs import ROOT
 
@@ -220,11 +219,8 @@ async def test_a_dry_run_of_erase_names_the_bans(authz):
     assert await authz.check("user:zoe", "view", "document:1")
 
 
-def test_the_id_none_and_a_watch_without_a_schema_are_warned_of(ringward_client, caplog):
-    encoding._warn_of_none.cache_clear()
-    for _ in range(2):
-        ringward_client.check(f"user:{None}", "view", "document:plan")
+def test_a_watch_without_a_schema_is_warned_of(ringward_client, caplog):
     commits = ringward_client.using(tenant="mistyped").watch(heartbeats=True)
     assert next(commits).snap_token
     commits.close()
-    assert [("'None'" in each, "has no schema" in each) for each in caplog.messages] == [(True, False), (False, True)]
+    assert ["has no schema" in each for each in caplog.messages] == [True]

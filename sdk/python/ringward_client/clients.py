@@ -8,8 +8,7 @@ from dataclasses import dataclass, field
 from functools import wraps
 from os import PathLike
 from pathlib import Path
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar, cast
-from warnings import warn
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
 from . import administration, cascade, data, operations, watching
 from .connection import (
@@ -22,6 +21,7 @@ from .connection import (
     NodeAccess,
     keepalive_options,
 )
+from .errors import InvalidReference
 from .operations import Scope
 from .pending import Pending, PendingMethod
 from .rows import StoredRows
@@ -73,6 +73,7 @@ class _ClientBase:
             timeout: Seconds for each request, including its retries.
             depth: How many levels deep a check may go.
         """
+        tenant = _given_tenant(tenant)
         files = tls if isinstance(tls, Tls) else Tls()
         if (files.certificate is None) != (files.key is None):
             raise ValueError("a client certificate and its key go together")
@@ -105,18 +106,20 @@ class _ClientBase:
                 checks. That includes deletions, so don't revoke access with such a client.
         """
         other = copy.copy(self)
-        # None is often a missing claim or header. Earlier releases accept it, so it only warns.
-        if cast("str | None", tenant) is None:
-            warn(
-                f"using(tenant=None) keeps the tenant {self._scope.tenant!r}; pass an id or leave it out", stacklevel=2
-            )
-        elif tenant is not _KEEP_TENANT:
-            other._scope = other._scope._replace(tenant=tenant)
+        if tenant is not _KEEP_TENANT:
+            other._scope = other._scope._replace(tenant=_given_tenant(tenant))
         if timeout is not None:
             other._scope = other._scope._replace(timeout_s=timeout)
         if background is not None:
             other._scope = other._scope._replace(is_background=background)
         return other
+
+
+def _given_tenant(tenant: str) -> str:
+    """Return a tenant's id, or raise InvalidReference for None or an empty one, as from a missing claim or header."""
+    if not tenant:
+        raise InvalidReference(f"expected the id of a tenant, got {tenant!r}")
+    return tenant
 
 
 def stored_rows(client: _ClientBase, wait: Callable[[Coroutine[Any, Any, Any]], Any] | None = None) -> StoredRows:

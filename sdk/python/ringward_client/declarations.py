@@ -69,6 +69,16 @@ class Entity:
             for each in ([sources] if isinstance(sources, str | Related) else sources)
         ]
 
+    def ensure_no_django_options(self, class_name: str) -> None:
+        """Raise InvalidDeclaration if the declaration asks for a protection that only Django's models get."""
+        for _, related in self.relations:
+            place = f"{class_name}.{related.path}"
+            if related.requires:
+                remedy = "check that permission in your code, and remove the option"
+                raise InvalidDeclaration(f"{place}: requires={related.requires!r} works only in Django; {remedy}")
+            if related.all_rows is False:
+                raise InvalidDeclaration(f"{place}: all_rows=False works only in Django; select the rows with where=")
+
 
 @dataclass(frozen=True, slots=True)
 class Restriction:

@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import logging
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
-from functools import cache
 from typing import Any
 from uuid import UUID
 
 from .contract import message
 from .errors import InvalidReference
 from .values import Attribute, Condition, Everyone, Expansion, Fact, Match, Relationship, Selection, Subject, SubjectSet
-
-log = logging.getLogger("ringward_client")
 
 Fields = dict[str, Any]
 
@@ -30,20 +26,22 @@ _MAX_EXACT_INTEGER = 2**53
 def entity_fields(text: str) -> Fields:
     """Return the fields of ``type:id``, or raise InvalidReference."""
     if found := _reference(text):
-        if found[2] == "None":
-            _warn_of_none()
         return {"type": found[1], "id": found[2]}
     hint = "; for a group of subjects use SubjectSet or Everyone" if "#" in text or "*" in text else ""
     raise InvalidReference(f"expected type:id, without blanks or any of #$* in the id, got {text!r}{hint}")
 
 
 def subject_fields(subject: Subject) -> Fields:
-    """Return the fields of a subject, or raise InvalidReference."""
-    if isinstance(subject, Everyone):
-        return {"type": _named(subject.type), "id": "*"}
-    if isinstance(subject, SubjectSet):
-        return {**entity_fields(subject.entity), "relation": _named(subject.relation)}
-    return entity_fields(subject)
+    """Return the fields of the subject of a question or a write, or raise InvalidReference.
+
+    The id ``None`` is refused: ``f"user:{user.pk}"`` would make all anonymous callers one user, whom wildcards admit.
+    """
+    fields = _any_subject_fields(subject)
+    if fields["id"] == "None":
+        raise InvalidReference(
+            f"the subject {fields['type']}:None comes from a missing value; pass a real id, such as 'anonymous'"
+        )
+    return fields
 
 
 def question_fields(subject: Subject, permission: str, entity: str) -> Fields:
@@ -64,7 +62,7 @@ def filters_of(selection: Selection) -> list[Fields]:
     An empty string is refused, since it would match everything.
     """
     if not isinstance(selection, Match):
-        return [{"tuple": _write_fields(selection)["tuple"]}]
+        return [{"tuple": _write_fields(selection, _any_subject_fields)["tuple"]}]
     entity = _filter_fields(selection.entity)
     is_entity_alone = selection.relation is None and selection.subject is None
     if selection.attribute is None:
@@ -163,10 +161,12 @@ def exact_timestamp(time: datetime | timedelta) -> Fields:
     return {"seconds": int(_zoned(time).timestamp()), "nanos": time.microsecond * 1000}
 
 
-@cache
-def _warn_of_none() -> None:
-    """Warn once about the id ``None``, which is not refused because it may be a real id."""
-    log.warning("an id is 'None'. If that stands for a missing value, all callers without one share its permissions")
+def _any_subject_fields(subject: Subject) -> Fields:
+    if isinstance(subject, Everyone):
+        return {"type": _named(subject.type), "id": "*"}
+    if isinstance(subject, SubjectSet):
+        return {**entity_fields(subject.entity), "relation": _named(subject.relation)}
+    return entity_fields(subject)
 
 
 def _subject_of(found: Any) -> Subject:
@@ -192,17 +192,17 @@ def _filter_fields(part: Subject | None) -> Fields:
         return {}
     if isinstance(part, str) and ":" not in part:
         return {"type": _named(part)}
-    fields = subject_fields(part)
+    fields = _any_subject_fields(part)
     fields["ids"] = [fields.pop("id")]
     return fields
 
 
-def _write_fields(item: str | Relationship) -> Fields:
+def _write_fields(item: str | Relationship, encode_subject: Callable[[Subject], Fields] = subject_fields) -> Fields:
     item = Relationship.parse(item) if isinstance(item, str) else item
     row = {
         "entity": entity_fields(item.entity),
         "relation": _named(item.relation),
-        "subject": subject_fields(item.subject),
+        "subject": encode_subject(item.subject),
     }
     times = {"starts_at": item.starts_at, "ends_at": item.ends_at}
     return {"tuple": row, **{name: _timestamp(time) for name, time in times.items() if time is not None}}

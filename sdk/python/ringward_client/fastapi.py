@@ -32,7 +32,7 @@ class Guard:
 
     Args:
         client: Answers the checks. A test may replace the attribute of the same name.
-        subject: A dependency that returns the caller's ``type:id``.
+        subject: A dependency that returns the caller's ``type:id``. A caller for whom it returns None gets 403.
     """
 
     def __init__(self, client: AsyncClient, *, subject: Callable[..., Any]) -> None:
@@ -56,7 +56,7 @@ class Guard:
             choices = [*islice(product(*(_values_of(request, name) for name in names)), _MAX_ENTITIES + 1)]
             entities = {entity.format_map(dict(zip(names, values, strict=True))) for values in choices}
             try:
-                is_allowed = 0 < len(choices) <= _MAX_ENTITIES
+                is_allowed = bool(subject) and 0 < len(choices) <= _MAX_ENTITIES
                 if is_allowed:
                     is_allowed = all([await self.client.check(subject, permission, each) for each in entities])
             except Unavailable as error:

@@ -41,9 +41,12 @@ def add_tables(metadata: sa.MetaData) -> None:
 
 @event.listens_for(Mapper, "instrument_class")
 def _add_tables(mapper: Any, model: type) -> None:
-    """Add the tables when a declared class is mapped.
+    """Add the tables when a declared class is mapped, and refuse the options that work only in Django.
 
-    Otherwise Alembic would propose to drop them if ``env.py`` imports only the models.
+    Without this, Alembic would propose to drop the tables if ``env.py`` imports only the models.
     """
+    # Now, so that the application does not start. A later error would leave it running without deliveries.
+    if ensure := getattr(getattr(model, "__ringward__", None), "ensure_no_django_options", None):
+        ensure(model.__name__)
     if hasattr(model, "__ringward__") and hasattr(mapper.local_table, "metadata"):
         add_tables(mapper.local_table.metadata)

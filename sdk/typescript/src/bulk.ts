@@ -4,7 +4,7 @@ import type { Call, Connection } from "./connection.js";
 import * as decode from "./decode.js";
 import type { Question } from "./encode.js";
 import { CallFailed, isMissingRoute } from "./errors.js";
-import { deniesMissing, isMissing } from "./missing-ids.js";
+import { deniesMissing, findMissing } from "./missing-ids.js";
 
 const BULK_ITEMS = 100; // the API's limit
 
@@ -15,8 +15,8 @@ export async function verdicts(
   call: (path: string, body: object) => Call,
 ): Promise<boolean[]> {
   const send = (path: string, body: object) => connection.send("read", call(path, body));
-  const hasMissing = deniesMissing(questions.flatMap((each) => [each.subject, each.entity]));
-  const asked = hasMissing ? questions.filter((each) => ![each.subject.id, each.entity.id].some(isMissing)) : questions;
+  const hasMissing = deniesMissing(questions);
+  const asked = hasMissing ? questions.filter((each) => !findMissing(each)) : questions;
   const allowed = new Set<Question>();
   let hasDecide = true;
 

@@ -6,7 +6,7 @@ import { type Call, Connection } from "./connection.js";
 import * as decode from "./decode.js";
 import * as encode from "./encode.js";
 import { CallFailed, Denied, isMissingRoute, nodeTooOld, TooMany, Unavailable } from "./errors.js";
-import { deniesMissing, isMissing } from "./missing-ids.js";
+import { deniesMissing, OBJECT_ID } from "./missing-ids.js";
 import type {
   ApplyCascadeOptions,
   ApplyOptions,
@@ -90,7 +90,7 @@ export class Client<S extends Schema = Schema> {
   ): Promise<boolean> {
     const question = encode.question([subject, permission, entity]);
     const call = this.#questions(options)("check", question);
-    if (deniesMissing([question.subject, question.entity])) return false;
+    if (deniesMissing([question])) return false;
     return decode.verdict(await this.#connection.send("read", call));
   }
 
@@ -117,10 +117,12 @@ export class Client<S extends Schema = Schema> {
     entity: E,
     options: CheckOptions<S> = {},
   ): Promise<Permissions<S, TypeOf<S, E>>> {
-    const references = [encode.subject(subject), encode.entity(entity)];
-    const isDenied = deniesMissing(references);
+    const references = { subject: encode.subject(subject), entity: encode.entity(entity) };
+    const isDenied = deniesMissing([references]);
     // Only the node knows the names, and it accepts `undefined` but not `[object Object]`.
-    const [who, what] = references.map((each) => (isMissing(each.id) ? { ...each, id: "undefined" } : each));
+    const [who, what] = [references.subject, references.entity].map((each) =>
+      each.id === OBJECT_ID ? { ...each, id: "undefined" } : each,
+    );
     const call = this.#questions(options)(
       "subject-permission",
       { subject: who, entity: what },
@@ -169,7 +171,7 @@ export class Client<S extends Schema = Schema> {
     const body = { subject: encode.subject(subject), permission, entity_type: type };
     const limit = atLeast(0, options.limit ?? Infinity, "limit");
     const call = this.#questions(options, "limit")("lookup-entity", body);
-    if (deniesMissing([body.subject])) return;
+    if (deniesMissing([body])) return;
     let count = 0;
     for await (const page of this.#connection.pages(call)) {
       const ids = page.get("entity_ids").strings();
@@ -191,7 +193,7 @@ export class Client<S extends Schema = Schema> {
   ): Promise<Page> {
     const call = this.#questions(options, "size", "cursor");
     const body = { subject: encode.subject(subject), permission, entity_type: type, ...encode.page(options) };
-    if (deniesMissing([body.subject])) return { ids: [], cursor: "" };
+    if (deniesMissing([body])) return { ids: [], cursor: "" };
     const page = await this.#connection.send("read", call("lookup-entity", body));
     return { ids: page.get("entity_ids").strings(), cursor: page.get("continuous_token").string() };
   }
@@ -205,7 +207,7 @@ export class Client<S extends Schema = Schema> {
   ): Promise<Condition & { snapToken: string }> {
     const body = { subject: encode.subject(subject), permission, entity_type: type, columns: options.columns };
     const call = this.#questions(options, "columns")("filter", body);
-    if (deniesMissing([body.subject])) return { operator: "any", operands: [], snapToken: options.snapToken ?? "" };
+    if (deniesMissing([body])) return { operator: "any", operands: [], snapToken: options.snapToken ?? "" };
     const reply = await this.#connection.send("read", call);
     return { ...decode.condition(reply.get("condition")), snapToken: reply.get("snap_token").string() };
   }
@@ -219,7 +221,7 @@ export class Client<S extends Schema = Schema> {
   ): Promise<Subjects> {
     const body = { entity: encode.entity(entity), permission, subject_reference: { type, relation: options.relation } };
     const call = this.#questions(options, "relation")("subjects", body);
-    if (deniesMissing([body.entity])) return new Subjects(type, new Set(), false, new Set());
+    if (deniesMissing([body])) return new Subjects(type, new Set(), false, new Set());
     for (let attempt = 0; attempt < LIST_ATTEMPTS; attempt++) {
       const pages: decode.Reply[] = [];
       try {
@@ -246,7 +248,7 @@ export class Client<S extends Schema = Schema> {
     const call = this.#questions(options, "relation", "size", "cursor");
     const reference = { type, relation: options.relation };
     const body = { entity: encode.entity(entity), permission, subject_reference: reference, ...encode.page(options) };
-    if (deniesMissing([body.entity])) return { ids: [], everyone: false, excluded: [], cursor: "" };
+    if (deniesMissing([body])) return { ids: [], everyone: false, excluded: [], cursor: "" };
     return decode.subjectsPage(await this.#connection.send("read", call("subjects", body)));
   }
 
@@ -273,7 +275,7 @@ export class Client<S extends Schema = Schema> {
   ): Promise<Explanation<S>> {
     const question = encode.question([subject, permission, entity]);
     const call = this.#questions(options)("explain", question);
-    if (deniesMissing([question.subject, question.entity])) {
+    if (deniesMissing([question])) {
       const sentence = `${subject} does not have ${permission} on ${entity}: the client denies a missing id.`;
       return { allowed: false, sentence, text: sentence, evidence: [] };
     }

@@ -60,8 +60,8 @@ export function facts(items: unknown, schema: Schema | undefined) {
   const isAttribute = (item: unknown) => isPlainObject(item) && ("name" in item || "value" in item);
   const relationships = all.filter((item) => !isAttribute(item)).map(relationship);
   const attributes = all.filter(isAttribute).map((item) => attribute(item, schema));
-  for (const { tuple } of relationships) refuseMissing(tuple.entity, tuple.subject);
-  for (const each of attributes) refuseMissing(each.entity);
+  for (const { tuple } of relationships) refuseMissing(tuple);
+  for (const each of attributes) refuseMissing(each);
   return { relationships, attributes };
 }
 

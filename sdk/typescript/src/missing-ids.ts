@@ -11,33 +11,29 @@ interface Reference {
   id: string;
 }
 
-let hasWarnedOfNull = false;
-
-export function isMissing(id: string): boolean {
-  return id === "undefined" || id === OBJECT_ID;
+/** The references of a question, a relationship or an attribute. */
+interface Parts {
+  subject?: Reference;
+  entity?: Reference;
 }
 
-/** Throws InvalidReference if one of the references of a write has such an id. */
-export function refuseMissing(...references: Reference[]): void {
-  const found = findMissing(references);
+/** Returns the part that has such an id. An entity may be called `null`: unlike a subject, it stands for no caller. */
+export function findMissing({ subject, entity }: Parts): Reference | undefined {
+  if (subject?.id === "null") return subject;
+  return [subject, entity].find((each) => each?.id === "undefined" || each?.id === OBJECT_ID);
+}
+
+/** Throws InvalidReference if a write has such an id. */
+export function refuseMissing(parts: Parts): void {
+  const found = findMissing(parts);
   if (found) throw new InvalidReference(`cannot write ${described(found)}`);
 }
 
-/** Returns whether a question must be denied because of such an id, and warns if so. */
-export function deniesMissing(references: Reference[]): boolean {
-  const found = findMissing(references);
+/** Returns whether one of the questions must be denied because of such an id, and warns if so. */
+export function deniesMissing(questions: Parts[]): boolean {
+  const found = questions.map(findMissing).find(Boolean);
   if (found) console.warn(`ringward: denied a question about ${described(found)}`);
   return found !== undefined;
-}
-
-/** Only warns of `null`, which is also a name that people choose. */
-function findMissing(references: Reference[]): Reference | undefined {
-  const doubtful = !hasWarnedOfNull && references.find((each) => each.id === "null");
-  if (doubtful) {
-    hasWarnedOfNull = true;
-    console.warn(`ringward: ${doubtful.type}:null is taken as a real id; test for null before you build a reference`);
-  }
-  return references.find((each) => isMissing(each.id));
 }
 
 function described({ type, id }: Reference): string {

@@ -281,7 +281,7 @@ export class Subjects implements Iterable<string> {
     }
     const text = String(id);
     const bare = text.startsWith(`${this.type}:`) ? text.slice(this.type.length + 1) : text;
-    if (deniesMissing([{ type: this.type, id: bare }])) return false;
+    if (deniesMissing([{ subject: { type: this.type, id: bare } }])) return false;
     if (this.everyone) return !this.excluded.has(text) && !this.excluded.has(bare);
     if (this.ids.has(bare) && !this.ids.has(text)) {
       throw new InvalidReference(`expected an id without its type, such as ${show(bare)}, got ${show(text)}`);

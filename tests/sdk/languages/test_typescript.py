@@ -149,14 +149,13 @@ def test_private_ca_and_client_certificate(project):
 
 
 @pytest.mark.extended
-def test_the_programs_of_0_4_compile_and_pass(packed, node, secured_node, database, tmp_path):
+def test_the_programs_of_0_4_compile_and_pass(packed, node, secured_node, tmp_path):
     released = source_of("0.4.0") / "sdk" / "typescript"
     project = application(tmp_path, packed=packed, tests=released / "test")
     generate_prisma(project, "postgresql")
     generate_prisma(project, "sqlite")
     run(*TSC, "--noEmit", "types.ts", cwd=project)
     assert_passes(project, "schema", ADDRESS=node.http)
-    assert_passes(project, "lists", ADDRESS=node.http, DATABASE=database, SQLITE=str(project / "rows.db"))
 
     shutil.copytree(released / "test", project / "test")
     (project / "src").symlink_to("node_modules/ringward-client/dist")

@@ -5,7 +5,6 @@ from argparse import Namespace
 import pytest
 
 from ringward.local.ports import free_port
-from ringward_client import Entity, Related
 from ringward_client.outbox import commands
 from tests.sdk.drive import stored
 from tests.sdk.outboxes import (
@@ -118,14 +117,6 @@ def test_the_worker_reports_the_grants_of_a_recreated_table(engine, start, caplo
     base.metadata.create_all(engine)
     output_of(outbox, "deliver", once=True, shard=False)
     assert "drift: found 2" in caplog.text
-
-
-@on_sqlite
-def test_requires_in_sqlalchemy_is_reported(start, caplog):
-    base = folders()
-    base.model.__ringward__ = Entity(relations={"owner": Related("owner", type="user", requires="edit")})
-    start(base).verify()
-    assert "Folder.owner: requires='edit' has no effect" in caplog.text
 
 
 @on_sqlite

@@ -45,7 +45,7 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         # On the instance, so that they also cover an override that does not call the mixin's method.
-        vars(self).update(get_queryset=self._checked_queryset, get_search_results=self._checked_search_results)
+        self.__dict__.update(get_queryset=self._checked_queryset, get_search_results=self._checked_search_results)
 
     def ringward_rows(self, request: Any, action: str, queryset: Any) -> Any:
         """Return the rows of a queryset on which the user may take an action."""

@@ -6,11 +6,11 @@ Each field is checked as it parses its value. What ``validate()`` or ``save()`` 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial, reduce
+from functools import cache, partial, reduce
 from typing import Any, NamedTuple
 
 from django.core.exceptions import PermissionDenied, ValidationError
-from django.db.models import Model, QuerySet
+from django.db.models import Manager, Model, QuerySet
 from rest_framework.fields import HiddenField, empty
 from rest_framework.serializers import BaseSerializer, ListSerializer, Serializer
 
@@ -47,6 +47,8 @@ class InputCheck:
         self._view = endpoint.view
         self._rules = FieldRules(endpoint)
         self._allows = allows
+        # A list serializer passes each item through the same fields.
+        self._writes = cache(lambda field, *path: [*access_writes(field, path, endpoint.view)])
 
     def install(self, field: Any) -> None:
         """Make a writable field check each value that it has parsed."""
@@ -66,7 +68,7 @@ class InputCheck:
         return value
 
     def _check(self, field: Any, path: Sequence[str], value: Any, *, is_given: bool) -> None:
-        for write in access_writes(field, path, self._view):
+        for write in self._writes(field, *path):
             rows = _rows_of(field.root)
             if rows:
                 rows = [row for row in rows if write.is_nested or not _has_value(row, path, value)]
@@ -142,6 +144,7 @@ def _rows_of(root: Any) -> list[Any]:
     # A list serializer may give its child each row in turn.
     current = root.child.instance if isinstance(root, ListSerializer) else None
     given = current if isinstance(current, Model) else root.instance
+    given = given.all() if isinstance(given, Manager) else given
     rows = given if isinstance(given, list | tuple | QuerySet) else [given]
     return [row for row in rows if isinstance(row, Model) and not row._state.adding]
 

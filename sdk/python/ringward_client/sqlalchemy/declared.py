@@ -150,7 +150,7 @@ class _MapperResolver:
 
 
 def _log_ineffective(model: type) -> None:
-    """Log the attributes and options of a class that only Django reads, and an ``Entity`` under a wrong name."""
+    """Log the attribute that only Django reads, and an ``Entity`` under a wrong name."""
     entity = getattr(model, "__ringward__", None)
     found = []
     for name, value in vars(model).items():
@@ -158,12 +158,6 @@ def _log_ineffective(model: type) -> None:
             found.append(f"{name} has no effect; an Entity declares a class only under the name __ringward__")
         elif name == "ringward_type" and type(value) is str:
             found.append(f"{name} has no effect in SQLAlchemy; write __ringward__ = Entity({value!r})")
-    for _, related in entity.relations if isinstance(entity, Entity) else ():
-        if related.requires:
-            remedy = "check that permission in your code, and remove it"
-            found.append(f"{related.path}: requires={related.requires!r} has no effect in SQLAlchemy; {remedy}")
-        if related.all_rows is False:
-            found.append(f"{related.path}: all_rows=False has no effect in SQLAlchemy; select the rows with where=")
     for text in found:
         log.warning("%s.%s", model.__name__, text)
 

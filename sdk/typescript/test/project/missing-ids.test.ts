@@ -74,9 +74,13 @@ for (const id of [undefined, {}].map(String)) {
   });
 }
 
-test("null is an id, with one warning", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {});
-  await authz.write(`room:lab#guest@user:${null}`);
-  assert.equal(await authz.check(`user:${null}`, "enter", "room:lab"), true);
-  assert.equal(warn.mock.callCount(), 1);
+test("null is no subject, but may be an entity", async (t) => {
+  t.mock.method(console, "warn", () => {});
+  const nobody = `user:${null}`;
+  await assert.rejects(authz.write(`room:lab#guest@${nobody}`), InvalidReference);
+  assert.equal(await authz.check(nobody, "enter", "room:hall"), false);
+  assert.deepEqual(await authz.filter(nobody, "enter", ["room:hall", "room:hall"]), []);
+  assert.deepEqual(await all(authz.lookupEntities(nobody, "enter", "room")), []);
+  await authz.write("room:null#guest@user:ben");
+  assert.equal(await authz.check("user:ben", "enter", "room:null"), true);
 });

@@ -40,7 +40,7 @@ await postgres.execute("create collation nocase (provider = icu, locale = 'und-u
 await postgres.execute("create type letter as enum ('a', 'b', 'c', 'd')");
 
 const uuid = (n: number) => `0b9f6f0e-7c1d-4e55-9a3b-${String(n).padStart(12, "0")}`;
-const TEXT = { ids: ["abc", "Abc", "NULL", "{a,b}", "o'é", "7"], similar: ["ABC", "null", "{a,b}c", "a", "007", "%"] };
+const TEXT = { ids: ["abc", "Abc", "NULL", "{a,b}", "o'é", "7"], similar: ["ABC", "Null", "{a,b}c", "a", "007", "%"] };
 
 /** ids: what the rows hold. similar: ids of no row, which a careless comparison confuses with those. */
 export const KEYS = {
