@@ -33,7 +33,7 @@ UPGRADED = "abc"
 ROLLED_BACK = "xyz"
 CALLERS = ("first", "second", "third")  # each has one writer and three askers
 LEASE = "200ms"  # long enough for nodes on a busy machine to renew it in time
-LAST_MIGRATION = {"0.5.0": 8, "0.6.0": 9, "0.7.0": 13, "0.8.0": 13}
+LAST_MIGRATION = {"0.5.0": 8, "0.6.0": 9, "0.7.0": 13, "0.8.0": 13, "0.9.0": 14}
 WITHOUT_LEASE = ("0.5.0", "0.6.0")
 FAR_PERIODS = {  # written by an old node and by a new one
     "o": "doc:far#viewer@user:old from 2099-01-01T09:00:00Z until 2099-02-01T17:00:00Z",
