@@ -342,7 +342,7 @@ def _encryption_key(url: ServiceUrl) -> str:
         length_bytes = len(b64decode(key, validate=True))
     except ValueError:
         length_bytes = -1
-    if length_bytes not in {0, 16, 24, 32}:
+    if (key or "key" in url.options) and length_bytes not in {16, 24, 32}:
         raise url.refusal("key is not 16, 24 or 32 bytes in base64; serf keygen makes one")
     return key
 

@@ -35,7 +35,7 @@ def load(given, environment=None, file=None):
         ({}, "127.0.0.1"),
         ({"server.host": ""}, "127.0.0.1"),
         (KEYS | {"authn.enabled": "false"}, "127.0.0.1"),
-        (certificates("grpc") | {"server.grpc.tls.client_ca": ""}, "127.0.0.1"),
+        ({f"server.grpc.tls.{name}": "true" for name in ("enabled", "cert", "key")}, "127.0.0.1"),
         ({"server.host": "::"}, "::"),
         ({"server.host": "10.0.0.1"}, "10.0.0.1"),
         (KEYS, ""),
@@ -98,27 +98,63 @@ def test_keys_that_are_given_are_required_unless_authentication_is_turned_off(gi
 
 def test_keys_and_an_issuer_need_a_method():
     (problem,) = load(KEYS | OIDC).problems
-    assert problem.startswith("authn.method: expected preshared or oidc")
+    assert problem.startswith("authn.method: must be given, since there are both")
 
 
 @pytest.mark.parametrize(
-    ("variables", "text"),
+    "name",
     [
-        ({"RINGWARD_AUTHN_PRESHARED_KEYS": ""}, ""),
-        ({"PERMIFY_AUTHN_PRESHARED_KEYS": " "}, ""),
-        ({"RINGWARD_AUTHN_KEYS_FILE": ""}, ""),
-        ({"RINGWARD_AUTHN_OIDC_ISSUER": ""}, ""),
-        ({"RINGWARD_AUTHN_METHOD": "preshared"}, ""),
-        ({"PERMIFY_AUTHN_PRESHARED_KEY": KEY}, ""),
-        ({}, "authn: {preshared: {keys: }}"),
-        ({}, "authn: {preshared: {keys: []}}"),
+        "RINGWARD_AUTHN_PRESHARED_KEYS",
+        "PERMIFY_AUTHN_PRESHARED_KEYS",
+        "RINGWARD_AUTHN_PRESHARED_KEY",
+        "RINGWARD_AUTHN_KEYS_FILE",
+        "RINGWARD_AUTHN_OIDC_ISSUER",
+        "RINGWARD_AUTHN_ENABLED",
+        "RINGWARD_INSIGHT_KEYS",
+        "RINGWARD_GRPC_TLS_CLIENT_CA_PATH",
     ],
 )
-def test_a_key_that_was_meant_but_is_missing_stops_the_start(tmp_path, variables, text):
+def test_an_empty_variable_does_not_leave_a_node_open(name):
+    (problem,) = load({}, IMAGE | {name: " "}).problems
+    assert problem.startswith(f"{name}: ")
+
+
+@pytest.mark.parametrize(
+    "text", ["authn:", "authn: {enabled: }", "authn: {preshared: {keys: }}", "authn: {preshared: {keys: []}}"]
+)
+def test_an_empty_line_of_the_file_does_not_leave_a_node_open(tmp_path, text):
     file = tmp_path / "config.yaml"
     file.write_text(text)
-    (problem, *_) = load({}, IMAGE | variables, file).problems
-    assert "authn" in problem.lower()
+    (problem,) = load({}, IMAGE, file).problems
+    assert problem.startswith(f"{file}:1: authn")
+    assert not load({"authn.enabled": "false"}, IMAGE, file).problems
+    assert not load({"authn.keys_file": "keys.yaml"}, IMAGE, file).problems
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [{"RINGWARD_AUTHN_METHOD": "preshared"}, {"PERMIFY_AUTHN_PRESHARED_KEY": KEY}, {"PERMIFY_AUTH_KEYS": KEY}],
+)
+def test_a_key_that_was_meant_but_is_missing_stops_the_start(variables):
+    (problem,) = load({}, IMAGE | variables).problems
+    assert "auth" in problem.lower()
+
+
+def test_an_empty_claim_for_tenants_does_not_give_tokens_all_tenants():
+    for configuration in (
+        load(OIDC | {"authn.oidc.tenants_claim": ""}),
+        load(OIDC, {"RINGWARD_AUTHN_OIDC_TENANTS_CLAIM": ""}),
+    ):
+        (problem,) = configuration.problems
+        assert "authn.oidc.tenants_claim: is empty" in problem
+
+
+def test_an_empty_database_uri_does_not_select_a_local_file():
+    for configuration in (load({"database.uri": ""}), load({}, {"RINGWARD_DATABASE_URI": ""})):
+        (problem,) = configuration.problems
+        assert "database.uri: is empty" in problem
+    assert not load({"database.uri": "", "database.engine": "sqlite"}).problems
+    assert not load({"database.uri": "", "database.writer.uri": "postgres://db/ringward"}).problems
 
 
 def test_an_empty_variable_yields_to_the_keys_in_the_file(tmp_path):
@@ -127,7 +163,17 @@ def test_an_empty_variable_yields_to_the_keys_in_the_file(tmp_path):
     assert node_settings(load({}, {"RINGWARD_AUTHN_PRESHARED_KEYS": ""}, file)).auth == PresharedSettings((KEY,))
 
 
-PLACEHOLDERS = ["${HUSH}", "${hush:-x}", "$HUSH_HUSH", "$(HUSH)", "{{ hush }}", "%HUSH%", "<hush>", "pre-${HUSH}"]
+PLACEHOLDERS = [
+    "${HUSH}",
+    "${hush:-x}",
+    "$HUSH_HUSH",
+    "$(HUSH)",
+    "{{ hush }}",
+    "%HUSH%",
+    "<hush>",
+    "__HUSH__",
+    "pre-${HUSH}",
+]
 
 
 @pytest.mark.parametrize("placeholder", PLACEHOLDERS)

@@ -64,6 +64,7 @@ PROBLEMS: list[tuple[dict[str, str], str]] = [
     ({"distributed.advertise": "node-1:70000"}, "distributed.advertise: expected host:port, got 'node-1:70000'"),
     ({"distributed.scope": "zone"}, "distributed.zone: must be given, since distributed.scope is zone"),
     ({"distributed.scope": "planet"}, "distributed.scope: expected cluster or zone, got 'planet'"),
+    ({"distributed.address": "serf://127.0.0.1?agent=start&key="}, "key is not 16, 24 or 32 bytes"),
     (TLS, "distributed.tls.client_ca: must be given"),
     ({"distributed.tls.enabled": "true", "distributed.tls.client_ca": "ca"}, "distributed.tls.cert: must be given"),
 ]

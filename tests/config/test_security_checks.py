@@ -80,6 +80,7 @@ WARNINGS: list[tuple[dict[str, str], str]] = [
     ),
     (OIDC | {"authn.enabled": "false"}, "authn.oidc.issuer: given, but authn.enabled is false"),
     (PRESHARED | {"authn.preshared.keys": f"{KEY},hush"}, "authn.preshared.keys: a key is shorter than 16"),
+    ({"distributed.cluster_key": "hush"}, "distributed.cluster_key: a key is shorter than 16"),
     (OIDC | {"authn.oidc.issuer": "http://login.example.com"}, "authn.oidc.issuer: met without encryption"),
     (OIDC | {"authn.oidc.clock_skew": "5m1s"}, "authn.oidc.clock_skew: expired tokens are accepted"),
     (

@@ -41,7 +41,8 @@ database:
   program, and causes only a warning.
 - **Placeholders** such as `${{TOKEN}}` are not expanded. In a key or a database URI, a placeholder is an error.
 - **Environment**: an unknown variable that begins with `{ENV_PREFIX}` is an error, and an empty variable counts as not
-  set. An empty variable for keys still [turns authentication on](security.md#who-can-connect).
+  set. An empty flag does override the file. Either is an error if it
+  [would leave the node open](security.md#checks-at-start).
   A node ignores [the variables that point client commands at a node](commands.md#choose-the-node), such as
   `{ENV_PREFIX}ADDRESS`. You can also write each variable with the prefix `{COMPATIBLE_ENV_PREFIX}`. If a variable is
   set with both prefixes, the `{ENV_PREFIX}` value applies. Telemetry also reads

@@ -6,25 +6,19 @@ explicit ``authn.enabled: false`` or ``server.host`` changes that.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from ringward.config.setting import Value
 from ringward.transport.addresses import LOOPBACK
 
-_CREDENTIALS = ("authn.preshared.keys", "authn.keys_file", "authn.oidc.issuer", "insight.keys")
+_AUTHENTICATION = ("authn", "insight.keys")
+_CLIENT_CAS = ("server.grpc.tls.client_ca", "server.http.tls.client_ca")
 _PORT_NAMES = {"grpc": "gRPC", "http": "REST"}
 
 
-def setting_that_asks_for_authentication(*, given: Collection[str], blank: Collection[str]) -> str | None:
-    """Return the key of a setting that only makes sense with authentication, or None if there is none.
-
-    Args:
-        given: The keys of the settings that have a value in some source.
-        blank: The keys that a source names without a value. Blank credentials are usually a secret that is missing.
-    """
-    named = [key for key in _CREDENTIALS if key in given or key in blank]
-    named += [key for key in given if key.startswith("authn.")]
-    return named[0] if named else None
+def setting_that_asks_for_authentication(given: Iterable[str]) -> str | None:
+    """Return the first of the given settings that only makes sense with authentication, or None."""
+    return next((key for key in given if key.startswith(_AUTHENTICATION)), None)
 
 
 def implied_method(values: Mapping[str, Value]) -> str:
@@ -69,6 +63,25 @@ def access_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> I
             "server.host: must be given for a member of a cluster without authentication, such as 127.0.0.1 for a"
             " cluster on this machine; or require keys with authn.keys_file"
         )
+
+
+def blank_problems(values: Mapping[str, Value], *, given: Collection[str], blank: Mapping[str, str]) -> Iterator[str]:
+    """Yield a problem for each empty setting whose default is unsafe; it usually comes from a variable that is not set.
+
+    Args:
+        given: The keys of the settings that have a value.
+        blank: The places of the settings and sections that a source names without a value, by key.
+    """
+    for key, place in blank.items():
+        if key in given:
+            continue
+        empty = f"{place}: {key}: is empty"
+        if key.startswith(_AUTHENTICATION + _CLIENT_CAS) and open_ports(values) and "authn.enabled" not in given:
+            yield f"{empty}, so the node would be open; give it a value, or set authn.enabled to false"
+        elif key == "authn.oidc.tenants_claim" and values["authn.enabled"] is True and values["authn.method"] == "oidc":
+            yield f"{empty}, so tokens could use all tenants; give it a value, or remove it"
+        elif key == "database.uri" and "database.engine" not in given:
+            yield f"{empty}, so the node would use a local SQLite file; give it a value, or remove it"
 
 
 def _served(values: Mapping[str, Value]) -> tuple[str, ...]:

@@ -30,7 +30,7 @@ from ringward.api.settings import (
 )
 from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.redis_server import RedisServer
-from ringward.config.access import derived_hosts, implied_method, setting_that_asks_for_authentication
+from ringward.config.access import blank_problems, derived_hosts, implied_method, setting_that_asks_for_authentication
 from ringward.config.checks import decision_rule, destination_of, profiler_port, sqlite_path
 from ringward.config.default_file import choose_file
 from ringward.config.instances import instance_problems, max_connections, port_offset, values_of_instance
@@ -190,7 +190,7 @@ def load_configuration(
     _apply_address_options(values, origins, problems)
     _apply_cluster_key_file(values, origins, problems)
     if scope is NODE:
-        _apply_access(values, origins, readings)
+        problems += _apply_access(values, origins, readings)
         warnings += _apply_otel_variables(values, origins, environment)
         problems += [*memory_problems(values), *instance_problems(values)]
         values.update(values_of_instance(values))
@@ -312,19 +312,22 @@ def _memory_limit(readings: Mapping[ValueSource, SourceSettings], detected: Memo
 
 def _apply_access(
     values: dict[str, Value], origins: dict[str, Origin], readings: Mapping[ValueSource, SourceSettings]
-) -> None:
-    """Fill in the authentication and the hosts that the other settings imply."""
-    given = {key: origin for key, origin in origins.items() if origin.source is not ValueSource.DEFAULT}
-    blank = {key: Origin(source, place) for source, each in readings.items() for key, place in each.blank.items()}
-    if "authn.enabled" not in given and (key := setting_that_asks_for_authentication(given=given, blank=blank)):
+) -> Iterable[str]:
+    """Fill in the authentication and the hosts that the other settings imply, and return the problems of empty ones."""
+    named = [key for key, origin in origins.items() if origin.source is not ValueSource.DEFAULT]
+    given = [key for key in named if values[key] not in ("", ())]
+    blank = {key: place for reading in readings.values() for key, place in reading.blank.items()}
+    blank |= {key: origins[key].place for key in named if key not in given}
+    if "authn.enabled" not in given and (key := setting_that_asks_for_authentication(given)):
         values["authn.enabled"] = True
-        origins["authn.enabled"] = (blank | given)[key]
+        origins["authn.enabled"] = origins[key]
     if values["authn.enabled"] is True and not values["authn.method"]:
         values["authn.method"] = implied_method(values)
     for key, host in derived_hosts(values).items():
         if not values[key]:  # an empty text names no host
             values[key] = host
             origins[key] = Origin(ValueSource.DEFAULT)
+    return blank_problems(values, given=given, blank=blank)
 
 
 def _apply_cluster_key_file(values: dict[str, Value], origins: dict[str, Origin], problems: list[str]) -> None:

@@ -40,6 +40,8 @@ def security_problems(values: Mapping[str, Value], places: Mapping[str, str]) ->
             yield from _key_problems(values)
         elif method == "oidc":
             yield from _oidc_problems(values)
+        elif not method:
+            yield "authn.method: must be given, since there are both preshared keys and an issuer: preshared or oidc"
         else:
             yield f"authn.method: expected {' or '.join(METHODS)}, got {method!r}"
         if not all(items_of(values, "insight.keys")):
@@ -73,6 +75,7 @@ def security_warnings(values: Mapping[str, Value]) -> Iterator[str]:
     for prefix in _TLS_GROUPS:
         if values[f"{prefix}.enabled"] is not True and (values[f"{prefix}.cert"] or values[f"{prefix}.key"]):
             yield f"{prefix}: certificate or key given, but {prefix}.enabled is false: nothing is encrypted"
+    yield from _short_key_warnings(values, "distributed.cluster_key")
     if values["server.rate_limit_redis"] and not _is_above_zero(values["server.rate_limit"]):
         yield "server.rate_limit_redis: ignored, since server.rate_limit says there is no limit"
 
@@ -172,8 +175,7 @@ def _method_warnings(values: Mapping[str, Value]) -> Iterator[str]:
     is_preshared = values["authn.method"] == "preshared"
     # With OIDC, clients cannot use authn.preshared.keys, and those get a warning of their own below.
     for name in ("authn.preshared.keys", "insight.keys") if is_preshared else ("insight.keys",):
-        if any(len(key) < _SHORT_KEY for key in items_of(values, name)):
-            yield f"{name}: a key is shorter than {_SHORT_KEY} characters and may be guessed"
+        yield from _short_key_warnings(values, name)
     if is_preshared and set(items_of(values, "insight.keys")) & set(items_of(values, "authn.preshared.keys")):
         yield "insight.keys: a key is among authn.preshared.keys, too, so clients that have it may have insight"
     yield from _other_method_warnings(values)
@@ -184,6 +186,11 @@ def _method_warnings(values: Mapping[str, Value]) -> Iterator[str]:
         skew = values["authn.oidc.clock_skew"]
         if isinstance(skew, float) and skew > _LONG_SKEW_S:
             yield "authn.oidc.clock_skew: expired tokens are accepted for longer than five minutes"
+
+
+def _short_key_warnings(values: Mapping[str, Value], name: str) -> Iterator[str]:
+    if any(0 < len(key) < _SHORT_KEY for key in items_of(values, name)):
+        yield f"{name}: a key is shorter than {_SHORT_KEY} characters and may be guessed"
 
 
 def _other_method_warnings(values: Mapping[str, Value]) -> Iterator[str]:

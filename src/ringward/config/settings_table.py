@@ -248,7 +248,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "authn.method",
-        "Which tokens are accepted: preshared or oidc. If empty, oidc if there is an issuer, and otherwise preshared.",
+        "Which tokens are accepted: preshared or oidc. If empty, the method that your other authn settings are for.",
     ),
     Setting(
         "authn.preshared.keys", "Tokens that clients may authenticate with.", ValueKind.LIST, secrecy=Secrecy.WHOLE
@@ -274,7 +274,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "authn.oidc.tenants_claim",
-        "Claim that lists the tenants that a token may use, such as org_id. If empty, every token may use all tenants.",
+        "Claim that lists the tenants that a token may use, such as org_id. If unset, a token that names no tenant "
+        "may use all.",
     ),
     Setting(
         "authn.oidc.role_prefix",

@@ -47,7 +47,7 @@ class SourceSettings:
     """The settings of one source by key, with the problems and warnings found while reading it.
 
     Attributes:
-        blank: The places of the settings that the source names without a value, by key.
+        blank: The places of the settings and sections that the source names without a value, by key.
     """
 
     given: dict[str, RawSetting] = field(default_factory=dict)
@@ -85,14 +85,14 @@ def from_environment(environment: Mapping[str, str]) -> SourceSettings:
             text = environment[name]
             if name in _NO_SETTINGS or _is_service_link(suffix, text):
                 continue
-            if not text.strip():
-                if suffix in key_of:
-                    readings.blank[key_of[suffix]] = name
-            elif suffix in key_of:
+            is_about_authentication = suffix.startswith("AUTH")
+            if suffix in key_of and text.strip():
                 readings.given[key_of[suffix]] = RawSetting(text, name)
-            else:
+            elif suffix in key_of:
+                readings.blank[key_of[suffix]] = name
+            elif text.strip() or is_about_authentication:
                 complaint = f"{name}: unknown environment variable{_suggested_variable(prefix, suffix)}"
-                is_problem = prefix == ENV_PREFIX or suffix.startswith("AUTHN")
+                is_problem = prefix == ENV_PREFIX or is_about_authentication
                 (readings.problems if is_problem else readings.warnings).append(complaint)
     return readings
 
@@ -157,6 +157,7 @@ class _ConfigFileReader:
 
     def read_section(self, prefix: str, node: YamlNode, *, line: int) -> None:
         if _is_empty(node):
+            self.readings.blank[prefix.removesuffix(".")] = f"{self._path}:{line}"
             return
         if not isinstance(node, YamlMap):
             if self._uses_section(prefix):

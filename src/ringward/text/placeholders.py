@@ -11,7 +11,7 @@ _PLACEHOLDER = re.compile(
     | \$\([A-Za-z_]\w*\)                       # $(TOKEN)
     | \{\{.+\}\}                               # {{ token }}
     | ^(?:\$(?:[A-Z_][A-Z0-9_]*|[a-z_]+)|%\w+%)(?:/|$)  # $TOKEN, %TOKEN%, $FOLDER/file
-    | ^<.+>$                                   # <token>
+    | ^(?:<.+>|__[A-Z][A-Z0-9_]*__)$           # <token>, __TOKEN__
     """,
     re.ASCII | re.VERBOSE,
 )

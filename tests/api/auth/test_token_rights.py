@@ -28,6 +28,13 @@ def test_the_roles_of_all_tokens_add_to_those_of_the_claim():
     assert caller(claims, roles=[Role.ADMIN]).roles == ALL_ROLES
 
 
+@pytest.mark.parametrize("claim", ["scope", "roles"])
+def test_a_token_that_names_its_tenants_is_limited_to_them_without_a_claim_for_tenants(claim):
+    tenants = caller({claim: ["ringward:admin", "ringward:tenant:acme"]}, "roles").tenants
+    assert ("acme" in tenants, "globex" in tenants) == (True, False)
+    assert not caller({claim: ["ringward:tenant:no such id"]}, "roles").tenants.is_all
+
+
 @pytest.mark.parametrize(
     ("claim", "claims", "roles"),
     [

@@ -147,7 +147,7 @@ class Keys:
 
     def _parse(self, file: KeyFileSettings, content: bytes) -> Sequence[NamedKey]:
         keys = parse_keys(content, name=str(file.path))
-        reserved = {digest_of(file.cluster_key), *self._unnamed}
+        reserved = {*self._unnamed, *([digest_of(file.cluster_key)] if file.cluster_key else [])}
         for key in keys:
             if key.digest in reserved:
                 raise Misconfigured(

@@ -86,15 +86,17 @@ class TokenRights:
 
     def _tenants(self, claims: Claims) -> TenantScope:
         """Return the tenants that a token may use."""
-        if not self.tenants_claim:
-            return ALL_TENANTS
-        values = _values(claims, self.tenants_claim)
         if self._has_plain_tenants:
             # No patterns here: a customer who names an organisation * must gain nothing.
-            patterns = [value for value in values if "*" not in value]
+            patterns = [value for value in _values(claims, self.tenants_claim) if "*" not in value]
         else:
+            # Even without a claim for tenants, a token that names its tenants is meant for no others.
+            names = [self.tenants_claim] if self.tenants_claim else [_SCOPE, self.roles_claim]
+            values = [value for name in names if name for value in _values(claims, name)]
             marker = f"{self.prefix}tenant:"
             patterns = [value.removeprefix(marker) for value in values if value.startswith(marker)]
+        if not patterns and not self.tenants_claim:
+            return ALL_TENANTS
         return TenantScope(filter(is_tenant_pattern, patterns))
 
 
