@@ -102,11 +102,24 @@ class Again(Data):
 """
 MIXIN = """
 from ringward_client.django.testing import RingwardTestMixin
+from ringward_client.models import OutboxMark
 
 class Isolated(RingwardTestMixin):
     ringward_schema = SCHEMA
 
 BASES = Isolated, TestCase
+
+class Flushed(Isolated, TransactionTestCase):
+    def _post_teardown(self):
+        with self.assertNoLogs("ringward_client"), override_settings(RINGWARD_TEST=settings.OTHER | {"tenant": "bare"}):
+            super()._post_teardown()
+
+    def test_first(self):
+        assert not OutboxMark.objects.filter(entity="note:5")
+        Note.objects.create(id=5, owner="ann")
+        assert "ann" in owners()
+
+    test_second = test_first
 """
 FIXTURES = """
 import pytest

@@ -211,6 +211,9 @@ def test_the_system_check_names_admins_and_inlines_without_the_mixin(app, site):
     assert warned("W004", "'other'") == []
     other.register(app.Membership)
     assert warned("W004", "'other'") == ["MembershipAdmin"]
+    other.unregister(
+        [app.Document, app.User, app.Folder, app.Membership]
+    )  # Django keeps the site until it is collected
 
 
 def test_the_system_check_names_a_class_that_admits_everyone_before_the_guard(site, monkeypatch):

@@ -143,8 +143,8 @@ def test_private_ca_and_client_certificate(project):
     files.write(issue(ca))
     ca.cert_pem.write_to_path(files.client_ca)
     paths = {"cert": files.cert, "key": files.key, "client-ca": files.client_ca}
-    flags = [f"--http-tls-{name}-path={path}" for name, path in paths.items()]
-    with running_node("--http-tls-enabled", *flags, home=project) as addresses:
+    flags = [f"--{port}-tls-{name}-path={path}" for port in ("http", "grpc") for name, path in paths.items()]
+    with running_node("--http-tls-enabled", "--grpc-tls-enabled", *flags, home=project) as addresses:
         assert_passes(project, "tls", ADDRESS=addresses.rest, TLS=str(project))
 
 
