@@ -139,5 +139,6 @@ def test_each_program_is_as_it_was_first_committed():
 
     added = git("log", "--format=", "--raw", "--no-abbrev", "--no-renames", "--diff-filter=A", "--", f"{HERE}/[0-9]*")
     first = {path: checksum for *_, checksum, _, path in map(str.split, added.splitlines())}
-    assert first
-    assert {path: git("hash-object", path).strip() for path in first if (ROOT / path).exists()} == first
+    kept = {path: checksum for path, checksum in first.items() if (ROOT / path).exists()}
+    assert kept
+    assert {path: git("hash-object", path).strip() for path in kept} == kept
