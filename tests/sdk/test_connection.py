@@ -237,3 +237,10 @@ def test_a_missing_tenant_is_refused(kind, tenant):
     for make in (kind, kind().using):
         with pytest.raises(InvalidReference, match=f"expected the id of a tenant, got {tenant!r}"):
             make(tenant=tenant)
+
+
+def test_an_empty_ca_does_not_mean_the_systems_authorities(tmp_path):
+    (tmp_path / "ca.pem").touch()
+    for ca in (b"", tmp_path / "ca.pem"):
+        with pytest.raises(ValueError, match="the CA is empty"):
+            Client("localhost:1", tls=Tls(ca=ca))

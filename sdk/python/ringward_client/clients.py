@@ -82,6 +82,8 @@ class _ClientBase:
             pem if pem is None or isinstance(pem, bytes) else Path(pem).read_bytes()
             for pem in (files.ca, files.certificate, files.key)
         )
+        if ca == b"":  # gRPC would trust the system's authorities
+            raise ValueError("the CA is empty; expected certificates in PEM form")
         access = NodeAccess(address, fixed_token, tenant, bool(tls), ca, certificate, key, files.server_name, timeout)
         channels = Channels(access, [("grpc.lb_policy_name", "round_robin"), *keepalive_options()])
         self._scope = Scope(

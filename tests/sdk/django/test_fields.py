@@ -127,6 +127,19 @@ def test_unchanged_values_and_those_of_the_views_own_code_pass(api, send):
     assert api.Document.objects.get(pk=1).owner_id == 4
 
 
+def test_a_hidden_field_does_not_make_an_editor_the_owner(api, send):
+    fields = api.serializers
+    default = fields.CurrentUserDefault()
+    always = api.serializer_of(api.Document, "title", owner=fields.HiddenField(default=default))
+    once = api.serializer_of(api.Document, "title", owner=fields.HiddenField(default=fields.CreateOnlyDefault(default)))
+    assert [send("put", {"title": "new"}, always, user=each) for each in ("editor", "owner")] == [403, 200]
+    assert [send("patch", {"title": "new"}, always), send("put", {"title": "new"}, once)] == [200, 200]
+    assert api.Document.objects.get(pk=1).owner_id == 1
+    assert "CreateOnlyDefault" in warnings(view_of(api.Documents, serializer_class=always))["View.owner"]
+    assert not warnings(view_of(api.Documents, serializer_class=once))
+    assert not warnings(view_of(api.Documents, {"post": "create", "patch": "partial_update"}, serializer_class=always))
+
+
 def test_leaving_out_a_field_does_not_reset_it(api, send):
     fields = api.serializers
     owner = fields.PrimaryKeyRelatedField(

@@ -37,16 +37,22 @@ class FieldRules:
         parent = getattr(endpoint.view, "ringward_parent", None)
         self._parent_keys = {parent.key} if parent and endpoint.mark != "public" else set()
 
-    def refusal(self, field: Any, name: str, *, is_new: bool) -> str:
+    def refusal(self, field: Any, name: str, *, is_new: bool, is_hidden: bool = False) -> str:
         """Return why request data may not set an access field, and what to add; empty if it may.
 
         Args:
             name: The field of the view's own row through which the data reaches the access field.
             is_new: Whether the request creates its row.
+            is_hidden: Whether the value comes from a ``HiddenField``, which only a PUT sets on a stored row.
         """
-        if self._endpoint.is_mapped_action:
+        if self._endpoint.is_mapped_action or (is_hidden and (is_new or self._endpoint.action == "partial_update")):
             return ""
         place = f"{type(self._endpoint.view).__name__}.{name}"
+        if is_hidden and not self.permissions.get(name):
+            return (
+                f"{place} gets 403 if a PUT changes it, because it decides who has access. Set it only for new rows"
+                " with HiddenField(default=CreateOnlyDefault(…))"
+            )
         is_container = _is_container_key(field)
         is_checked = field in self._parent_keys or field in requirements()
         if is_container and not (is_checked or is_intended(place)):

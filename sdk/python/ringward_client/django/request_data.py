@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from django.core.exceptions import PermissionDenied, ValidationError
 from django.db.models import Manager, Model, QuerySet
-from rest_framework.fields import HiddenField, empty
+from rest_framework.fields import CreateOnlyDefault, HiddenField, empty
 from rest_framework.serializers import BaseSerializer, ListSerializer, Serializer
 
 from .endpoints import Endpoint
@@ -29,11 +29,13 @@ class AccessWrite(NamedTuple):
         field: The model's field.
         name: The field of the outermost serializer's model through which it is reached.
         is_nested: Whether it belongs to a nested serializer, whose rows only the application can identify.
+        is_hidden: Whether a ``HiddenField`` sets it. In a PUT, that would hand the row to whoever saves it.
     """
 
     field: Any
     name: str
     is_nested: bool
+    is_hidden: bool
 
 
 class InputCheck:
@@ -52,8 +54,7 @@ class InputCheck:
 
     def install(self, field: Any) -> None:
         """Make a writable field check each value that it has parsed."""
-        if not isinstance(field, HiddenField):
-            field.run_validation = partial(self._parsed, field, field.run_validation)
+        field.run_validation = partial(self._parsed, field, field.run_validation)
 
     def _parsed(self, field: Any, parse: Callable[[Any], Any], data: Any = empty) -> Any:
         value = parse(data)
@@ -79,7 +80,7 @@ class InputCheck:
 
     def _ensure_allowed(self, write: AccessWrite, rows: Sequence[Any]) -> None:
         """Raise PermissionDenied unless the user may change the field of some rows, or without rows, of a new one."""
-        if reason := self._rules.refusal(write.field, write.name, is_new=not rows):
+        if reason := self._rules.refusal(write.field, write.name, is_new=not rows, is_hidden=write.is_hidden):
             refuse(reason, detail=f"{write.name} cannot be set.")
         permission = self._rules.permissions.get(write.name)
         if permission and not all(self._allows(permission, row) for row in rows):
@@ -93,11 +94,11 @@ def access_writes(field: Any, path: Sequence[str], view: Any) -> Iterator[Access
         if is_access_field(each):
             first = [*outer, *path][0]
             own = model_field(_model_of(field.root, view), first)
-            yield AccessWrite(each, name_of(own) if own else first, bool(outer))
+            yield AccessWrite(each, name_of(own) if own else first, bool(outer), isinstance(field, HiddenField))
 
 
 def writable_fields(serializer: Any, outer: tuple[type, ...] = ()) -> Iterator[Any]:
-    """Yield the fields that take request data, including nested ones.
+    """Yield the fields that a request sets, including nested ones, but not the hidden ones that only new rows get.
 
     Args:
         outer: The classes of the enclosing serializers, so that a recursive one ends.
@@ -106,7 +107,8 @@ def writable_fields(serializer: Any, outer: tuple[type, ...] = ()) -> Iterator[A
         serializer = serializer.child
     if isinstance(serializer, Serializer) and type(serializer) not in outer:
         for field in serializer.fields.values():
-            if not (field.read_only or isinstance(field, HiddenField)):
+            is_set_once = isinstance(field, HiddenField) and isinstance(field.default, CreateOnlyDefault)
+            if not (field.read_only or is_set_once):
                 yield field
                 yield from writable_fields(field, (*outer, type(serializer)))
 

@@ -172,7 +172,9 @@ def _refused_fields(views: Iterable[Any]) -> Iterator[str]:
     for endpoint in (each for each in _writes(views) if each.action in ("create", "update", "partial_update")):
         is_new = endpoint.action == "create"
         for write in _access_writes(endpoint.view, is_new=is_new):
-            if reason := FieldRules(endpoint).refusal(write.field, write.name, is_new=is_new):
+            if reason := FieldRules(endpoint).refusal(
+                write.field, write.name, is_new=is_new, is_hidden=write.is_hidden
+            ):
                 found[reason.split()[0]].append(reason)
     return (". ".join(dict.fromkeys(each)) for each in found.values())
 
