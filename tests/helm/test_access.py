@@ -21,10 +21,10 @@ from tests.support.chart import (
     environment,
     helm,
     notes_of,
-    previous_release,
     rendered,
     values_file,
 )
+from tests.support.releases import source_of
 
 pytestmark = pytest.mark.extended
 
@@ -166,7 +166,7 @@ def test_a_cluster_may_protect_its_peer_port_in_another_way(values: dict[str, An
 def test_reused_values_do_not_choose_none(tmp_path: Path) -> None:
     """``helm upgrade --reuse-values`` puts the installed chart's defaults in place of ours, and none was among them."""
     chart = copied(CHART, tmp_path / "ringward")
-    shutil.copy(previous_release(tmp_path) / "helm/ringward/values.yaml", chart)
+    shutil.copy(source_of("0.9.0") / "helm/ringward/values.yaml", chart)
     with pytest.raises(Refused, match="--reset-then-reuse-values"):
         helm("template", chart, "--values", values_file("aurora"))
     for file, values in (("three-az", {}), ("sidecar", {}), ("aurora", CHOICES["client certificates, and no token"])):

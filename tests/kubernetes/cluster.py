@@ -21,12 +21,13 @@ import trustme
 import yaml
 
 from tests.kubernetes.api import API_PORT, Api, Object
-from tests.kubernetes.images import write_images
+from tests.kubernetes.images import PREVIOUS, write_images
 from tests.kubernetes.machines import API_SERVICE, CONTROL_PLANE, MACHINES, WHOLE_RANGE, inside, plug, running_machines
 from tests.support.certificates import chain_of
-from tests.support.chart import previous_release, tools
+from tests.support.chart import tools
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
+from tests.support.releases import source_of
 from tests.support.root import as_root
 
 T = TypeVar("T")
@@ -61,7 +62,7 @@ class Cluster:
     @property
     def previous_chart(self) -> Path:
         """The chart of the previous release. Its program is the image ``ringward:previous``."""
-        return self.folder / "previous" / "helm" / "ringward"
+        return source_of(PREVIOUS) / "helm" / "ringward"
 
     def run(self, program: str, *arguments: object, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Run ``helm`` or ``kubectl`` against this cluster, without the user's own settings."""
@@ -111,7 +112,7 @@ def running_cluster() -> Iterator[Cluster]:
         folder = Path(tempfile.mkdtemp(prefix="ringward-kubernetes-", dir="/var/tmp"))
         stack.callback(as_root, "rm", "-rf", "--one-file-system", folder)
         ca = _write_credentials(folder, CONTROL_PLANE)
-        write_images(folder / "images.tar", previous_release(folder))
+        write_images(folder / "images.tar")
         processes = stack.enter_context(running_machines(folder))
         postgres = stack.enter_context(postgres_for_pods())
         _offer_tls(postgres, ca.issue_cert(CONTROL_PLANE))

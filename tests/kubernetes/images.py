@@ -8,19 +8,20 @@ from pathlib import Path
 
 from ringward.version import installed_version
 from tests.support.image import image_archive
+from tests.support.releases import source_of
+
+PREVIOUS = "0.9.0"
+"""The release of the image ``ringward:previous``, which runs its source with today's libraries, on grpcio."""
 
 _OLD_MAIN = "import sys; sys.path.insert(0, '/old/src'); from ringward.cli.main import main; main()"
 
 
-def write_images(path, previous):
-    """Write all images into one archive in Docker's format.
-
-    previous: the source of the previous release. Its image runs it with today's libraries, on the grpcio transport.
-    """
+def write_images(path):
+    """Write all images into one archive in Docker's format."""
     variants = {
         "example/application:1": (["tini", "--", "sleep", "infinity"], {}),
         "example/sql-proxy:1": (["python", "/proxy.py"], {"proxy.py": Path(__file__).with_name("sql_proxy.py")}),
-        "ringward:previous": (["tini", "--", "python", "-c", _OLD_MAIN], {"old": previous}),
+        "ringward:previous": (["tini", "--", "python", "-c", _OLD_MAIN], {"old": source_of(PREVIOUS)}),
     }
     with tarfile.open(image_archive()) as ours, tarfile.open(path, "w") as archive:
         (manifest,) = json.load(ours.extractfile("manifest.json"))

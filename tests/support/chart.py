@@ -14,9 +14,7 @@ from typing import Any
 import yaml
 
 from tests.support.forking import ROOT
-from tests.support.needs import NotOnThisMachine
 from tests.support.patience import PATIENCE_S
-from tests.support.releases import NO_HISTORY
 
 CHART = ROOT / "helm" / "ringward"
 ADD_ONS = {"checklist": "three-az", "failover": "three-az", "retention": "three-az"}
@@ -32,8 +30,6 @@ VALUE_FILES = tuple(name for name in EXAMPLES if name not in ADD_ONS)
 RELEASE, NAMESPACE = "ringward", "authz"
 REQUIRED = ROOT / "tests" / "helm" / "required.yaml"
 """The values without which the chart refuses to render."""
-
-_PREVIOUS_COMMIT = "c0d8d66c19c3eac6cbc0b980724b56d4dc88240f"  # 0.9.0
 
 Object = dict[str, Any]
 
@@ -166,17 +162,6 @@ def copied(chart: Path, target: Path) -> Path:
     """A copy of a chart that a test may change."""
     shutil.copytree(chart, target)
     return target
-
-
-def previous_release(folder: Path) -> Path:
-    """The files of the release from which the chart is upgraded, unpacked in a folder."""
-    archive = subprocess.run(["git", "archive", _PREVIOUS_COMMIT], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        raise NotOnThisMachine(NO_HISTORY)
-    unpacked = folder / "previous"
-    unpacked.mkdir()
-    subprocess.run(["tar", "-xf", "-"], cwd=unpacked, input=archive.stdout, check=True)
-    return unpacked
 
 
 def application_chart(folder: Path) -> Path:
