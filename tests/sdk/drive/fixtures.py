@@ -68,3 +68,20 @@ def outage(monkeypatch):
 
     monkeypatch.setattr(operations, "_PAUSES_S", ())
     return override_settings(RINGWARD={"address": f"127.0.0.1:{free_port()}"})
+
+
+@pytest.fixture
+def hide(monkeypatch):
+    """Make a model's default manager hide the rows that match a filter, as a manager for soft deletion does."""
+    from django.db.models import Manager
+
+    def hide(model, **hidden):
+        class Live(Manager):
+            def get_queryset(self):
+                return super().get_queryset().exclude(**hidden)
+
+        manager = Live()
+        manager.model = model
+        monkeypatch.setattr(model._meta, "default_manager", manager)
+
+    return hide

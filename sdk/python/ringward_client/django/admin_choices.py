@@ -15,7 +15,7 @@ from django.forms import ModelChoiceField
 
 from .backend import _is_superuser
 from .field_rules import is_access_field, model_field, name_of
-from .foreign_keys import KeyRules
+from .foreign_keys import KeyRules, pin_as_new
 
 
 class Choices:
@@ -37,12 +37,15 @@ class Choices:
 
         The fields of its class are left alone, since requests may share them.
         """
+        row = form.instance
+        if row._state.adding:
+            pin_as_new(row)
         if _is_superuser(self._rules.user):
             return
-        row = form.instance
         for name, field in form.fields.items():
-            if not row._state.adding and is_access_field(model_field(type(row), name)):
-                field.disabled = field.disabled or not self._may_change(row, name)
+            changes_access = not (row._state.adding or field.disabled) and is_access_field(model_field(type(row), name))
+            if changes_access and not self._may_change(row, name):
+                _disable(field)
             if not isinstance(field, ModelChoiceField) or field.queryset is None:
                 continue
             key = self._rules.key(type(form.instance), name)
@@ -90,6 +93,22 @@ def restricted_filter(create: Any, field: Any, request: Any, *args: Any, field_p
         has_labels = isinstance(created, RelatedFieldListFilter)
         created.lookup_choices = [each for each in created.lookup_choices if (each[0] if has_labels else each) in used]
     return created
+
+
+def _disable(field: Any) -> None:
+    """Disable a field, but keep its value in the page's data.
+
+    A browser does not send a disabled input, so "Save as new" would lose the value. The form of the stored row ignores
+    the hidden copy, and the form of a new row validates it like any other input.
+    """
+    render = field.widget.render
+
+    def render_with_copy(name: str, value: Any, attrs: Any = None, renderer: Any = None) -> Any:
+        hidden = field.hidden_widget().render(name, value, renderer=renderer)
+        return render(name, value, attrs=attrs, renderer=renderer) + hidden
+
+    field.disabled = True
+    field.widget.render = render_with_copy
 
 
 def _already_selected(form: Any, name: str) -> Any:

@@ -84,7 +84,9 @@ class KeyRules:
         return any(key_owner(key.related_model) is key_owner(model) for key in self.permissions)
 
     def check_same_row(self, row: Any, using: str) -> None:
-        """Raise PermissionDenied if saving would overwrite another row than the one that ``pin_key`` recorded."""
+        """Raise PermissionDenied if saving would overwrite a row that ``pin_key`` or ``pin_as_new`` rules out."""
+        if row._state.adding and hasattr(row._state, "ringward_is_new") and _is_stored(row, using):
+            raise PermissionDenied(f"Another row has this {key_owner(row)._meta.pk.name}.")
         pinned = getattr(row._state, "ringward_keys", {})
         for name in (name for name in pinned if getattr(row, name) != pinned[name]):
             key = row._meta.get_field(name)
@@ -103,6 +105,14 @@ def pin_key(row: Any) -> None:
     if hasattr(row, "_state") and not row._state.adding and not hasattr(row._state, "ringward_keys"):
         keys = (model._meta.pk for model in (row, *row._meta.all_parents))
         row._state.ringward_keys = {key.attname: getattr(row, key.attname) for key in keys}
+
+
+def pin_as_new(row: Any) -> None:
+    """Remember that a form adds a row: ``save()`` under the key of a stored row would overwrite that row.
+
+    The form's own validation misses the rows that the default manager hides, and keys that are computed later.
+    """
+    row._state.ringward_is_new = True
 
 
 def requirements() -> dict[Any, list[str]]:
@@ -130,6 +140,15 @@ def stored_value(row: Any, column: Any, using: str) -> list[Any]:
     if pk is None or hasattr(pk, "resolve_expression"):
         return []
     return [*QuerySet(column.model, using=using).filter(pk=pk).values_list(column.attname, flat=True)]
+
+
+def _is_stored(row: Any, using: str) -> bool:
+    """Return whether a row's key is taken in its own table, or in that of a model that it inherits from."""
+    meta = row._meta.concrete_model._meta
+    # A row that has been given its parent row, as in an inline, is meant to extend that row.
+    is_extension = any(link and link.is_cached(row) for link in meta.parents.values())
+    models = [meta.model] if is_extension else [meta.model, *meta.all_parents]
+    return any(stored_value(row, each._meta.pk, using) for each in models)
 
 
 def _check_save(*, instance: Any, using: str, update_fields: Any, **_: object) -> None:
