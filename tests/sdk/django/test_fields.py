@@ -1,37 +1,19 @@
 """Under ``RingwardGuard``, request data changes who has access, or creates a row, only where the view says so."""
 # ruff: noqa: PLC0415 - Django must be configured first
 
-import json
-
 import pytest
 
 from ringward_client import Entity, Related
 from ringward_client.pytest_plugin import ringward_django
-from tests.sdk.drive import stored
 from tests.sdk.drive.fixtures import app, views_installed
 from tests.sdk.drive.views.guarded_fixtures import api, call, ringward_schema
+from tests.sdk.drive.views.sending import public_create, send, view_of, warnings
 
-__all__ = ("api", "app", "ringward_django", "ringward_schema", "views_installed")
+__all__ = ("api", "app", "ringward_django", "ringward_schema", "send", "views_installed")
 
 pytestmark = pytest.mark.parametrize("application_uri", ["sqlite"], indirect=True)
 
 MIGRATES_ONCE = True  # see the fixture app
-ACTIONS = {"patch": "partial_update", "put": "update", "post": "create"}
-
-
-@pytest.fixture
-def send(api, ringward_client):
-    """Send data to a view of row 1 and return the status. A refusal must leave Ringward as it was."""
-
-    def send(method, data, serializer, *, user="editor", base=api.Documents, pk=1, **attributes):
-        before = stored(ringward_client), [*ringward_client.attributes("document")]
-        attributes = {"actions": {method: ACTIONS[method]}, "url": {} if method == "post" else {"pk": pk}, **attributes}
-        response = call(base, method, user=user, body=json.dumps(data), serializer_class=serializer, **attributes)
-        if response.status_code >= 400:
-            assert (stored(ringward_client), [*ringward_client.attributes("document")]) == before
-        return response.status_code
-
-    return send
 
 
 @pytest.fixture
@@ -41,27 +23,6 @@ def unrequired(app, api, monkeypatch):  # noqa: ARG001 - it replaces the declara
     relations = [("parent", Related("folder")), *app.Document.__ringward__.relations[1:]]
     monkeypatch.setattr(app.Document.__ringward__, "relations", relations)
     declarations.cache_clear()
-
-
-def public_create(api):
-    return api.public(lambda view, request: api.viewsets.ModelViewSet.create(view, request))  # noqa: PLW0108 - the mark needs a function of its own
-
-
-def warnings(*views):
-    """Return the messages of the system checks about some views, by the name that each begins with."""
-    from django.core.checks import run_checks
-    from django.test import override_settings
-    from django.urls import path
-
-    urls = type("Urls", (), {"urlpatterns": [path("<pk>/", each) for each in views]})
-    with override_settings(ROOT_URLCONF=urls):
-        found = [each for each in run_checks() if each.msg.startswith("View.")]
-    assert not any(each.is_serious() for each in found)
-    return {each.msg.split()[0]: each.msg for each in found}
-
-
-def view_of(base, actions=ACTIONS, **attributes):
-    return type("View", (base,), attributes).as_view({**actions})
 
 
 @pytest.mark.parametrize("method", ["patch", "put"])
@@ -174,6 +135,16 @@ def test_a_list_serializer_is_checked_for_each_row(api, send):
     serializer = api.serializer_of(api.Document, "title", "owner")
     view = {"actions": {"patch": "bulk"}, "bulk": bulk, "user": "owner", "ringward_fields": {"owner": "manage"}}
     assert [send("patch", [each], serializer, **view) for each in ({"title": "a"}, {"owner": 1})] == [200, 403]
+
+    class ByKey(api.serializers.ListSerializer):
+        def run_child_validation(self, data):
+            self.child.instance = self.instance.get(pk=data["id"])
+            return super().run_child_validation(data)
+
+    unchanged = [{"id": 1, "owner": 1}, {"id": 2, "owner": 3}]
+    assert send("patch", unchanged, serializer, **view) == 403
+    serializer.Meta.list_serializer_class = ByKey
+    assert [send("patch", each, serializer, **view) for each in (unchanged, [{"id": 2, "owner": 1}])] == [200, 403]
 
 
 def test_a_nested_serializer_needs_a_permission_for_the_outer_field(api, send):

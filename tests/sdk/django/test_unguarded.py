@@ -223,7 +223,7 @@ def test_the_system_check_names_a_class_that_admits_everyone_before_the_guard(si
 
     def check(*classes):
         monkeypatch.setattr(site.Detail, "permission_classes", classes)
-        return warned("W005")
+        return warned("W005", "every signed-in user")
 
     guard, staff, user = site.RingwardGuard, site.permissions.IsAdminUser, site.permissions.IsAuthenticated
     for each in (IsOwner | guard, user | guard, staff | IsOwner | guard, user & (IsOwner | guard)):

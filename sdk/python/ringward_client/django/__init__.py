@@ -15,7 +15,7 @@ key. A function or class is *stock* if the REST framework defines it, and not th
     access fields     field_rules.py (which fields request data may set), request_data.py (checks a serializer's input)
     the admin         admin.py, admin_choices.py
     foreign keys      foreign_keys.py (enforces ``requires``), bulk_writes.py
-    system checks     system_checks.py, ineffective.py, routed_views.py, unguarded.py
+    system checks     system_checks.py, admin_checks.py, view_checks.py, ineffective.py, routed_views.py, unguarded.py
     tests             testing.py
 
 Start at backend.py for checks, at outbox.py for declared models, or at guard.py for the REST framework.

@@ -79,6 +79,11 @@ class Endpoint:
         """Whether this is no standard action, and has a permission under its own name."""
         return bool(self.mapped) and self.action not in _METHODS
 
+    @property
+    def to_create(self) -> str:
+        """The permission to which the view maps ``create``; empty if it has none."""
+        return self.named("create", "acreate", "post", "")
+
     def named(self, *names: str) -> str:
         """Return the permission of the first name that is mapped, or else the last name.
 

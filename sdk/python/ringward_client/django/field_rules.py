@@ -45,7 +45,8 @@ class FieldRules:
             is_new: Whether the request creates its row.
             is_hidden: Whether the value comes from a ``HiddenField``, which only a PUT sets on a stored row.
         """
-        if self._endpoint.is_mapped_action or (is_hidden and (is_new or self._endpoint.action == "partial_update")):
+        is_own_code = is_hidden and (is_new or self._endpoint.action == "partial_update")
+        if self._endpoint.is_mapped_action or is_own_code or not is_access_field(field):
             return ""
         place = f"{type(self._endpoint.view).__name__}.{name}"
         if is_hidden and not self.permissions.get(name):
@@ -58,6 +59,12 @@ class FieldRules:
         if is_container and not (is_checked or is_intended(place)):
             problem = f"gets 403, because it could name any {field.related_model.__name__}"
             return message_of(place, f"{problem}. Make it read-only, or {key_remedy(field)}")
+        is_move = not is_new and field in self._parent_keys
+        if is_move and needs_create_mapping(field.model) and not self._endpoint.to_create:
+            return (
+                f"{place} gets 403 if it changes, because a move needs the permission to create the row. Make it"
+                " read-only, or name that permission with ringward_permissions = {'create': …}"
+            )
         if _is_far_side(field):
             return f"{place} gets 403, because it changes who has access to other rows. Make it read-only"
         if is_new and not (is_container or is_checked or field in self._link_columns or name in self._on_create):
@@ -71,6 +78,10 @@ class FieldRules:
                 f" permission on the row that a change needs with ringward_fields = {{{name!r}: …}}"
             )
         return ""
+
+    def to_move(self, name: str) -> str:
+        """Return the permission that changing the key to the view's parent needs on the new parent; empty for none."""
+        return self.permissions.get(name) or (self._endpoint.mapped if self._endpoint.is_mapped_action else "")
 
     @cached_property
     def _link_columns(self) -> set[Any]:
@@ -98,6 +109,17 @@ def name_of(field: Any) -> str:
 def is_access_field(field: Any) -> bool:
     """Return whether setting a field or reverse relation can change a declared relation or attribute."""
     return field is not None and not _link_keys().union(*map(_columns, _sources())).isdisjoint(_written(field))
+
+
+def link_keys_of(model: Any) -> set[Any]:
+    """Return the columns by which a model's rows name an entity whose access they decide; none for other models."""
+    return _link_keys() & {*model._meta.fields}
+
+
+def needs_create_mapping(model: Any) -> bool:
+    """Return whether a model is a link table for whose new rows ``requires`` names no permission."""
+    keys = link_keys_of(model)
+    return bool(keys) and keys.isdisjoint(requirements())
 
 
 def key_remedy(key: Any) -> str:

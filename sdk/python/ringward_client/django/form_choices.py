@@ -14,7 +14,7 @@ from ..errors import CallFailed, is_outside_schema
 from .backend import permitted
 from .declared import has_own_permissions
 from .entity_types import key_owner
-from .parents import parent_keys
+from .parents import parent_keys, under_shown_parent
 from .results import NotRows, restricted_result
 from .unguarded import log_once
 from .views import model_of_view
@@ -91,8 +91,9 @@ class FormChoices:
         if found:
             return found[0] if len(found) == 1 else found[0] & found[1]
         if keys := [key for key in parent_keys if issubclass(model, key.model) and key not in followed]:
-            parents = {key.name: self._visible(key.related_model, (*followed, key)).values("pk") for key in keys}
-            return QuerySet(model).filter(reduce(or_, (Q((f"{name}__in", ids)) for name, ids in parents.items())))
+            parents = {key: self._visible(key.related_model, (*followed, key)).values("pk") for key in keys}
+            conditions = (Q((f"{key.name}__in", ids)) & under_shown_parent(key) for key, ids in parents.items())
+            return QuerySet(model).filter(reduce(or_, conditions))
         if not has_own_permissions(model):
             return QuerySet(model)
         log_once(

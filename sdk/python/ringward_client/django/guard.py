@@ -29,7 +29,7 @@ from .endpoints import Endpoint, Target
 from .entity_types import type_of
 from .foreign_keys import pin_key
 from .form_choices import FormChoices
-from .parents import Parent, ParentRules, create_refusal
+from .parents import Parent, ParentRules, action_refusal, is_hidden, under_shown_parent
 from .request_data import InputCheck
 from .responses import AuthorizationUnavailable, HiddenRow, responding_to_outages
 from .results import NotRows, restricted_result
@@ -49,6 +49,7 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
        maps these names, or the names of actions, to other permissions. A row that the user may not view gets 404.
     2. A list has only the rows that the user may view.
     3. ``create`` needs ``Related.requires``, a parent or a mark. ``requires`` holds whenever a row is saved.
+       Under a parent, ``create`` and ``destroy`` of a link table's row have no default permission.
     4. Any other handler gets 403, unless it is marked ``@checks_itself`` or ``@public``.
     5. Request data changes a field that decides access only with the permission that ``ringward_fields`` names.
     6. What a handler's own code does is up to the application.
@@ -103,8 +104,7 @@ class GuardedView:
         self._condition = cache(self._new_condition)
         current = self._endpoint
         key = self._parent.key if self._parent and current.mark != "public" else None
-        to_create = current.named("create", "acreate", "post", "change")
-        self._rules = ParentRules(self.user, key, to_create)
+        self._rules = ParentRules(self.user, key, current.to_create or current.named("change"))
         self._choices = FormChoices(view, self.user, to_view=current.named("view"))
         to_change = current.named("update", "change")
         self._serializers = SerializerRules(
@@ -130,7 +130,12 @@ class GuardedView:
         """Return whether the user has the request's permission on a row, or on its parent if the view has one."""
         endpoint = self.endpoint(request.method)
         pin_key(row)
-        return endpoint.mark == "public" or self._allows_or_hides(endpoint, *self._entity_of(row), hidden=row.__class__)
+        if endpoint.mark == "public":
+            return True
+        model, key = self._entity_of(row)
+        if self._parent and isinstance(row, self._parent.key.model) and is_hidden(self._parent.key, key):
+            raise HiddenRow(row.__class__)
+        return self._allows_or_hides(endpoint, model, key, hidden=row.__class__)
 
     def _allows_on_row(self, permission: str, row: Any) -> bool:
         return self._allows(permission, *self._entity_of(row))
@@ -167,7 +172,7 @@ class GuardedView:
         """Raise unless the handler may run."""
         view = self._view
         current = self._endpoint
-        if current.target is Target.NEW_ROW and (reason := create_refusal(view)):
+        if reason := action_refusal(current):
             refuse(reason)
         if self._unwrapped is None:
             self._unwrapped = {name: getattr(view, name) for name in _ROW_SOURCES if hasattr(view, name)}
@@ -330,14 +335,14 @@ class GuardedView:
         """Return the condition that the user has the request's permission on a row, or on its parent."""
         parent = self._parent
         permission = self._endpoint.permission
+        if not (parent and issubclass(model, parent.key.model)):
+            return Q() if _is_superuser(self.user) else self._permitted(model)
+        if parent.lookups:
+            return Q() if self._allows(permission, parent.key.related_model, self._rules.url_id) else Q(pk__in=())
         if _is_superuser(self.user):
-            return Q()
-        if parent and issubclass(model, parent.key.model):
-            if parent.lookups:
-                return Q() if self._allows(permission, parent.key.related_model, self._rules.url_id) else Q(pk__in=())
-            parents = QuerySet(parent.key.related_model).filter(self._permitted(parent.key.related_model))
-            return Q((f"{parent.key.name}__in", parents.values("pk")))
-        return self._permitted(model)
+            return under_shown_parent(parent.key)
+        parents = QuerySet(parent.key.related_model).filter(self._permitted(parent.key.related_model))
+        return Q((f"{parent.key.name}__in", parents.values("pk"))) & under_shown_parent(parent.key)
 
     def _permitted(self, model: Any) -> Any:
         try:

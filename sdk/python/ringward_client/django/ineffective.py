@@ -18,9 +18,9 @@ from django.conf import settings
 from ..declarations import Entity
 from .endpoints import Endpoint
 from .parents import Parent
-from .routed_views import classes_of, guarded_views, has_guard, routed_views
+from .routed_views import guarded_views, may_be_guarded, routed_views
 from .unguarded import Finding, warn
-from .views import ASYNC_NAMES, model_of_view, module_of
+from .views import ASYNC_NAMES, model_of_view
 
 _SETTINGS = ("ANONYMOUS", "DELIVERY_DATABASES", "STRICT", "TEST", "TYPES", "UNGUARDED")  # after RINGWARD_
 _VIEW_ATTRIBUTES = (
@@ -78,7 +78,7 @@ def _unread_attributes(urls: Iterable[Any]) -> Iterator[Finding]:
     readers: dict[tuple[type, str], bool] = defaultdict(bool)
     for function, _ in routed_views(urls):
         for owner, name in _attributes(function.cls):
-            readers[owner, name] |= _may_be_guarded(function)
+            readers[owner, name] |= may_be_guarded(function)
     for (owner, name), is_read in readers.items():
         if name not in _VIEW_ATTRIBUTES:
             yield (
@@ -87,15 +87,6 @@ def _unread_attributes(urls: Iterable[Any]) -> Iterator[Finding]:
             )
         elif not is_read and name != "ringward_exemption":
             yield f"{owner.__name__}.{name}", "RingwardGuard is not among the view's permission classes"
-
-
-def _may_be_guarded(function: Any) -> bool:
-    """Return whether the guard may be among the permission classes of a routed view."""
-    view = function.cls
-    is_stock = module_of(getattr(view, "get_permissions", None)).startswith(("rest_framework.", "adrf."))
-    if not (is_stock and isinstance(view.permission_classes, list | tuple)):  # only a request tells its classes
-        return True
-    return any(map(has_guard, classes_of(function)))
 
 
 def _unused_mappings(urls: Iterable[Any]) -> Iterator[Finding]:

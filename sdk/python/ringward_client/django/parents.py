@@ -9,14 +9,15 @@ from functools import cached_property
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied, ValidationError
-from django.db.models import ForeignKey, QuerySet
+from django.db.models import ForeignKey, Manager, Q, QuerySet
 
 from ..errors import CallFailed, is_outside_schema
 from .backend import _is_superuser
 from .declared import has_own_permissions, link_columns
-from .field_rules import is_user_key, key_remedy
+from .endpoints import Endpoint, Target
+from .field_rules import is_user_key, key_remedy, link_keys_of, needs_create_mapping
 from .foreign_keys import KeyRules, id_in, requirements
-from .views import written_model
+from .views import model_of_view, written_model
 
 log = logging.getLogger("ringward_client")
 
@@ -64,12 +65,47 @@ class Parent:
         return None
 
 
-def create_refusal(view: Any) -> str:
-    """Return why an unmarked ``create`` does not run, and what to add; empty if a permission is checked for it."""
+def is_hidden(key: Any, pk: Any) -> bool:
+    """Return whether the default manager of a key's parents hides the parent with a primary key."""
+    manager = key.related_model._default_manager
+    return pk is not None and type(manager) is not Manager and not manager.filter(pk=pk).exists()
+
+
+def under_shown_parent(key: Any) -> Any:
+    """Return the condition that a row's parent is not hidden by its default manager."""
+    manager = key.related_model._default_manager
+    if type(manager) is Manager:
+        return Q()
+    return Q((f"{key.name}__in", manager.values("pk"))) | Q((key.name, None))
+
+
+def action_refusal(endpoint: Endpoint) -> str:
+    """Return why an unmarked ``create`` or ``destroy`` does not run, and what to add; empty if it runs."""
+    if endpoint.target is Target.NEW_ROW:
+        return _create_refusal(endpoint)
+    parent = getattr(endpoint.view, "ringward_parent", None)
+    if not (parent and endpoint.action == "destroy" and endpoint.target is Target.ROW):
+        return ""
+    model = model_of_view(endpoint.view) or written_model(endpoint.view) or parent.key.model
+    is_named = endpoint.mapped or endpoint.named("delete", "")
+    return _link_refusal(endpoint, model, "delete") if link_keys_of(model) and not is_named else ""
+
+
+def _link_refusal(endpoint: Endpoint, model: Any, name: str) -> str:
+    return (
+        f"{type(endpoint.view).__name__}.{endpoint.action} responds with 403, because a {model.__name__} decides who"
+        f" has access, so no default permission applies. Name the permission on the parent with"
+        f" ringward_permissions = {{{name!r}: …}}"
+    )
+
+
+def _create_refusal(endpoint: Endpoint) -> str:
+    view = endpoint.view
     model = written_model(view)
     parent = getattr(view, "ringward_parent", None)
     if parent and (parent.lookups or model is None or issubclass(model, parent.key.model)):
-        return ""
+        model = model or parent.key.model
+        return _link_refusal(endpoint, model, "create") if needs_create_mapping(model) and not endpoint.mapped else ""
     if model and any(issubclass(model, key.model) for key in requirements()):
         return ""
     keys = [each for each in (model._meta.fields if model else ()) if isinstance(each, ForeignKey)]
@@ -120,15 +156,16 @@ class ParentRules(KeyRules):
     def settable(self, key: Any) -> Any:
         """See KeyRules."""
         try:
-            return super().settable(key)
+            rows = super().settable(key)
         except CallFailed as error:
             if not is_outside_schema(error):
                 raise
             log.warning("no row can be given to %s: %s", key, error)
             return QuerySet(key.related_model).none()
+        return rows.filter(pk__in=key.related_model._default_manager.values("pk")) if key == self._key else rows
 
     def ensure_settable(self, key: Any, *, value: Any, exempt: list[Any]) -> None:
-        """Raise PermissionDenied as ``KeyRules`` does, and also for a parent that is missing or not that of the URL.
+        """Raise PermissionDenied as ``KeyRules`` does, and also for a parent that is missing, hidden or not the URL's.
 
         A row without a parent would pass no check.
         """
@@ -137,4 +174,6 @@ class ParentRules(KeyRules):
                 raise PermissionDenied(f"{key.name} must be the one that the URL names.")
             if value is None and not _is_superuser(self.user):
                 raise PermissionDenied(f"{key.name} must be set.")
+            if is_hidden(key, id_in(key, value)):  # the same response as for a parent that the user has no access to
+                raise PermissionDenied(f"Setting {key.name} requires the permission {self.permissions[key][0]} on it.")
         super().ensure_settable(key, value=value, exempt=exempt)

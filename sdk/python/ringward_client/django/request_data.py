@@ -6,6 +6,7 @@ Each field is checked as it parses its value. What ``validate()`` or ``save()`` 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from copy import copy
 from functools import cache, partial, reduce
 from typing import Any, NamedTuple
 
@@ -16,6 +17,7 @@ from rest_framework.serializers import BaseSerializer, ListSerializer, Serialize
 
 from .endpoints import Endpoint
 from .field_rules import FieldRules, is_access_field, model_field, name_of
+from .foreign_keys import id_in
 from .unguarded import refuse
 from .views import written_model
 
@@ -30,12 +32,14 @@ class AccessWrite(NamedTuple):
         name: The field of the outermost serializer's model through which it is reached.
         is_nested: Whether it belongs to a nested serializer, whose rows only the application can identify.
         is_hidden: Whether a ``HiddenField`` sets it. In a PUT, that would hand the row to whoever saves it.
+        is_move: Whether it is the key to the view's parent, and the value names the new parent.
     """
 
     field: Any
     name: str
     is_nested: bool
     is_hidden: bool
+    is_move: bool
 
 
 class InputCheck:
@@ -75,6 +79,8 @@ class InputCheck:
                 rows = [row for row in rows if write.is_nested or not _has_value(row, path, value)]
                 if rows:
                     self._ensure_allowed(write, rows)
+                if rows and write.is_move:
+                    self._ensure_movable(write, rows[0], value)
             elif is_given and not _is_default(write.field, value):
                 self._ensure_allowed(write, rows)
 
@@ -86,15 +92,30 @@ class InputCheck:
         if permission and not all(self._allows(permission, row) for row in rows):
             raise PermissionDenied(f"Changing {write.name} requires the permission {permission}.")
 
+    def _ensure_movable(self, write: AccessWrite, row: Any, value: Any) -> None:
+        """Raise PermissionDenied unless the permission for a move also holds on the new parent."""
+        moved = copy(row)
+        setattr(moved, write.field.attname, id_in(write.field, getattr(value, "pk", value)))
+        permission = self._rules.to_move(write.name)
+        if permission and not self._allows(permission, moved):
+            raise PermissionDenied(f"Setting {write.name} requires the permission {permission} on it.")
+
 
 def access_writes(field: Any, path: Sequence[str], view: Any) -> Iterator[AccessWrite]:
-    """Yield the access fields along a path of attributes that a serializer's field sets."""
+    """Yield the access fields along a path of attributes that a serializer's field sets.
+
+    The key to the view's parent counts as one if ``ringward_fields`` names it.
+    """
     outer = _path_to(field.parent)
+    parent = getattr(view, "ringward_parent", None)
+    sets_own_column = len(path) == 1 and not (outer or isinstance(field, BaseSerializer))
     for each in _fields_along(_model_of(field.parent, view), path):
-        if is_access_field(each):
+        is_move = bool(parent and sets_own_column and each == parent.key)
+        if is_access_field(each) or (is_move and each.name in getattr(view, "ringward_fields", ())):
             first = [*outer, *path][0]
             own = model_field(_model_of(field.root, view), first)
-            yield AccessWrite(each, name_of(own) if own else first, bool(outer), isinstance(field, HiddenField))
+            name = name_of(own) if own else first
+            yield AccessWrite(each, name, bool(outer), isinstance(field, HiddenField), is_move)
 
 
 def writable_fields(serializer: Any, outer: tuple[type, ...] = ()) -> Iterator[Any]:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from typing import Any
+
+from .views import module_of
 
 
 def routed_views(patterns: Iterable[Any], arguments: tuple[str, ...] = ()) -> Iterator[tuple[Any, tuple[str, ...]]]:
@@ -27,12 +30,24 @@ def guarded_views(patterns: Iterable[Any]) -> Iterator[Any]:
     """Yield an instance for each URL under ``RingwardGuard``, prepared as for a request."""
     for function, arguments in routed_views(patterns):
         if any(map(has_guard, classes_of(function))):
-            view = function.cls(**getattr(function, "view_initkwargs", function.initkwargs))
-            view.kwargs = dict.fromkeys(arguments, "")
-            view.action_map = getattr(function, "actions", None)
-            for method, action in (view.action_map or {}).items():
-                setattr(view, method, getattr(view, action))
-            yield view
+            yield _view_of(function, arguments)
+
+
+def unguarded_views(patterns: Iterable[Any]) -> Iterator[Any]:
+    """Yield an instance for each URL that is known to lack ``RingwardGuard``, prepared as for a request."""
+    for function, arguments in routed_views(patterns):
+        with suppress(Exception):  # any package's view can be among them, and must not make the checks fail
+            if not may_be_guarded(function):
+                yield _view_of(function, arguments)
+
+
+def may_be_guarded(function: Any) -> bool:
+    """Return whether the guard may be among the permission classes of a routed view."""
+    view = function.cls
+    is_stock = module_of(getattr(view, "get_permissions", None)).startswith(("rest_framework.", "adrf."))
+    if not (is_stock and isinstance(view.permission_classes, list | tuple)):  # only a request tells its classes
+        return True
+    return any(map(has_guard, classes_of(function)))
 
 
 def operands_of(permission: Any) -> list[Any]:
@@ -43,3 +58,12 @@ def operands_of(permission: Any) -> list[Any]:
 def has_guard(permission: Any) -> bool:
     """Return whether a permission class is ``RingwardGuard``, or a combination that contains it."""
     return hasattr(permission, "is_ringward_guard") or any(map(has_guard, operands_of(permission)))
+
+
+def _view_of(function: Any, arguments: Iterable[str]) -> Any:
+    view = function.cls(**getattr(function, "view_initkwargs", function.initkwargs))
+    view.kwargs = dict.fromkeys(arguments, "")
+    view.action_map = getattr(function, "actions", None)
+    for method, action in (view.action_map or {}).items():
+        setattr(view, method, getattr(view, action))
+    return view

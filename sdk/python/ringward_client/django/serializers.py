@@ -12,10 +12,12 @@ from django.db.models import Model, Q, QuerySet
 from rest_framework.fields import SkipField
 from rest_framework.permissions import SAFE_METHODS
 from rest_framework.serializers import BaseSerializer, ListSerializer, ManyRelatedField, RelatedField, Serializer
+from rest_framework.validators import UniqueValidator
 
 from .backend import _is_superuser, allows
 from .declared import has_own_permissions
 from .entity_types import key_owner
+from .field_rules import model_field
 from .foreign_keys import KeyRules
 from .request_data import InputCheck
 from .views import wrap
@@ -45,6 +47,7 @@ class SerializerRules:
             serializer = get(*args, **kwargs)
             if view.request.method not in SAFE_METHODS:  # the browsable API builds a form under the form's method
                 self.restrict(serializer)
+                visit_fields(serializer, _count_hidden_rows)
             elif getattr(getattr(view.request, "accepted_renderer", None), "media_type", "") == "text/html":
                 self._for_reading.append(serializer)
             if self._to_change:
@@ -120,6 +123,19 @@ def updated_rows(serializer: Any) -> list[Any] | None:
     if outer.instance is None:
         return [] if outer.root.instance is None else None
     return [*outer.instance] if isinstance(outer.instance, list | tuple | QuerySet) else [outer.instance]
+
+
+def _count_hidden_rows(serializer: Any, name: str, field: Any) -> None:
+    """Make the validator of a unique column search all rows, as the database does, and not only the default manager."""
+    column = model_field(model_of(serializer), field.source or name)
+    if field.read_only or not getattr(column, "unique", False):
+        return
+    field.validators = [
+        UniqueValidator(QuerySet(column.model), each.message, each.lookup)
+        if type(each) is UniqueValidator and each.queryset is column.model._default_manager
+        else each
+        for each in field.validators
+    ]
 
 
 def _protect_parent_rows(serializer: Any, user: Any, permission: str) -> None:
