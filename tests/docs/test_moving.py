@@ -65,6 +65,7 @@ def test_import_compare_swap_and_go_back(database_of_permify, tmp_path):
 
         (_, permify), (_, ringward) = (stack.enter_context(node(tmp_path, "--service-watch-enabled")) for _ in range(2))
         places = {"postgres://ringward@permify-db/permify": uri, "permify:3478": permify, "ringward:3478": ringward}
+        places["::"] = "127.0.0.1"
         dry_run, follow, compare, copy_back, swap, go_back = commands_of_page(places)
         ask(permify, "import", uri)
 

@@ -194,7 +194,8 @@ def test_rest_verifies_the_node_and_shows_a_certificate(tmp_path):
     files.write(issue(ca))
     ca.cert_pem.write_to_path(str(files.client_ca))
     tls = {"enabled": True, "cert": str(files.cert), "key": str(files.key), "client_ca": str(files.client_ca)}
-    (tmp_path / "node.yaml").write_text(json.dumps({"server": {"http": {"tls": tls}}}))
+    settings = {"server": {"http": {"tls": tls}}, "authn": {"enabled": False}}  # gRPC stays open
+    (tmp_path / "node.yaml").write_text(json.dumps(settings))
     with running_node("--config=node.yaml", home=tmp_path) as node:
         run("schema", "write", "-", f"--address={node.grpc}", stdin=SCHEMA)
         own = (f"--rest={node.rest}", GENEROUS, f"--tls-cert={files.cert}", f"--tls-key={files.key}")
