@@ -103,7 +103,7 @@ def run(program, *, release, home, addresses):
 
 
 def case(program, on):
-    is_extended = on == "own-release" or (on == "new-server" and program.endswith((".sh", "django_views.py")))
+    is_extended = on == "own-release" or (on == "new-server" and program.endswith(".sh"))
     is_extended |= needs(program, "DATABASE", "GO_CLIENT", "TYPESCRIPT_CLIENT")
     is_extended |= Path(program).parent.name not in IN_CI
     return pytest.param(program, on, marks=pytest.mark.extended if is_extended else pytest.mark.slow)

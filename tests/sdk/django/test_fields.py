@@ -104,7 +104,7 @@ def test_a_hidden_field_does_not_make_an_editor_the_owner(api, send):
 def test_leaving_out_a_field_does_not_reset_it(api, send):
     fields = api.serializers
     owner = fields.PrimaryKeyRelatedField(
-        queryset=api.Document.owner.get_queryset(), default=fields.CurrentUserDefault()
+        queryset=api.Document.owner.field.related_model.objects.all(), default=fields.CurrentUserDefault()
     )
     serializer = api.serializer_of(api.Document, owner=owner)
     assert [send(each, {}, serializer) for each in ("put", "patch", "post")] == [403, 200, 201]

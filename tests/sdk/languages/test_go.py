@@ -117,7 +117,7 @@ def test_tls_with_a_private_ca_and_client_certificates(tmp_path):
     files.client_ca.write_bytes(ca.cert_pem.bytes())
     paths = {"cert": files.cert, "key": files.key, "client-ca": files.client_ca}
     flags = [f"--grpc-tls-{name}-path={path}" for name, path in paths.items()]
-    with running_node("--grpc-tls-enabled", *flags, home=tmp_path) as addresses:
+    with running_node("--grpc-tls-enabled", "--authn-enabled=false", *flags, home=tmp_path) as addresses:
         go_test("TestTLS", TEST_NODE=addresses.grpc, TEST_CERTIFICATES=str(tmp_path))
 
 

@@ -49,7 +49,9 @@ def traced_application(folder, *, packed, collector, transport, faults=None):
     }
     is_plain = transport == "global"
     with ExitStack() as stack:
-        node = stack.enter_context(running_node(*([] if is_plain else tls), home=folder, environment=telemetry))
+        node = stack.enter_context(
+            running_node(*([] if is_plain else [*tls, "--authn-enabled=false"]), home=folder, environment=telemetry)
+        )
         address = stack.enter_context(rest_proxy(node, faults)) if faults else node.rest
         own = {"ADDRESS": address, "TRANSPORT": transport, "OTEL_RESOURCE_ATTRIBUTES": "service.instance.id=app"}
         command = ["node", "--import", "./tracing.mjs", "traced-app.js"]
