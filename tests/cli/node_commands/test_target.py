@@ -21,9 +21,9 @@ CHANGING = [
 READING = [
     "schema diff f", "schema list", "schema read", "schema write f --dry-run", "data count doc", "data read doc",
     "data token", "data watch", "data delete doc --dry-run", "check x", "lookup x", "filter x --column c", "explain x",
-    "replay f", "import f --dry-run", "export f", "compare f", "reconcile db", "shadow --host localhost --primary localhost:3",
+    "replay f", "import f --dry-run", "export f", "compare f", "reconcile db",
     "decisions", "history", "erase user:zoe --dry-run", "tenant list", "undo --dry-run", "lease show",
-    "bench checks f",
+    "bench checks f", "shadow --host localhost --primary localhost:3",
 ]  # fmt: skip
 ON_PEER_PORT = ["cluster members", "cluster zones", "cluster status", "cluster owner t a:1 b c:1", "cluster drain m"]
 CALLING_NO_GIVEN_NODE = [
