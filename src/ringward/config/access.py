@@ -11,8 +11,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from ringward.config.setting import Value
 from ringward.transport.addresses import LOOPBACK
 
+CLIENT_CAS = ("server.grpc.tls.client_ca", "server.http.tls.client_ca")
+"""The settings that make the API's ports ask for client certificates."""
+
 _AUTHENTICATION = ("authn", "insight.keys")
-_CLIENT_CAS = ("server.grpc.tls.client_ca", "server.http.tls.client_ca")
 _PORT_NAMES = {"grpc": "gRPC", "http": "REST"}
 
 
@@ -76,7 +78,7 @@ def blank_problems(values: Mapping[str, Value], *, given: Collection[str], blank
         if key in given:
             continue
         empty = f"{place}: {key}: is empty"
-        if key.startswith(_AUTHENTICATION + _CLIENT_CAS) and open_ports(values) and "authn.enabled" not in given:
+        if key.startswith(_AUTHENTICATION + CLIENT_CAS) and open_ports(values) and "authn.enabled" not in given:
             yield f"{empty}, so the node would be open; give it a value, or set authn.enabled to false"
         elif key == "authn.oidc.tenants_claim" and values["authn.enabled"] is True and values["authn.method"] == "oidc":
             yield f"{empty}, so tokens could use all tenants; give it a value, or remove it"

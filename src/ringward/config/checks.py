@@ -19,7 +19,7 @@ from ringward.config.cluster_checks import cluster_problems, cluster_warnings
 from ringward.config.postgres_uri import PostgresUri
 from ringward.config.postgres_warnings import store_warnings
 from ringward.config.security_checks import placeholder_problems, security_problems, security_warnings
-from ringward.config.setting import Value
+from ringward.config.setting import Value, items_of
 from ringward.config.settings_table import SETTINGS_BY_KEY
 from ringward.model.caller import is_tenant_pattern
 from ringward.telemetry.destinations import BadValue, Destination, ExporterValues, Signal
@@ -225,8 +225,7 @@ def _warnings(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterato
 
 
 def _preload_problems(values: Mapping[str, Value]) -> Iterator[str]:
-    patterns = values["service.preload"]
-    for pattern in patterns if isinstance(patterns, tuple) else ():
+    for pattern in items_of(values, "service.preload"):
         if not is_tenant_pattern(pattern):
             yield f"service.preload: expected a tenant id, a prefix such as 'acme-*', or '*', got {pattern!r}"
 
@@ -237,13 +236,12 @@ def destination_of(values: Mapping[str, Value], group: str) -> Destination:
     Raises:
         BadValue: A setting is invalid. The error has its name within the group.
     """
-    headers = values[f"{group}.headers"]
     given = ExporterValues(
         exporter=str(values[f"{group}.exporter"]),
         endpoint=str(values[f"{group}.endpoint"]),
         is_insecure=values[f"{group}.insecure"] is True,
         urlpath=str(values[f"{group}.urlpath"]),
-        headers=headers if isinstance(headers, tuple) else (),
+        headers=items_of(values, f"{group}.headers"),
         protocol=str(values[f"{group}.protocol"]),
     )
     return Destination.of(_SIGNAL_OF_GROUP[group], given)
@@ -272,8 +270,7 @@ def _decision_log_problems(values: Mapping[str, Value], places: Mapping[str, str
         share = values[key]
         if not (isinstance(share, int | float) and 0 <= share <= 1):
             yield f"{_place(places, key)}: expected 0 to 1, got {share}"
-    rules = values["decisions.rules"]
-    for text in rules if isinstance(rules, tuple) else ():
+    for text in items_of(values, "decisions.rules"):
         try:
             decision_rule(text)
         except ValueError as error:

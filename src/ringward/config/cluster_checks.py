@@ -8,7 +8,7 @@ from pathlib import Path
 
 from ringward.cluster.hashring.ring import MAX_WEIGHT
 from ringward.cluster.membership.backends import gossip_address, membership_of
-from ringward.config.access import has_authentication
+from ringward.config.access import CLIENT_CAS, has_authentication
 from ringward.config.setting import Value, items_of
 from ringward.model.errors import Misconfigured
 from ringward.transport.addresses import is_loopback
@@ -94,5 +94,5 @@ def _setting_with_the_nodes_authority(values: Mapping[str, Value]) -> str | None
             return set(read_certificates(Path(str(values[key])).expanduser()))
         return set()
 
-    of_clients = (key for key in ("server.grpc.tls.client_ca", "server.http.tls.client_ca") if values[key])
+    of_clients = (key for key in CLIENT_CAS if values[key])
     return next((key for key in of_clients if authorities(key) & authorities("distributed.tls.client_ca")), None)
