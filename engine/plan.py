@@ -28,6 +28,8 @@ from ringward.schema.compiled import (
     SubjectArrow,
     leaves_of,
 )
+from ringward.schema.dependencies import ReverseSchema
+from ringward.schema.restrictions import Restrictions
 
 _MAX_PREDICATES_AT_ONCE = 200  # a schema up to this size is planned on the event loop, in some 20 ms
 
@@ -102,6 +104,16 @@ class Plan:
         """
         rewrites = (rewrite for entity in self.schema.entities.values() for rewrite in entity.permissions.values())
         return frozenset(leaf.relation for one in rewrites for leaf in leaves_of(one) if isinstance(leaf, Arrow))
+
+    @property
+    def reverse(self) -> ReverseSchema:
+        """The dependency graph of the schema."""
+        return self.derived(_reverse_of)
+
+    @property
+    def restrictions(self) -> Restrictions:
+        """The members whose rows can deny access."""
+        return self.derived(_restrictions_of)
 
     async def prepare(self, targets: Iterable[RelationTarget], *, fits_schema: bool = True) -> None:
         """Make the predicate plans for these types of subject; those of a long schema on a thread."""
@@ -251,3 +263,11 @@ class Plan:
 
     def _canonical_target(self, target: RelationTarget) -> RelationTarget:
         return target if target in self._declared else _UNDECLARED
+
+
+def _reverse_of(plan: Plan) -> ReverseSchema:
+    return ReverseSchema(plan.schema)
+
+
+def _restrictions_of(plan: Plan) -> Restrictions:
+    return Restrictions(plan.schema)

@@ -14,7 +14,6 @@ from ringward.engine.lookup.reverse_expand import reverse_expand
 from ringward.engine.overlay import NO_OVERLAY
 from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import ENTRY_BYTES, SchemaCatalog, WantedVersion
-from ringward.insight.explain.dependents import reverse_schema
 from ringward.insight.replay.masked_rules import masked_plan
 from ringward.model.tuples import SubjectRef
 from ringward.schema.compiler import compile_schema
@@ -131,7 +130,7 @@ async def test_a_prefetch_skips_bad_versions_and_trusts_none_of_another_incarnat
         lambda plan: plan.unions_for(ANN),
         lambda plan: reverse_expand(plan, ("doc", "view"), ANN, NO_OVERLAY),
         lambda plan: masked_plan(plan, ["limit"]).unions_for(ANN),
-        reverse_schema,
+        lambda plan: plan.reverse,
     ],
 )
 def test_derived_parts_are_counted_and_freed_without_the_garbage_collector(derive):

@@ -16,10 +16,8 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from ringward.engine.plan import Plan
-from ringward.insight.explain.dependents import Edge, MemberKind, reachable, reverse_schema
 from ringward.insight.facts import FactReader, FoundFact
-from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.periods import Relationship
+from ringward.model.attributes import Attribute
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.turns import give_way
 from ringward.schema.compiled import (
@@ -32,6 +30,8 @@ from ringward.schema.compiled import (
     SetOperation,
     text_of,
 )
+from ringward.schema.dependencies import Edge, MemberKind
+from ringward.schema.restrictions import is_default, member_of
 from ringward.storage.reads import AttributeFilter, TupleFilter
 
 _ANY_ENTITY = ""
@@ -56,50 +56,6 @@ def filters_of(subject: EntityRef) -> tuple[TupleFilter, TupleFilter, AttributeF
     type_ = subject.type
     ids = (subject.id,)
     return TupleFilter(type_, ids), TupleFilter(subject_type=type_, subject_ids=ids), AttributeFilter(type_, ids)
-
-
-def member_of(item: RelationTuple | Relationship | EntityAttribute | Attribute) -> MemberKind:
-    """Return the entity type of a row or key, and its relation or attribute."""
-    key = item.key if isinstance(item, Relationship) else item
-    return key.entity_type, key[2]
-
-
-def is_default(item: object) -> bool:
-    """Return whether the item is an attribute with its zero value, whose deletion changes nothing."""
-    return isinstance(item, Attribute) and item.value.value == item.value.kind.zero
-
-
-class ExcludedMembers:
-    """Finds out from the schema alone whether a member can lead to an exclusion."""
-
-    def __init__(self, plan: Plan) -> None:
-        self._reverse = reverse_schema(plan)
-        self._new_names = plan.schema.new_names
-        self._excludable: dict[MemberKind, bool] = {}
-        self._only_excluded: dict[MemberKind, bool] = {}
-
-    def may_be_ban(self, row: RelationTuple) -> bool:
-        """Return whether a relationship is a ban for some stored data."""
-        return self.may_deny(member_of(self._new_names.relation_tuple(row)))
-
-    def may_deny(self, kind: MemberKind) -> bool:
-        """Return whether the rows of a relation or attribute are bans for some stored data."""
-        arrows = self._reverse.arrows[kind]
-        return self.is_excludable(kind) or any(edge.negates or self.is_excludable(edge.kind) for edge in arrows)
-
-    def is_excludable(self, kind: MemberKind) -> bool:
-        """Return whether the schema has a path from a member to an exclusion, whatever is stored."""
-        if kind not in self._excludable:
-            above = self._reverse.dependents(kind)
-            self._excludable[kind] = any(edge.negates for each in above for edge in self._reverse.edges[each])
-        return self._excludable[kind]
-
-    def is_only_excluded(self, kind: MemberKind) -> bool:
-        """Return whether every use of a member leads to an exclusion."""
-        if kind not in self._only_excluded:
-            granted = reachable([kind], lambda one: (edge for edge in self._reverse.edges[one] if not edge.negates))
-            self._only_excluded[kind] = all(map(self.is_excludable, granted))
-        return self._only_excluded[kind]
 
 
 class EntityContents:
@@ -169,8 +125,8 @@ class BanFinder:
         emptied: Container[EntityRef] = frozenset(),
     ) -> None:
         self._reader = reader
-        self._reverse = reverse_schema(plan)
-        self._excluded = ExcludedMembers(plan)
+        self._reverse = plan.reverse
+        self._excluded = plan.restrictions
         self._targets = targets or EntityContents(plan.schema)
         self._emptied = emptied
         self._afterwards = EntityContents(plan.schema, emptied)

@@ -12,7 +12,6 @@ from ringward.api.rpc.author import current_author
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.engine.plan import Plan
 from ringward.insight.bans import FoundBan, bans_of_subject, filters_of
-from ringward.insight.explain.dependents import reverse_schema
 from ringward.insight.facts import FactReader, FoundFact
 from ringward.insight.lost_past import Loss, lost_permissions
 from ringward.insight.moments import version_at
@@ -209,7 +208,7 @@ def _actor_types(plan: Plan) -> set[str]:
 
     A relation holds them directly: not as a userset, like a group, and not for an arrow to follow, like a parent.
     """
-    arrows = reverse_schema(plan).arrows
+    arrows = plan.reverse.arrows
     return {
         target.type
         for entity in plan.schema.entities.values()

@@ -17,9 +17,6 @@ from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 from ringward.engine.plan import Plan
-from ringward.insight.bans import ExcludedMembers, is_default, member_of
-from ringward.insight.explain.dependents import MemberKind, reachable, reverse_schema
-from ringward.insight.explain.witness import negated_leaves
 from ringward.model.attributes import EntityAttribute
 from ringward.model.errors import SnapshotExpired
 from ringward.model.history import HistoryFilter
@@ -27,7 +24,9 @@ from ringward.model.periods import ALWAYS, Relationship, text_of_time
 from ringward.model.tuples import WILDCARD
 from ringward.model.turns import give_way
 from ringward.model.undo import RowKey, RowUndo, UndoAction, UndoObstacle
-from ringward.schema.compiled import RuleCall
+from ringward.schema.compiled import RuleCall, negated_leaves
+from ringward.schema.dependencies import MemberKind, reachable
+from ringward.schema.restrictions import is_default, member_of
 from ringward.storage.base import Change, ChangeKind, Commit, Storage
 from ringward.storage.reads import PageRequest, TupleFilter
 
@@ -143,7 +142,7 @@ class _SubjectReach:
 
     def __init__(self, plan: Plan, missing: MissingRows) -> None:
         self._subject_type = missing.subject_type
-        self._reverse = reverse_schema(plan)
+        self._reverse = plan.reverse
         self._is_anyone = not missing.subject_type or _can_ban_others(plan, missing.subject_type)
         edges = self._reverse.edges
         starts = {*missing.kept, *_held_without_rows(plan, missing.subject_type)}
@@ -164,7 +163,7 @@ def _affected(
     plan: Plan, *, added: Iterable[MemberKind], removed: Iterable[MemberKind], grants: bool
 ) -> Set[MemberKind]:
     """Return the permissions that adding and removing rows of these members can grant, or else deny."""
-    reverse = reverse_schema(plan)
+    reverse = plan.reverse
     stack = [*((member, True) for member in added), *((member, False) for member in removed)]
     stack += [(edge.kind, gains != edge.negates) for member, gains in stack for edge in reverse.arrows[member]]
     seen = set(stack)
@@ -208,7 +207,7 @@ def _any_rows_of(plan: Plan, subject_type: str) -> MissingRows:
         for relation, targets in entity.relations.items():
             if any(target.type == subject_type for target in targets):
                 members.add((entity.name, relation))
-    bans = frozenset(filter(ExcludedMembers(plan).may_deny, members))
+    bans = frozenset(filter(plan.restrictions.may_deny, members))
     cause = "an erasure that is unfinished, or was made by 0.7.0 or earlier, may have removed the ban"
     return MissingRows(cause, bans, subject_type=subject_type, kept=bans)
 
@@ -222,8 +221,8 @@ def _can_ban_others(plan: Plan, subject_type: str) -> bool:
     """Return whether the rows of such a subject can deny access to others, as those of a blocked group do."""
     entity = plan.schema.entities.get(subject_type)
     names = (*entity.relations, *entity.attributes, *entity.permissions) if entity else ()
-    links = (edge for name in names for edge in reverse_schema(plan).edges[subject_type, name] if edge.via)
-    exclusions = ExcludedMembers(plan)
+    links = (edge for name in names for edge in plan.reverse.edges[subject_type, name] if edge.via)
+    exclusions = plan.restrictions
     return any(edge.negates or exclusions.is_excludable(edge.kind) for edge in links)
 
 

@@ -19,7 +19,7 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import latest_version
 from ringward.convert import time_from_proto, time_to_proto
 from ringward.engine.plan import Plan
-from ringward.insight.bans import BanFinder, ExcludedMembers
+from ringward.insight.bans import BanFinder
 from ringward.insight.facts import FactReader, FoundFact
 from ringward.insight.history import author_to_proto, entry_to_proto
 from ringward.insight.missing_bans import MissingRows, erased_rows, risk_of, truncated_rows
@@ -274,7 +274,7 @@ def _text_of_row(row: StoredRow, text_of_key: str) -> str:
 
 def _left_bans(plan: Plan, rows: Sequence[RowUndo], obstacle: UndoObstacle) -> list[RowUndo]:
     """Return the rows that are left for one reason, and may be bans."""
-    exclusions = ExcludedMembers(plan)
+    exclusions = plan.restrictions
     left = (row for row in rows if row.obstacle is obstacle)
     return [row for row in left if isinstance(row.key, RelationTuple) and exclusions.may_be_ban(row.key)]
 

@@ -9,7 +9,6 @@ from hashlib import blake2b
 from typing import cast
 
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.insight.bans import ExcludedMembers
 from ringward.insight.moments import version_at
 from ringward.model.errors import FailedPrecondition, LimitExceeded, SnapshotExpired
 from ringward.model.history import RENAME_CALLER, SCHEDULE_AUTHOR, Author, HistoryEntry, HistoryFilter, ItemKind
@@ -180,7 +179,7 @@ async def history_gaps(
     erasures = await storage.history.erasures(tenant)
     erased_at = [each.time for each in erasures if each.value is None and each.time < selection.until]
     erased_under = {version_at(versions, time) for time in erased_at} - {""}
-    exclusions = [ExcludedMembers(await invoker.resolver.plan(tenant, version)) for version in erased_under]
+    exclusions = [(await invoker.resolver.plan(tenant, version)).restrictions for version in erased_under]
 
     def may_be_unrecorded(row: RelationTuple) -> bool:
         # Rows that are older than the history have no times, so a write without times would have left no entry.

@@ -28,7 +28,6 @@ from ringward.api.tls import ListenerTls
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants.preload import Preloader
-from ringward.insight.bans import ExcludedMembers
 from ringward.insight.erasure import ErasureService
 from ringward.node.activity import PeerTraffic
 from ringward.node.check_stack import CheckStack
@@ -193,7 +192,6 @@ class NodeAssembly:
             invoker,
             describe=cluster.admin.describe_cluster if cluster else partial(describe_single_node, self._load.report),
             cluster=cluster.admin if cluster else None,
-            exclusions_of=ExcludedMembers,
             decision_sink=settings.decisions.sink if settings.decisions else None,
         )
         logs = NodeLogEraser(resources.name, resources.decisions, resources.storage, settings.database.engine, cluster)

@@ -18,7 +18,6 @@ from ringward.api.limits.cluster_limit import opened_cluster_limit
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.services import Services
 from ringward.api.tls import ListenerTls
-from ringward.insight.bans import ExcludedMembers
 from ringward.insight.erasure import ErasureService
 from ringward.node.assembly import NodeAssembly, NodeResources
 from ringward.node.check_stack import CheckStack
@@ -86,7 +85,7 @@ async def open_services(settings: NodeSettings) -> AsyncIterator[Services]:
         checks = CheckStack.over(storage, settings)
         invoker = checks.invoker()
         describe = partial(describe_single_node, LoadReporter(checks, Health(), None).report)
-        inspect = InspectService(storage, invoker, describe=describe, cluster=None, exclusions_of=ExcludedMembers)
+        inspect = InspectService(storage, invoker, describe=describe, cluster=None)
         logs = NodeLogEraser(new_node_name(), NO_DECISION_LOG, storage, settings.database.engine, None)
         erasure = ErasureService(storage, invoker, logs=logs, is_person=lambda _caller: False)
         tails = tails_of(settings, storage, invoker)

@@ -13,6 +13,7 @@ one for people.
     faults.py, warnings.py               collect errors, and find likely mistakes
     declarations.py                      finds what a stored version declares, without compiling it
     composition.py                       joins the files of a schema
+    dependencies.py, restrictions.py     find what depends on each member, and which rows restrict access
     admission.py, orphans.py, grants.py  relate data to a schema: valid writes, orphaned rows, conditions
     codegen/                             generates types for the clients
 

@@ -92,6 +92,16 @@ def leaves_of(rewrite: Rewrite) -> Iterator[RewriteLeaf]:
             yield node
 
 
+def negated_leaves(rewrite: Rewrite, negations: int = 0) -> Iterator[tuple[RewriteLeaf, int]]:
+    """Yield the leaves of a rewrite, each with the number of ``not`` that it stands behind."""
+    if not isinstance(rewrite, SetOperation):
+        yield rewrite, negations
+        return
+    for number, operand in enumerate(rewrite.operands):
+        is_excluded = rewrite.operator is RewriteOperator.EXCLUSION and number > 0
+        yield from negated_leaves(operand, negations + is_excluded)
+
+
 def depth_of(rewrite: Rewrite, *, is_binary: bool) -> int:
     """Return how deep the operations of a rewrite nest.
 

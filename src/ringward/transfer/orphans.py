@@ -8,8 +8,6 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Literal, NamedTuple
 
-from ringward.engine.plan import Plan
-from ringward.insight.bans import ExcludedMembers
 from ringward.model.identifiers import MAX_NAME_LENGTH
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataPattern, without_times
@@ -27,6 +25,7 @@ from ringward.schema.orphans import (
     revived_kinds,
 )
 from ringward.schema.rename_steps import RenameEffect, rename_steps
+from ringward.schema.restrictions import Restrictions
 from ringward.text.documents import UnusableFile
 from ringward.transfer.foreign.names import direct_relations
 from ringward.transfer.refusals import if_found, if_implemented, unless_name_dropped
@@ -84,7 +83,7 @@ def find_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchem
     orphans = [(kind, found) for kind in kinds for found in _counted(node, kind)]
     if not orphans:
         return []
-    excluded = ExcludedMembers(Plan(stored))
+    excluded = Restrictions(stored)
     return [_with_notes(found, kind, excluded) for kind, found in orphans]
 
 
@@ -135,7 +134,7 @@ def report_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSch
         _log.warning(f"tenant {node.tenant!r}: {problem}")
 
 
-def _with_notes(found: Orphans, kind: DataKind, excluded: ExcludedMembers) -> Orphans:
+def _with_notes(found: Orphans, kind: DataKind, excluded: Restrictions) -> Orphans:
     if excluded.may_deny(kind.member):
         # Whether an attribute denies depends on its value.
         is_certain = not kind.attribute and excluded.is_only_excluded(kind.member)

@@ -12,9 +12,6 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Iterator, Sequence
 
-from ringward.engine.plan import Plan
-from ringward.insight.bans import ExcludedMembers, is_default, member_of
-from ringward.insight.explain.dependents import MemberKind
 from ringward.model.attributes import Attribute
 from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.model.undo import RowKey
@@ -23,6 +20,8 @@ from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern
 from ringward.node_access.pages import read_items
 from ringward.schema.compiled import CompiledSchema
+from ringward.schema.dependencies import MemberKind
+from ringward.schema.restrictions import Restrictions, is_default, member_of
 from ringward.transfer.source import Row, has_ended
 
 
@@ -41,7 +40,7 @@ class SkippedBans:
         self.gone: dict[RowKey, DataItem] = {}
         self.changed: dict[RowKey, DataItem] = {}
         self._node = node
-        self._exclusions = ExcludedMembers(Plan(schema)) if schema else None
+        self._exclusions = Restrictions(schema) if schema else None
         self._stored: dict[MemberKind, dict[int, Period | int]] = {}
 
     def compare(self, rows: Iterable[Row]) -> None:

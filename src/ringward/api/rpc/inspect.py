@@ -10,12 +10,11 @@ from functools import partial
 from ringward.api.errors import shorten
 from ringward.api.rpc.pages import page_request
 from ringward.api.rpc.reads import read_rows
-from ringward.api.rpc.stored_orphans import BanTest, OrphanSearch
+from ringward.api.rpc.stored_orphans import OrphanSearch
 from ringward.api.settings import DecisionSink
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.peers.admin import ClusterAdmin
 from ringward.convert import entity_from_proto, subject_from_proto
-from ringward.engine.plan import Plan
 from ringward.model.check import Question
 from ringward.model.current_call import current_call
 from ringward.model.errors import InvalidSchema
@@ -37,7 +36,6 @@ class InspectService:
     Args:
         describe: Describes the cluster, with the tenants that match the given patterns and search text.
         cluster: None for a single node.
-        exclusions_of: Finds the exclusions of a schema version.
         decision_sink: None if the node logs no decisions.
     """
 
@@ -48,14 +46,12 @@ class InspectService:
         *,
         describe: Callable[[Sequence[str], str], Awaitable[pb.DescribeClusterResponse]],
         cluster: ClusterAdmin | None,
-        exclusions_of: Callable[[Plan], BanTest],
         decision_sink: DecisionSink | None = None,
     ) -> None:
         self._storage = storage
         self._invoker = invoker
         self._describe = describe
         self._cluster = cluster
-        self._exclusions_of = exclusions_of
         self._decision_sink = decision_sink.value if decision_sink else ""
 
     async def describe_cluster(self, request: pb.DescribeClusterRequest) -> pb.DescribeClusterResponse:
@@ -105,7 +101,7 @@ class InspectService:
         if not head.schema_version:
             return pb.ValidateSchemaResponse()
         latest = await self._invoker.resolver.plan(tenant, head.schema_version)
-        exclusions = self._exclusions_of(latest)
+        exclusions = latest.restrictions
         return await OrphanSearch(self._storage, tenant, snapshot, exclusions=exclusions).report(latest.schema, draft)
 
     async def list_ids(self, request: pb.ListIdsRequest) -> pb.ListIdsResponse:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
-from typing import Protocol
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
@@ -25,6 +24,7 @@ from ringward.schema.orphans import (
     revived_kinds,
 )
 from ringward.schema.rename_steps import RenameEffect, rename_steps
+from ringward.schema.restrictions import Restrictions
 from ringward.schema.warnings import new_wildcard_warning
 from ringward.storage.base import Storage
 from ringward.storage.reads import AttributeFilter, Page, PageRequest, TupleFilter
@@ -39,16 +39,6 @@ _Row = RelationTuple | Relationship | Attribute
 _Read = Callable[[PageRequest], Awaitable[Page[RelationTuple] | Page[Relationship] | Page[Attribute]]]
 
 
-class BanTest(Protocol):
-    """Finds out from a schema whether a relation or attribute, given as entity type and name, leads to an exclusion."""
-
-    def may_deny(self, kind: tuple[str, str]) -> bool:
-        """Return whether its rows are bans for some stored data."""
-
-    def is_only_excluded(self, kind: tuple[str, str]) -> bool:
-        """Return whether every use of it leads to an exclusion."""
-
-
 class OrphanSearch:
     """One search for orphans at one snapshot.
 
@@ -58,7 +48,7 @@ class OrphanSearch:
         exclusions: Those of the stored version.
     """
 
-    def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot, *, exclusions: BanTest) -> None:
+    def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot, *, exclusions: Restrictions) -> None:
         self._storage = storage
         self._tenant = tenant
         self._snapshot = snapshot

@@ -16,9 +16,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Set
 
-from ringward.insight.explain.dependents import MemberKind
 from ringward.insight.facts import FactReader, FoundFact
 from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.schema.dependencies import MemberKind
 
 _Edges = Mapping[EntityRef, Collection[EntityRef]]
 

@@ -17,7 +17,7 @@ from ringward.api.atomic_change import ensure_can_match, filters_to_delete
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import latest_version
 from ringward.engine.plan import Plan
-from ringward.insight.bans import BanFinder, ExcludedMembers, FoundBan
+from ringward.insight.bans import BanFinder, FoundBan
 from ringward.insight.cascade.service import restriction_to_proto
 from ringward.insight.facts import FactReader, FoundFact
 from ringward.insight.undo_selection import MAX_CHANGES
@@ -29,6 +29,7 @@ from ringward.model.turns import give_way
 from ringward.model.undo import RowKey
 from ringward.proto.ringward.v1 import cascade_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import DeleteRequest
+from ringward.schema.restrictions import Restrictions
 from ringward.storage.base import Storage
 from ringward.storage.reads import AttributeFilter, DataFilter, Page, PageRequest, TupleFilter
 
@@ -122,7 +123,7 @@ async def _of_possible_bans(plan: Plan, filters: Sequence[DataFilter]) -> Sequen
 
     Filters that differ only in their entities are joined, so that they share their reads.
     """
-    excluded = ExcludedMembers(plan)
+    excluded = plan.restrictions
     narrowed: list[DataFilter] = []
     entity_ids: dict[TupleFilter | AttributeFilter, list[str]] = defaultdict(list)
     for where in filters:
@@ -139,7 +140,7 @@ async def _of_possible_bans(plan: Plan, filters: Sequence[DataFilter]) -> Sequen
 
 
 def _for_each_member(
-    plan: Plan, excluded: ExcludedMembers, where: TupleFilter | AttributeFilter
+    plan: Plan, excluded: Restrictions, where: TupleFilter | AttributeFilter
 ) -> Iterator[TupleFilter | AttributeFilter]:
     """Yield a filter once for each relation or attribute that it matches, and whose rows may be bans."""
     schema = plan.schema

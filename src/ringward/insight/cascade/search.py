@@ -12,9 +12,8 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from ringward.engine.plan import Plan
-from ringward.insight.bans import BanFinder, EntityContents, ExcludedMembers, FoundBan, member_of
+from ringward.insight.bans import BanFinder, EntityContents, FoundBan
 from ringward.insight.cascade.ownership import Ownership
-from ringward.insight.explain.dependents import MemberKind
 from ringward.insight.facts import FactReader, FoundFact
 from ringward.insight.undo_selection import MAX_CHANGES
 from ringward.model.attributes import Attribute
@@ -22,6 +21,8 @@ from ringward.model.errors import LimitExceeded
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.turns import give_way, in_slices
 from ringward.model.undo import RowKey
+from ringward.schema.dependencies import MemberKind
+from ringward.schema.restrictions import member_of
 
 _ENTITIES_AT_ONCE = 400
 _FACTS_PER_SLICE = 400
@@ -182,7 +183,7 @@ class _CascadeSearch:
         Those are the references. A permission with ``@user.NAME`` also reads a removed user without any reference.
         """
         schema = self._plan.schema
-        excluded = ExcludedMembers(self._plan)
+        excluded = self._plan.restrictions
         known = EntityContents(schema, self._removed)
         reaching: dict[FoundFact, None] = {}
         async for facts in self._slices():

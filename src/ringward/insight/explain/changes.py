@@ -8,7 +8,7 @@ from typing import cast
 
 from ringward.engine.decisions import ALLOWED, DENIED
 from ringward.engine.plan import Plan
-from ringward.insight.explain.dependents import MemberKind, kind_of, place_of, reachable, reverse_schema
+from ringward.insight.explain.dependents import kind_of, place_of
 from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import FactChange
 from ringward.insight.explain.members import (
@@ -30,6 +30,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.schema.compiled import RuleCall, leaves_of
+from ringward.schema.dependencies import MemberKind, reachable
 
 Changes = tuple[FactChange, ...]
 
@@ -82,7 +83,7 @@ def _is_personal(change: FactChange, evaluation: ExplainEvaluation) -> bool:
     subject = evaluation.subject
     place = place_of(change)
     if isinstance(change.fact, Attribute) and subject == (*place[0], ""):
-        return reverse_schema(evaluation.plan).is_private(kind_of(place))
+        return evaluation.plan.reverse.is_private(kind_of(place))
     return change.names(subject)
 
 
@@ -96,7 +97,7 @@ def privileged_names_in(changes: Iterable[FactChange]) -> int:
 
 def privilege_of(changes: Collection[FactChange], evaluation: ExplainEvaluation) -> tuple[int, int]:
     """Return a sort key: how many permissions of the schema depend on the changes, then their privileged names."""
-    reverse = reverse_schema(evaluation.plan)
+    reverse = evaluation.plan.reverse
     permissions = {kind for one in changes for kind in reverse.permissions_using(kind_of(place_of(one)))}
     return len(permissions), privileged_names_in(changes)
 
@@ -192,7 +193,7 @@ def _members_over_rules(plan: Plan) -> frozenset[MemberKind]:
         for name, rewrite in entity.permissions.items()
         if any(isinstance(leaf, RuleCall) for leaf in leaves_of(rewrite))
     ]
-    return frozenset(reachable(calling, reverse_schema(plan).edges.__getitem__))
+    return frozenset(reachable(calling, plan.reverse.edges.__getitem__))
 
 
 def _unread_to_flip(members: Members, places: Iterable[Place], seen: set[Place]) -> list[Place]:

@@ -6,26 +6,18 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from cachetools import LRUCache
-
-from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import FactChange
 from ringward.insight.explain.members import Place
-from ringward.insight.explain.witness import negated_leaves
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import EntityRef
-from ringward.schema.compiled import Arrow, RewriteLeaf, RuleCall, SubjectArrow
+from ringward.schema.dependencies import Edge, MemberKind
 from ringward.storage.reads import EntitiesHolding, IdRange
 
 MAX_ENTITIES = 25
 """How many entities are followed for each relation or permission of the schema."""
 
 _MAX_PLACES = 250  # beyond these, one entity is followed for each relation or permission
-_MAX_CACHED_MEMBERS = 64  # the dependents of all members would take quadratic memory
-
-MemberKind = tuple[str, str]
-"""An entity type, and one of its relations, permissions or attributes."""
 
 ListIds = Callable[[Sequence[EntitiesHolding]], Awaitable[Sequence[IdRange]]]
 """Returns the first ids of each listing, at the snapshot that is explained."""
@@ -44,24 +36,6 @@ class Influence(NamedTuple):
     on_others: bool
 
 
-class Edge(NamedTuple):
-    """An edge from a member to one that depends on it.
-
-    Attributes:
-        kind: The dependent member.
-        negates: Whether granting the source can revoke the dependent member.
-        via: The relation and subject relation of the tuples that link the two entities; None within one entity.
-        is_everywhere: Whether it leads to that member of every entity, as ``@user.name`` does.
-        leaf: The operand by which a dependent permission refers to the source.
-    """
-
-    kind: MemberKind
-    negates: bool = False
-    via: tuple[str, str] | None = None
-    is_everywhere: bool = False
-    leaf: RewriteLeaf | None = None
-
-
 class _RemoteEdge(NamedTuple):
     """An edge that leads to other entities, with the type that it starts from and the ``Influence`` that it carries."""
 
@@ -69,83 +43,6 @@ class _RemoteEdge(NamedTuple):
     source_type: str
     grants: bool
     on_others: bool
-
-
-class ReverseSchema:
-    """The dependency graph of a schema, with edges from each member to its dependents.
-
-    Attributes:
-        edges: For each member, the members that use its outcome.
-        arrows: For each relation, the permissions that follow it to other entities.
-    """
-
-    def __init__(self, plan: Plan) -> None:
-        self.edges: dict[MemberKind, list[Edge]] = defaultdict(list)
-        self.arrows: dict[MemberKind, list[Edge]] = defaultdict(list)
-        self._schema = schema = plan.schema
-        self._permissions: LRUCache[MemberKind, frozenset[MemberKind]] = LRUCache(_MAX_CACHED_MEMBERS)
-        for entity in schema.entities.values():
-            for relation, targets in entity.relations.items():
-                for target in targets:
-                    if target.relation:
-                        self.edges[target].append(Edge((entity.name, relation), via=(relation, target.relation)))
-            for permission in entity.permissions:
-                self._add_permission(entity.name, permission)
-
-    def permissions_using(self, kind: MemberKind) -> frozenset[MemberKind]:
-        """Return the permissions of all entity types that can depend on a member, whatever is stored."""
-        if kind not in self._permissions:
-            self._permissions[kind] = frozenset(filter(self.is_permission, self.dependents(kind)))
-        return self._permissions[kind]
-
-    def dependents(self, kind: MemberKind) -> set[MemberKind]:
-        """Return a member, and all relations and permissions that can depend on it."""
-        return reachable([kind], self.edges.__getitem__)
-
-    def is_private(self, kind: MemberKind) -> bool:
-        """Return whether a member of a subject's entity affects other entities, and only by ``@type.name`` arrows.
-
-        Changing such a member changes only that subject's access to other entities.
-        """
-        edges = [edge for one in (kind, *self.permissions_using(kind)) if one[0] == kind[0] for edge in self.edges[one]]
-        return any(edge.is_everywhere for edge in edges) and not any(edge.via for edge in edges)
-
-    def is_permission(self, kind: MemberKind) -> bool:
-        """Return whether a member is a permission, and not a relation or an attribute."""
-        return kind[1] in self._schema.entities[kind[0]].permissions
-
-    def _add_permission(self, entity_type: str, permission: str) -> None:
-        entity = self._schema.entities[entity_type]
-        for leaf, negations in negated_leaves(entity.permissions[permission]):
-            edge = Edge((entity_type, permission), negates=bool(negations % 2), leaf=leaf)
-            match leaf:
-                case Arrow(relation, name):
-                    self.arrows[entity_type, relation].append(edge)
-                    for target in entity.relations[relation]:
-                        self.edges[target.type, name].append(edge._replace(via=(relation, target.relation)))
-                case SubjectArrow(kind, name):
-                    self.edges[kind, name].append(edge._replace(is_everywhere=True))
-                case RuleCall(_, arguments):
-                    for name in arguments:  # another value can turn a rule either way
-                        self.edges[entity_type, name] += [edge, edge._replace(negates=not edge.negates)]
-                case _:
-                    self.edges[entity_type, leaf.name].append(edge)
-
-
-def reachable(members: Iterable[MemberKind], edges_of: Callable[[MemberKind], Iterable[Edge]]) -> set[MemberKind]:
-    """Return the members, and all that their edges lead to, directly or transitively."""
-    seen = set(members)
-    stack = list(seen)
-    while stack:
-        found = {edge.kind for edge in edges_of(stack.pop())} - seen
-        seen |= found
-        stack += found
-    return seen
-
-
-def reverse_schema(plan: Plan) -> ReverseSchema:
-    """Return the reverse dependency graph of a plan's schema, which the plan caches."""
-    return plan.derived(ReverseSchema)
 
 
 def place_of(change: FactChange) -> Place:
@@ -162,7 +59,7 @@ async def influences_of(
     changes: Iterable[FactChange], evaluation: ExplainEvaluation, list_ids: ListIds
 ) -> tuple[Sequence[Influence], bool]:
     """Return the places that the changes can affect, nearest first, and whether that list is complete."""
-    reverse = reverse_schema(evaluation.plan)
+    reverse = evaluation.plan.reverse
     found: dict[Influence, None] = {}
     places: set[Place] = set()
     counts: Counter[MemberKind] = Counter()
@@ -215,7 +112,7 @@ def _direct_influences(change: FactChange, evaluation: ExplainEvaluation) -> Ite
         return
     yield Influence(place, change.adds, on_others=not change.names(evaluation.subject))
     # The relationship may also be a link, such as a parent. What arrows find over it changes for every subject.
-    for edge in reverse_schema(evaluation.plan).arrows[kind_of(place)]:
+    for edge in evaluation.plan.reverse.arrows[kind_of(place)]:
         yield Influence((place[0], edge.kind[1]), change.adds != edge.negates, on_others=True)
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from ringward.engine.decisions import FAILED, Outcome
 from ringward.insight.explain.changes import Changes, breadth_of, privileged_names_in
-from ringward.insight.explain.dependents import Influence, ListIds, influences_of, kind_of, place_of, reverse_schema
+from ringward.insight.explain.dependents import Influence, ListIds, influences_of, kind_of, place_of
 from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import Effect, Proposal
 from ringward.insight.explain.members import Place
@@ -53,7 +53,7 @@ async def ranked_proposals(
 
 
 def _rank(evaluation: ExplainEvaluation, proposal: Proposal) -> tuple[int, ...]:
-    reverse = reverse_schema(evaluation.plan)
+    reverse = evaluation.plan.reverse
     effects = [one for one in proposal.effects if reverse.is_permission((one.entity.type, one.name))]
     gained = [(one.entity.type, one.name) for one in effects if one.grants]
     lost = [(one.entity.type, one.name) for one in effects if not one.grants]
@@ -66,7 +66,7 @@ def _rank(evaluation: ExplainEvaluation, proposal: Proposal) -> tuple[int, ...]:
 async def _proposal(
     evaluation: ExplainEvaluation, changes: Changes, found: Sequence[Influence], *, is_complete: bool
 ) -> Proposal:
-    reverse = reverse_schema(evaluation.plan)
+    reverse = evaluation.plan.reverse
     changed = set(map(place_of, changes))
     influences = [one for one in found if one.place not in changed]
     influences.sort(key=lambda one: not reverse.is_permission(kind_of(one.place)))

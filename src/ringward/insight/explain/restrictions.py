@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from ringward.engine.plan import Plan
-from ringward.insight.explain.dependents import Edge, Influence, MemberKind, kind_of, place_of, reverse_schema
+from ringward.insight.explain.dependents import Influence, kind_of, place_of
 from ringward.insight.explain.explanation import Fact, FactChange
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import RuleCall, text_of
+from ringward.schema.dependencies import Edge, MemberKind
 
 _Flow = tuple[Edge, bool]  # an edge, and whether more subjects get the member that it starts from
 
@@ -34,12 +35,12 @@ def carried_by(plan: Plan, fact: Fact) -> Sequence[str]:
     """Return the restrictions that arrows can find over a relationship, and that its deletion would lift."""
     if not isinstance(fact, RelationTuple):
         return ()
-    arrows = reverse_schema(plan).arrows[fact.entity_type, fact.relation]
+    arrows = plan.reverse.arrows[fact.entity_type, fact.relation]
     return _names(_lifted(plan, [(edge, False) for edge in arrows]))
 
 
 def _flows_of(plan: Plan, change: FactChange) -> list[_Flow]:
-    reverse = reverse_schema(plan)
+    reverse = plan.reverse
     kind = kind_of(place_of(change))
     grows = change.adds and (not isinstance(change.fact, Attribute) or bool(change.fact.value.value))
     return [(edge, grows) for edge in (*reverse.edges[kind], *reverse.arrows[kind])]
@@ -47,7 +48,7 @@ def _flows_of(plan: Plan, change: FactChange) -> list[_Flow]:
 
 def _lifted(plan: Plan, flows: Iterable[_Flow]) -> Iterator[Edge]:
     """Follow edges transitively, and yield those of rules, and of exclusions that apply to fewer subjects."""
-    edges = reverse_schema(plan).edges
+    edges = plan.reverse.edges
     seen: set[tuple[MemberKind, bool]] = set()
     stack = list(flows)
     while stack:

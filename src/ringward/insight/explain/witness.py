@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import NamedTuple, cast
 
@@ -29,12 +29,9 @@ from ringward.model.errors import LimitExceeded
 from ringward.schema.compiled import (
     Arrow,
     ComputedUserset,
-    Rewrite,
-    RewriteLeaf,
-    RewriteOperator,
     RuleCall,
-    SetOperation,
     SubjectArrow,
+    negated_leaves,
 )
 
 MAX_MEMBERS = 5_000
@@ -248,16 +245,6 @@ def _find_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
                 case ComputedUserset(below):
                     stack.append(((kind, below), negated))
     return Exclusions(frozenset(one for one, negations in seen if negations), are_plain)
-
-
-def negated_leaves(rewrite: Rewrite, negations: int = 0) -> Iterator[tuple[RewriteLeaf, int]]:
-    """Yield the leaves of a rewrite, each with the number of ``not`` that it stands behind."""
-    if not isinstance(rewrite, SetOperation):
-        yield rewrite, negations
-        return
-    for number, operand in enumerate(rewrite.operands):
-        is_excluded = rewrite.operator is RewriteOperator.EXCLUSION and number > 0
-        yield from negated_leaves(operand, negations + is_excluded)
 
 
 def _all_facts(members: Members) -> Iterable[Fact]:

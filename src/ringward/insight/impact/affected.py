@@ -6,8 +6,8 @@ from collections.abc import Hashable, Iterator
 from itertools import chain
 
 from ringward.engine.plan import Plan
-from ringward.insight.explain.dependents import MemberKind, ReverseSchema, reachable
 from ringward.schema.compiled import CompiledSchema, RelationTarget, Rewrite, RewriteOperator, RuleCall, SetOperation
+from ringward.schema.dependencies import MemberKind, reachable
 
 OTHER_SUBJECTS = RelationTarget("")
 """Stands for all subject types that no relation leads to, and that only an attribute or a rule can allow.
@@ -31,8 +31,8 @@ class AffectedMembers:
 
     def __init__(self, before: Plan, after: Plan) -> None:
         schemas = (after.schema, before.schema)
-        new_graph = ReverseSchema(after)
-        graphs = (new_graph, ReverseSchema(before))
+        new_graph = after.reverse
+        graphs = (new_graph, before.reverse)
         new, old = (dict(_definitions(schema)) for schema in schemas)
         redefined = (one for one in new | old if new.get(one) != old.get(one))
         # The draft's graph is enough: a member that has lost a dependency is itself redefined.

@@ -11,7 +11,6 @@ from dataclasses import dataclass, fields, replace
 from typing import Any, NamedTuple, TypeVar
 
 from ringward.engine.plan import Plan
-from ringward.insight.explain.dependents import MemberKind
 from ringward.model.attributes import PlainValue
 from ringward.model.renames.log import RenameStep
 from ringward.model.renames.names import NO_TRANSLATION, NameTranslation, Rename
@@ -28,6 +27,7 @@ from ringward.schema.compiled import (
     SetOperation,
     SubjectArrow,
 )
+from ringward.schema.dependencies import MemberKind
 from ringward.schema.reach import schema_reach
 from ringward.schema.rules.rules import Rule, with_aliases
 

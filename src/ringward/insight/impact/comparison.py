@@ -12,7 +12,6 @@ from itertools import islice
 
 from ringward.engine.lookup.equations import STRANGER
 from ringward.insight.context_mask import EVERYTHING
-from ringward.insight.explain.dependents import MemberKind
 from ringward.insight.impact.affected import AffectedMembers
 from ringward.insight.impact.aligned_schemas import AlignedSchemas
 from ringward.insight.impact.bitsets import BitExtent
@@ -24,6 +23,7 @@ from ringward.model.errors import LimitExceeded
 from ringward.model.tuples import WILDCARD
 from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.schema.dependencies import MemberKind
 from ringward.storage.reads import KnownEntities
 
 MAX_ENTITIES = 1_000_000

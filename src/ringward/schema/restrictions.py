@@ -1,0 +1,91 @@
+"""Decides from a schema which rows restrict access: those whose absence can allow more.
+
+With ``permission view = viewer not blocked``, the rows of ``blocked`` restrict; they are *bans*. So may the rows that
+lead to one: the members of a group, if groups can be blocked, and a ``parent`` under ``not parent.blocked``. An
+attribute that a rule reads counts too, since the rule may negate it.
+
+No data is read, so most answers say what a row *may* be. ``insight/bans.py`` narrows them down with the stored links.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+from ringward.model.attributes import Attribute, EntityAttribute
+from ringward.model.periods import Relationship
+from ringward.model.tuples import RelationTuple
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.dependencies import MemberKind, ReverseSchema
+
+_Row = RelationTuple | Relationship | EntityAttribute | Attribute
+
+
+def member_of(item: _Row) -> MemberKind:
+    """Return the entity type of a row or key, and its relation or attribute."""
+    key = item.key if isinstance(item, Relationship) else item
+    return key.entity_type, key[2]
+
+
+def is_default(item: object) -> bool:
+    """Return whether the item is an attribute with its zero value, whose deletion changes nothing."""
+    return isinstance(item, Attribute) and item.value.value == item.value.kind.zero
+
+
+class Restrictions:
+    """The members of one schema version that lead to an exclusion.
+
+    Building it takes time in proportion to the schema; a node uses the cached ``Plan.restrictions``. A name that the
+    version lacks restricts nothing.
+    """
+
+    def __init__(self, schema: CompiledSchema) -> None:
+        reverse = ReverseSchema(schema)
+        uses = [(source, edge) for source, edges in reverse.edges.items() for edge in edges]
+        self._new_names = schema.new_names
+        self._excludable = _leading_to(
+            (source for source, edge in uses if edge.negates), ((source, edge.kind) for source, edge in uses)
+        )
+        self._also_granting = _leading_to(
+            (edge.kind for _, edge in uses if edge.kind not in self._excludable),
+            ((source, edge.kind) for source, edge in uses if not edge.negates),
+        )
+        self._links = frozenset(
+            link
+            for link, edges in reverse.arrows.items()
+            if any(edge.negates or edge.kind in self._excludable for edge in edges)
+        )
+
+    def may_be_ban(self, row: _Row) -> bool:
+        """Return whether a row, or the row with a key, is a ban for some stored data.
+
+        The old name of a member that this version renames counts as the new one.
+        """
+        entity_type, name = member_of(row)
+        return not is_default(row) and self.may_deny((entity_type, self._new_names.name(entity_type, name)))
+
+    def may_deny(self, kind: MemberKind) -> bool:
+        """Return whether the rows of a relation or attribute are bans for some stored data."""
+        return kind in self._excludable or kind in self._links
+
+    def is_excludable(self, kind: MemberKind) -> bool:
+        """Return whether the schema has a path from a member to an exclusion, whatever is stored."""
+        return kind in self._excludable
+
+    def is_only_excluded(self, kind: MemberKind) -> bool:
+        """Return whether every use of a member leads to an exclusion."""
+        return kind in self._excludable and kind not in self._also_granting
+
+
+def _leading_to(ends: Iterable[MemberKind], steps: Iterable[tuple[MemberKind, MemberKind]]) -> frozenset[MemberKind]:
+    """Return the ends, and all members from which steps lead to one of them."""
+    sources: dict[MemberKind, list[MemberKind]] = defaultdict(list)
+    for source, target in steps:
+        sources[target].append(source)
+    found = set(ends)
+    stack = list(found)
+    while stack:
+        new = set(sources[stack.pop()]) - found
+        found |= new
+        stack += new
+    return frozenset(found)
