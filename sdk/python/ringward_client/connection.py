@@ -61,6 +61,7 @@ class NodeAccess:
         timeout_s: The timeout of each call, except for streams.
         reason: Recorded in the history with every change.
         request_id: Sent as ``x-request-id`` with every call. If it is empty, the node gives each call an id of its own.
+        allow: Sent as ``ringward-allow`` with every call: the risky effects that the caller asks for.
     """
 
     address: str = DEFAULT_ADDRESS
@@ -74,6 +75,7 @@ class NodeAccess:
     timeout_s: float = 30.0
     reason: str = ""
     request_id: str = ""
+    allow: str = ""
 
 
 def channel_options(access: NodeAccess) -> Options:
@@ -278,6 +280,8 @@ class _ConnectionBase:
         metadata = self._metadata
         if token or call.reason:
             metadata = self._metadata_with(token or self.access.token, call.reason or self.access.reason)
+        if allow := call.allow or self.access.allow:
+            metadata = (*metadata, ("ringward-allow", allow))
         if call.is_background:
             metadata = (*metadata, ("ringward-background", "true"))
         if call.knows_renames:

@@ -37,6 +37,7 @@ class Call(NamedTuple):
         is_background: Whether the node may delay the call in favour of checks.
         knows_renames: Whether its deletions come from a comparison that has left out the twins of a rename.
         is_joined: Whether the node sends a stream that ends with a summary. The result is its messages, merged.
+        allow: Overrides the connection's value of the header ``ringward-allow``.
     """
 
     method: str
@@ -48,6 +49,7 @@ class Call(NamedTuple):
     is_background: bool = False
     knows_renames: bool = False
     is_joined: bool = False
+    allow: str = ""
 
 
 class Pause(NamedTuple):

@@ -17,6 +17,7 @@ from functools import lru_cache
 from ringward.api.ignored_input import warn_ignored
 from ringward.cluster.invoker.state.state import State
 from ringward.engine.decisions import Reason
+from ringward.model.allowances import ALLOW, Allowance, parse_allowances
 from ringward.model.caller import Role
 from ringward.model.current_call import CurrentCall, StalenessBound, current_call
 from ringward.model.errors import InvalidRequest
@@ -80,6 +81,12 @@ def is_background() -> bool:
     headers = current_call().headers
     text = headers.header(BACKGROUND) if headers else None
     return text is not None and _is_true(text, name=BACKGROUND, hint="send true to let the call give way to checks")
+
+
+def allowances() -> frozenset[Allowance]:
+    """Return the effects that the current call asks for, or raise InvalidRequest for an unknown one."""
+    headers = current_call().headers
+    return parse_allowances((headers and headers.header(ALLOW)) or "")
 
 
 def note_state(state: State) -> None:

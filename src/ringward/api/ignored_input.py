@@ -12,6 +12,7 @@ from time import monotonic
 
 import structlog
 
+from ringward.model.allowances import ALLOW
 from ringward.model.history import CHANGE_REASON
 from ringward.model.suggestions import closest_name
 
@@ -21,6 +22,7 @@ MAX_WARNINGS = 100
 _PERIOD_S = 3600.0
 _MAX_CHARACTERS = 100
 _OWN_HEADERS = (
+    ALLOW,
     CHANGE_REASON,
     "ringward-background",
     "ringward-knows-renames",

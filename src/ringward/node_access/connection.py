@@ -15,6 +15,7 @@ import grpc
 from google.protobuf.message import Message
 from grpc_health.v1 import health_pb2
 
+from ringward.model.allowances import Allowance
 from ringward.model.backoff import Backoff
 from ringward.node_access.pace import JobPace
 from ringward.sdk.connection import (
@@ -149,6 +150,12 @@ class NodeClient(_WaitingConnection):
     def with_request_id(self, request_id: str) -> NodeClient:
         """Return a client that shares this connection, with another request id."""
         return self._sharing_channels(replace(self.access, tenant=self.tenant, request_id=request_id))
+
+    def allowing(self, *allowances: Allowance) -> NodeClient:
+        """Return a client that shares this connection and its pace, and whose calls ask for some risky effects."""
+        client = self._sharing_channels(replace(self.access, tenant=self.tenant, allow=",".join(allowances)))
+        client._pace = self._pace  # noqa: SLF001 - of the same class
+        return client
 
     def paced(self, pace: JobPace) -> NodeClient:
         """Return a client for bulk calls that shares this connection; clients derived from it are not paced."""
