@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+from functools import partial
+
 import pytest
 
 from ringward.model.attributes import Attribute
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, NotFound
 from ringward.model.tuples import RelationTuple
-from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.admission import admit_attribute, admit_tuple, ensure_effective, ensure_effective_in_latest
+from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.restrictions import Restrictions
 from tests.schema.samples import SAMPLE
 
 SCHEMA = compile_schema(SAMPLE)
@@ -83,3 +88,54 @@ def test_other_attributes_are_refused(text: str, code: ErrorCode, message: str) 
         admit_attribute(SCHEMA, Attribute.parse(text))
     assert caught.value.code is code
     assert message in str(caught.value)
+
+
+def _shed(members: str, excluded: str = "barred") -> CompiledSchema:
+    return compile_schema(f"""
+entity user {{}}
+entity crew {{ relation member @user }}
+entity shed {{
+  relation opener @user
+  {members}
+  attribute risks double[]
+  permission open = opener not {excluded}
+}}""")
+
+
+def _ensure_effective(schema: CompiledSchema, row: RelationTuple | Attribute) -> None:
+    ensure_effective(schema, Restrictions(schema), row)
+
+
+@pytest.mark.parametrize("value", ["double:nan", "double[]:1,NaN"])
+def test_nan_is_ineffective(value: str) -> None:
+    with pytest.raises(InvalidRequest, match=r"shed:1\$risks has NaN"):
+        _ensure_effective(SCHEMA, Attribute.parse(f"shed:1$risks|{value}"))
+    _ensure_effective(SCHEMA, Attribute.parse("shed:1$risks|double[]:inf"))
+    _ensure_effective(SCHEMA, Attribute.parse("shed:1$name|string:nan"))
+
+
+def test_a_star_is_ineffective_only_as_a_ban_without_a_wildcard() -> None:
+    ban = RelationTuple.parse("shed:1#barred@user:*")
+    for schema in (_shed("relation barred @user"), _shed("relation locked @user renamed from barred", "locked")):
+        with pytest.raises(InvalidRequest, match="would ban nobody"):
+            _ensure_effective(schema, ban)
+        _ensure_effective(schema, ban._replace(relation="opener"))
+    _ensure_effective(_shed("relation barred @user:*"), ban)
+
+
+@pytest.mark.parametrize(
+    ("members", "excluded", "is_effective"),
+    [
+        ("relation locked @user", "locked", False),
+        ("relation barred @crew#member", "barred", False),
+        ("relation barred @user @crew#member", "barred", True),
+        ("relation locked @user renamed from barred", "locked", True),
+    ],
+)
+def test_a_pinned_ban_must_fit_the_latest_version(members: str, excluded: str, *, is_effective: bool) -> None:
+    latest = _shed(members, excluded)
+    pinned = Restrictions(_shed("relation barred @user\n relation guest @user"))
+    ensure = partial(ensure_effective_in_latest, pinned=pinned, latest=latest, restrictions=Restrictions(latest))
+    ensure(RelationTuple.parse("shed:1#guest@user:zoe"))
+    with nullcontext() if is_effective else pytest.raises(NotFound, match="would ban nobody"):
+        ensure(RelationTuple.parse("shed:1#barred@user:zoe"))

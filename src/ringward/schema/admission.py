@@ -2,15 +2,22 @@
 
 Only types, relations and kinds are checked. The entities need not exist. The old name of a renamed member counts
 as the new one.
+
+A row that a schema admits may still be *ineffective*: it looks like a restriction, and restricts nobody. Writes refuse
+such rows too, but restores and copies keep them, so they have functions of their own.
 """
 
 from __future__ import annotations
 
-from ringward.model.attributes import Attribute
+import math
+
+from ringward.model.attributes import Attribute, AttributeKind
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
+from ringward.schema.restrictions import Restrictions
 from ringward.schema.source import did_you_mean
+from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
 
 
 def admit_tuple(schema: CompiledSchema, relation_tuple: RelationTuple) -> None:
@@ -53,6 +60,56 @@ def admit_attribute(schema: CompiledSchema, attribute: Attribute) -> None:
     if attribute.value.kind != declared:
         message = f"attribute {attribute.key.entity_type}${attribute.name} is {declared.keyword}, got {attribute.value}"
         raise NotFound(message, ErrorCode.ATTRIBUTE_TYPE_MISMATCH)
+
+
+def ensure_effective(schema: CompiledSchema, restrictions: Restrictions, row: RelationTuple | Attribute) -> None:
+    """Raise InvalidRequest (VALIDATION) for a value with NaN, and for a ban of ``type:*`` that is no wildcard.
+
+    Args:
+        restrictions: Those of ``schema``.
+    """
+    if isinstance(row, Attribute):
+        ensure_not_nan(row)
+    elif row.looks_like_wildcard and restrictions.may_be_ban(row):
+        row = schema.new_names.relation_tuple(row)
+        if is_undeclared_wildcard(schema, row):
+            raise InvalidRequest(f"this ban would ban nobody: {plain_id_warning(row)}", ErrorCode.VALIDATION)
+
+
+def ensure_not_nan(attribute: Attribute) -> None:
+    """Raise InvalidRequest (VALIDATION) if a value is NaN, or is a list that has it."""
+    kind, value = attribute.value
+    if kind.element is not AttributeKind.DOUBLE:
+        return
+    if any(math.isnan(float(item)) for item in (value if isinstance(value, tuple) else (value,))):
+        message = f"attribute {attribute.key} has NaN, with which every comparison in a rule is false; write a number"
+        raise InvalidRequest(message, ErrorCode.VALIDATION)
+
+
+def ensure_effective_in_latest(
+    row: RelationTuple | Attribute, *, pinned: Restrictions, latest: CompiledSchema, restrictions: Restrictions
+) -> None:
+    """Raise for a row that is written under an older version, may be a ban, and has no effect under the latest one.
+
+    Raises NotFound if the latest version does not admit the row, and otherwise as ``ensure_effective``.
+
+    Args:
+        pinned: The restrictions of the older version.
+        restrictions: Those of ``latest``.
+    """
+    if not (pinned.may_be_ban(row) or restrictions.may_be_ban(row)):
+        return
+    try:
+        if isinstance(row, Attribute):
+            admit_attribute(latest, row)
+        else:
+            admit_tuple(latest, row)
+    except NotFound as error:
+        key = row.key if isinstance(row, Attribute) else row
+        message = f"{key} would ban nobody, since the latest schema version does not admit it: {error}"
+        code = ErrorCode.ENTITY_DEFINITION_NOT_FOUND if error.code is ErrorCode.SCHEMA_NOT_FOUND else error.code
+        raise NotFound(message, code) from error
+    ensure_effective(latest, restrictions, row)
 
 
 def _definition(schema: CompiledSchema, entity_type: str) -> EntityDefinition:
