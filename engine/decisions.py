@@ -38,6 +38,13 @@ def holders_key(entity_type: str, slot: str, subject: EntityKey) -> EntityKey:
     return f"@{entity_type}#{slot}:{subject}"
 
 
+def holding_of(key: EntityKey) -> tuple[str, str, str]:
+    """Return the entity type, the slot and the subject's id in a ``holders_key``."""
+    holders, _, subject_id = key[1:].split(":", 2)
+    entity_type, _, slot = holders.partition("#")
+    return entity_type, slot, subject_id
+
+
 @dataclass(slots=True, eq=False)
 class Decision:
     """The verdict of a check or sub-check.

@@ -29,9 +29,11 @@ from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.tenants import InvalidationLog
 from ringward.engine.decisions import ANY_ENTITY, MAX_ENTITIES, Decision
 from ringward.engine.lookup.paging import Window
+from ringward.engine.lookup.traversal import LookupDependencies
 from ringward.engine.records import EntityKey
 from ringward.model.check import Question
 from ringward.model.current_call import current_call
+from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
 
 CacheKey = str
@@ -196,10 +198,27 @@ class CacheTable(OrderedDict[CacheKey, CacheEntry]):
                 self.size_bytes -= entry.size_bytes
 
 
-class WindowsEntry(NamedTuple):
-    """The windows of one list, newest first, each with its size in bytes."""
+@dataclass(slots=True, eq=False)
+class CachedWindow:
+    """A window that holds from the snapshot ``since`` to the snapshot ``until``.
 
-    windows: Sequence[tuple[Window, int]]
+    Attributes:
+        step: The step of ``until`` in the tenant's log; None if it has none, so that the interval cannot be extended.
+        dependencies: None if the window depends on everything.
+    """
+
+    window: Window
+    since: Snapshot
+    until: Snapshot
+    step: int | None
+    dependencies: LookupDependencies | None
+    size_bytes: int
+
+
+class WindowsEntry(NamedTuple):
+    """The windows of one list, newest first."""
+
+    windows: Sequence[CachedWindow]
     log: InvalidationLog
     size_bytes: int
 

@@ -37,7 +37,7 @@ from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, SnapshotResolver
-from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
+from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.engine.decisions import Decision
 from ringward.engine.plan import Plan
 from ringward.model.check import NO_CONTEXT, CheckRequest, PermissionsRequest, Question
@@ -116,7 +116,8 @@ class Invoker:
             bound: How stale an answer the call accepts.
             terms: What the called node has decided, if the request was forwarded.
         """
-        wanted = StateRequest(request.tenant, request.snap_token, request.schema_version, bound, terms)
+        use = TokenUse.AT_LEAST if request.snap_token and self.resolver.advances(terms) else TokenUse.QUESTION
+        wanted = StateRequest(request.tenant, request.snap_token, request.schema_version, bound, terms, use)
         at = self.resolver.resolve_now(wanted, arrived)
         if at is None:
             return PendingResult(partial(self.rerouting, bound, partial(self._resolve_later, request, wanted, arrived)))

@@ -41,9 +41,6 @@ service:
   # A starting node loads its tenants, so that it has them in an outage.
   # Price: more memory in use, and up to a minute until a node is ready.
   preload: ["*"]
-  # A check with an old snap token sees later revocations too.
-  # Price: a token no longer pins a check or a lookup to one snapshot.
-  snap_tokens: at-least-as-new
 
 distributed:
   enabled: true

@@ -11,6 +11,7 @@ Set algebra decides most of them, and checks decide the rest (docs/adr/0006).
       windows.py           evaluates the expression over one window
     subjects.py          lists subjects: equations.py builds equations over sets of subjects, solver.py solves them
     paging.py            splits windows into parts, and caches them for further pages
+    traversal.py         records what a lookup reads, which decides how long its windows stay cached
     filters.py           builds list filters; columns.py tracks the rows whose column may differ from its relation
 
 Start at entities.py.

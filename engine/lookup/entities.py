@@ -8,7 +8,6 @@ long the list is.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
-from functools import partial
 from itertools import chain
 
 from ringward.engine.check.check import check
@@ -23,6 +22,7 @@ from ringward.engine.lookup.reverse_expand import (
     all_leaves,
     reverse_expand,
 )
+from ringward.engine.lookup.traversal import Traversal
 from ringward.engine.lookup.windows import GivenWindows, Windows
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
@@ -31,9 +31,8 @@ from ringward.model.errors import AuthzError, LimitExceeded
 from ringward.model.lookup import EntitiesRequest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import WILDCARD, EntityRef
-from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
-from ringward.storage.reads import GraphReader, IdRange, Listing
+from ringward.storage.reads import GraphReader
 
 _FEW_GIVEN = 1_000  # a scope with up to this many ids is checked id by id, without a traversal
 
@@ -67,7 +66,7 @@ async def lookup_entities(
     # The id of the wildcard occurs in tuples, but names no entity.
     hidden = WILDCARD if request.entity_type in plan.schema.wildcard_types else None
     beyond = request.beyond
-    parts = candidate_parts(search.window, beyond=beyond, about=about, cache=cache)
+    parts = candidate_parts(search.window, search.traversal.dependencies, beyond=beyond, about=about, cache=cache)
     try:
         while part := await anext(parts, None):
             ids, unsure = part
@@ -82,7 +81,7 @@ async def lookup_entities(
                     # whether the list fails. So resume with all leaves listed, which may decide this id without a
                     # check.
                     await parts.aclose()
-                    parts = candidate_parts(search.window, beyond=beyond, about=about)
+                    parts = candidate_parts(search.window, search.traversal.dependencies, beyond=beyond, about=about)
                     break
                 elif answers[found].verdict() is Verdict.ALLOWED:
                     yield found
@@ -115,8 +114,8 @@ class EntitySearch:
         self._memory = memory
         self._about = about
         self.overlay = overlay_of(request.context, plan.schema)
-        # Not a method: the windows keep it, and a reference back to the search would be a cycle.
-        self.list_ids: ListIds = partial(_list_ids, reader, request.tenant, snapshot)
+        self.traversal = Traversal(reader, request.tenant, snapshot)
+        self.list_ids: ListIds = self.traversal.list_ids
         self._windows: Windows | GivenWindows | None = None
 
     async def window(self, beyond: str, about: int) -> Window:
@@ -186,6 +185,8 @@ class EntitySearch:
             name: (await self.check(subject.type, name, [subject.id]))[subject.id].outcome
             for name in (expansion.subject_predicates() if schema.subject_arrow_types else ())
         }
+        if of_subject:
+            self.traversal.dependencies.add_checks(subject.type, self.request, self.plan)
         sources = CandidateSources(schema, subject, self.overlay, named=named, of_subject=of_subject)
         closure = Closure(expansion, sources, self.list_ids, self._decide, scope=self.request.scope, max_ids=MAX_IDS)
         return sources, await closure.sets()
@@ -202,21 +203,13 @@ class EntitySearch:
         return dict(zip(ids, answers, strict=True))
 
     async def _decide(self, entity_type: str, name: str, ids: Sequence[str]) -> KnownIds:
+        self.traversal.dependencies.add_checks(entity_type, self.request, self.plan)
         decided = KnownIds()
         for part in _parts(ids):
             answers = await self.check(entity_type, name, part)
             decided.sure.update(found for found, answer in answers.items() if answer.outcome is Verdict.ALLOWED)
             decided.unsure.update(found for found, answer in answers.items() if isinstance(answer.outcome, AuthzError))
         return decided
-
-
-async def _list_ids(
-    reader: GraphReader, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], beyond: str, about: int
-) -> Sequence[IdRange]:
-    await give_way()
-    ranges = await reader.list_ids(tenant, snapshot, listings, beyond=beyond, about=about)
-    await give_way()
-    return ranges
 
 
 def _parts(ids: Sequence[str]) -> Iterator[Sequence[str]]:

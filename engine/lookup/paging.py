@@ -11,6 +11,7 @@ from bisect import bisect_right
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence, Set
 from typing import Literal, NamedTuple, Protocol
 
+from ringward.engine.lookup.traversal import LookupDependencies
 from ringward.model.turns import give_way
 
 ListKind = Literal["allowed", "only", "except"]
@@ -42,7 +43,7 @@ class Window(NamedTuple):
 
 
 class WindowCache(Protocol):
-    """The windows of one lookup at one snapshot and schema version."""
+    """The windows of one lookup that hold at one snapshot and schema version."""
 
     @property
     def read_ahead(self) -> int:
@@ -51,12 +52,13 @@ class WindowCache(Protocol):
     def find(self, kind: ListKind, beyond: str) -> Window | None:
         """Return a window that continues after an id."""
 
-    def keep(self, kind: ListKind, window: Window) -> None:
+    def keep(self, kind: ListKind, window: Window, dependencies: LookupDependencies) -> None:
         """Cache a window, or as much of its beginning as fits."""
 
 
 async def candidate_parts(
     read: Callable[[str, int], Awaitable[Window]],
+    dependencies: LookupDependencies,
     *,
     beyond: str,
     about: int,
@@ -67,6 +69,7 @@ async def candidate_parts(
 
     Args:
         read: Takes an id and a size, and returns the window after that id with about that many candidates.
+        dependencies: Where ``read`` records what it reads.
         about: About how many ids the caller will take.
     """
     is_further = bool(beyond)
@@ -82,7 +85,7 @@ async def candidate_parts(
             seen += len(window.ids)
             # A first page caches a window only if it has found more candidates than it will take.
             if cache and (is_further or seen > about):
-                cache.keep(kind, window)
+                cache.keep(kind, window, dependencies)
         for start in range(bisect_right(window.ids, through), len(window.ids), part_size):
             await give_way()
             yield window.ids[start : start + part_size], window.unsure

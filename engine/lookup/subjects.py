@@ -17,6 +17,7 @@ from ringward.engine.decisions import CheckMemory
 from ringward.engine.lookup.equations import STRANGER, DirectSubjects, Equations, Place, equations_for
 from ringward.engine.lookup.paging import ListKind, Window, WindowCache, candidate_parts
 from ringward.engine.lookup.solver import Solver
+from ringward.engine.lookup.traversal import Traversal
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckAnswer, CheckRequest, Question, Verdict
@@ -114,6 +115,7 @@ class _SubjectSearch:
         self._snapshot = snapshot
         self._request = request
         self._memory = memory
+        self._traversal = Traversal(reader, request.tenant, snapshot)
         self._built: tuple[Equations, Solver] | None = None
         self.has_wildcard = not request.subject_relation and request.subject_type in plan.schema.wildcard_types
 
@@ -125,7 +127,9 @@ class _SubjectSearch:
         """
         lists_denied = kind == "except"
         read = partial(self._window, lists_denied=lists_denied)
-        parts = candidate_parts(read, beyond=self._request.beyond, about=about, cache=cache, kind=kind)
+        parts = candidate_parts(
+            read, self._traversal.dependencies, beyond=self._request.beyond, about=about, cache=cache, kind=kind
+        )
         async with aclosing(parts):
             async for ids, unsure in parts:
                 for found in ids:
@@ -148,7 +152,9 @@ class _SubjectSearch:
         """
         if not await self.allows_strangers():
             return False
-        parts = candidate_parts(partial(self._window, lists_denied=True), beyond="", about=_MAX_WINDOW)
+        parts = candidate_parts(
+            partial(self._window, lists_denied=True), self._traversal.dependencies, beyond="", about=_MAX_WINDOW
+        )
         async with aclosing(parts):
             async for ids, unsure in parts:
                 for found in ids:
@@ -165,10 +171,9 @@ class _SubjectSearch:
             schema = self._plan.schema
             if not schema.definition(request.entity.type).has_member(request.permission):
                 raise schema.unknown_member(request.entity.type, request.permission)
-            read = partial(self._reader.read, request.tenant, self._snapshot)
             target = RelationTarget(request.subject_type, request.subject_relation)
             overlay = overlay_of(request.context, schema)
-            equations = await equations_for(read, self._plan, target, overlay, _place(request))
+            equations = await equations_for(self._traversal.read, self._plan, target, overlay, _place(request))
             self._built = equations, Solver(equations)
         return self._built
 
@@ -244,8 +249,7 @@ class _SubjectSearch:
     async def _list_ids(self, listings: list[Listing], beyond: str, about: int) -> list[IdRange]:
         if not listings:
             return []
-        tenant = self._request.tenant
-        return list(await self._reader.list_ids(tenant, self._snapshot, listings, beyond=beyond, about=about))
+        return list(await self._traversal.list_ids(listings, beyond, about))
 
 
 def _place(request: SubjectsRequest) -> Place:

@@ -126,7 +126,8 @@ class Pipeline:
 
     async def at(self, asked):
         """The state at which a request is answered."""
-        return await self.invoker.resolver.resolve(state_request(asked, current_call().bound))
+        resolver = self.invoker.resolver
+        return await resolver.resolve(state_request(asked, current_call().bound, advances=resolver.advances()))
 
     async def can(self, *users, **options):
         results = await self.invoker.check(request(*users, **options), current_call().bound)

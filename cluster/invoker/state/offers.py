@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import NamedTuple
 
-from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
+from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.cluster.tenants import Residency, Tenants
 from ringward.model.current_call import EXACT
 
@@ -31,7 +31,7 @@ class Offer(NamedTuple):
     has_fallback: bool = False
 
 
-def offer_for(wanted: StateRequest, state: State | None, tenants: Tenants, *, advances_tokens: bool) -> Offer | None:
+def offer_for(wanted: StateRequest, state: State | None, tenants: Tenants) -> Offer | None:
     """Return the terms on which to forward a request; None if it must not be forwarded.
 
     Args:
@@ -56,7 +56,7 @@ def offer_for(wanted: StateRequest, state: State | None, tenants: Tenants, *, ad
     own_age_s = (
         state.age_s if state and state.database and tenants.residency(wanted.tenant) is Residency.CURRENT else None
     )
-    terms = PeerTerms(tenants.database, None, "", wanted.bound, advances_tokens)
+    terms = PeerTerms(tenants.database, None, "", wanted.bound, wanted.use is TokenUse.AT_LEAST)
     if own_age_s is not None:
         return Offer(terms, None, own_age_s, has_fallback=True)
     # The tenant has no schema, as after its deletion. An owner that is behind must not answer from before that.

@@ -15,6 +15,7 @@ from ringward.cluster.invoker.state.state import (
     ROW_USES,
     Known,
     Missing,
+    PeerTerms,
     State,
     StateRequest,
     TokenUse,
@@ -30,7 +31,7 @@ from ringward.cluster.invoker.state.state import (
 from ringward.cluster.tenants import HeadNeed, HeadReading, Residency, TenantHead, Tenants, TenantView
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckRequest
-from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost, set_writer_lost
+from ringward.model.current_call import EXACT, StalenessBound, current_call, is_writer_lost, set_writer_lost
 from ringward.model.errors import AuthzError, SnapshotExpired, Unavailable
 from ringward.model.renames.log import NO_RENAMES, RenameLog
 from ringward.model.renames.names import NameTranslation
@@ -73,7 +74,7 @@ class SnapshotResolver:
     """Resolves the snap token, staleness bound and schema version of a request to a state and a plan.
 
     Attributes:
-        advances_tokens: Whether a snap token means "at least as new".
+        advances_tokens: Whether a snap token means "at least as new", unless the call asks for its snapshot.
         has_peers: Whether other nodes can answer, so that no batch needs to wait for a lost writer.
         requests: The number of requests that needed a head.
         reused: How many of those were answered at an older head within their usual bound.
@@ -81,7 +82,7 @@ class SnapshotResolver:
     """
 
     tenants: Tenants
-    advances_tokens: bool = False
+    advances_tokens: bool = True
     has_peers: bool = False
     requests: int = 0
     reused: int = 0
@@ -90,6 +91,16 @@ class SnapshotResolver:
     def now(self) -> float:
         """Return the time by the clock for arrivals."""
         return self.tenants.now()
+
+    def advances(self, terms: PeerTerms | None = None) -> bool:
+        """Return whether the snap token of the current call means "at least as new".
+
+        Args:
+            terms: Those of a forwarded call, for which the called node decides.
+        """
+        if terms is None:
+            return self.advances_tokens and not current_call().asks_for_snapshot
+        return terms.advances_tokens or terms.head is not None
 
     def head_needed(self, name: str, bound: StalenessBound) -> HeadNeed:
         """Return which head a tenant's call with this bound needs now, and note if it accepts an older one."""
@@ -133,7 +144,7 @@ class SnapshotResolver:
         resolved = None
         if tenant is not None:
             known = self._known(wanted, tenant, is_fresh, is_leased)
-            state = choose_state(wanted, known, advances_tokens=self.advances_tokens)
+            state = choose_state(wanted, known)
             # At a token that no head confirms, the tenant's renames must be read.
             if isinstance(state, State) and state.database is not None:
                 plan = self.tenants.catalog.peek(wanted.tenant, state.schema_version, tenant.log)
@@ -257,7 +268,7 @@ class SnapshotResolver:
 
     def offer(self, wanted: StateRequest, state: State | None) -> Offer | None:
         """See ``offer_for``."""
-        return offer_for(wanted, state, self.tenants, advances_tokens=self.advances_tokens)
+        return offer_for(wanted, state, self.tenants)
 
     async def plan(self, name: str, schema_version: str) -> Plan:
         """Return the plan of a schema version; if that is empty, of the latest version at the time of the call."""
@@ -292,7 +303,7 @@ class SnapshotResolver:
         is_fresh = tenant is not None and arrived is not None and tenant.reading.read_at > arrived
         while True:
             known = replace(self._known(wanted, tenant, is_fresh), **outcomes)
-            match choose_state(wanted, known, advances_tokens=self.advances_tokens):
+            match choose_state(wanted, known):
                 case State() as state:
                     self._count(wanted, state, tenant)
                     return state, tenant

@@ -34,9 +34,10 @@ _MAX_OWNER_WAIT_S = 0.2  # after a longer wait, the called node may take its own
 class TokenUse(Enum):
     """Which data a request asks for with its snap token."""
 
-    QUESTION = auto()  # the token's data; the newest if the node advances tokens or that data is gone
+    AT_LEAST = auto()  # the newest data; in an outage that may be the token's
+    FILTER = auto()  # as AT_LEAST, but only at a head
+    QUESTION = auto()  # the token's data; the newest if that data is gone
     FURTHER_PAGE = auto()  # the token's data, unless a relationship has started or ended since
-    AT_LEAST = auto()  # the newest data
     PAST = auto()  # the token's data, whatever has happened since
     ROWS = auto()  # as PAST, for a read of the store that needs no schema
     CURRENT_ROWS = auto()  # as ROWS, unless a relationship has started or ended since
@@ -54,6 +55,7 @@ class TokenKind(Enum):
 
 
 ROW_USES = (TokenUse.ROWS, TokenUse.CURRENT_ROWS)
+_NEWEST_USES = (TokenUse.AT_LEAST, TokenUse.FILTER)
 _PAST_USES = (TokenUse.PAST, TokenUse.ROWS)
 _STORED_USES = (TokenUse.PAST, *ROW_USES)  # stored rows and the history show a start or an end only once it is applied
 
@@ -64,7 +66,8 @@ class PeerTerms(NamedTuple):
     Attributes:
         head: The snapshot to answer at; None for that of the request's token.
         schema_version: Empty if the called node cannot read the head. The owner then chooses the state, by that node's
-            ``bound`` and ``advances_tokens``.
+            ``bound`` and ``advances_tokens`` (docs/adr/0025).
+        advances_tokens: Whether the request's snap token means "at least as new".
         accepts_lease: Whether the owner may use a leased head of its own that is earlier than ``head``.
     """
 
@@ -187,13 +190,10 @@ def head_for_batch(bound: StalenessBound, tenant: TenantHead | None, now: float,
     return HeadNeed.FRESH_OR_PEERS if has_peers else HeadNeed.FRESH
 
 
-def choose_state(wanted: StateRequest, known: Known, *, advances_tokens: bool) -> State | Missing:
+def choose_state(wanted: StateRequest, known: Known) -> State | Missing:
     """Return the state for a request, or what must be read first.
 
     Raises InvalidRequest for a bad token, SnapshotExpired, NotFound (SCHEMA_NOT_FOUND), and Unavailable.
-
-    Args:
-        advances_tokens: Whether a snap token means "at least as new".
     """
     if (terms := wanted.terms) is not None:
         database = known.tenant.database if known.tenant else known.database
@@ -204,11 +204,8 @@ def choose_state(wanted: StateRequest, known: Known, *, advances_tokens: bool) -
             return _missing_head(wanted, known)
         if terms.schema_version:
             return _on_terms(wanted, terms, known)
-        # The called node has lost the writer, so this node chooses, but by that node's setting (docs/adr/0025).
-        advances_tokens = terms.advances_tokens
     if wanted.snap_token and not wanted.is_token_expired:
-        advances = wanted.use is TokenUse.AT_LEAST or (advances_tokens and wanted.use is TokenUse.QUESTION)
-        chosen = _for_token(wanted, known, advances=advances)
+        chosen = _for_token(wanted, known)
     else:
         chosen = _at_head(wanted, known, is_token_replaced=wanted.is_token_expired)
     if not isinstance(chosen, State) or chosen.schema_version or wanted.use in ROW_USES:
@@ -233,7 +230,7 @@ def request_to_retry(
         return None
     # The token's snapshot was removed after it was accepted. Only a check or lookup may move on to the head.
     if state and state.is_at_token and is_expired:
-        return replace(wanted, is_token_expired=True) if wanted.use is TokenUse.QUESTION else None
+        return replace(wanted, is_token_expired=True) if wanted.use in (TokenUse.AT_LEAST, TokenUse.QUESTION) else None
     # The head's snapshot has expired meanwhile, or an older head names a schema that was deleted since.
     is_gone = state and (is_expired or (isinstance(error, NotFound) and state.age_s is not None))
     if isinstance(error, ClockUncertain):
@@ -357,14 +354,11 @@ def _stale_state(wanted: StateRequest, known: Known, tenant: TenantHead, *, is_t
     return State(tenant.database, reading.head.snapshot, version, is_token_replaced, age_s, known.is_writer_lost)
 
 
-def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State | Missing:
-    """Return the state for a request with a snap token, or what must be read first.
-
-    Args:
-        advances: Whether the token means "at least as new".
-    """
+def _for_token(wanted: StateRequest, known: Known) -> State | Missing:
+    """Return the state for a request with a snap token, or what must be read first."""
     use = wanted.use
     tenant = known.tenant
+    advances = use in _NEWEST_USES
     token, kind = _classify(wanted, known, advances=advances)
     if kind is TokenKind.VALID and tenant and not advances:
         if known.is_fresh or known.is_leased:
@@ -476,6 +470,9 @@ def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advanc
     # A read of rows needs no schema, and so no head.
     if use not in ROW_USES:
         if tenant and _serves_in_outage(wanted, known, tenant):
+            # An advancing token stands in for the head only if it misses no change that this node would show.
+            if advances and not token.covers(known.earlier.head.snapshot if known.earlier else tenant.changed_at):
+                return _missing_head(wanted, known)
             # During an outage, a head within the bound supplies the schema version.
             version = version or tenant.schema_version
             age_s = known.now - tenant.reading.read_at
@@ -498,7 +495,7 @@ def _unless_timed(wanted: StateRequest, known: Known, state: State) -> State | M
         return Missing.TIMES
     if has_times and state.age_s is not None:
         raise Unavailable("the writer cannot be reached, and the node's last head does not include the snap token")
-    return _missing_head(wanted, known) if has_times or wanted.use is TokenUse.AT_LEAST else state
+    return _missing_head(wanted, known) if has_times or wanted.use is TokenUse.FILTER else state
 
 
 def _missing_head(wanted: StateRequest, known: Known) -> Missing:

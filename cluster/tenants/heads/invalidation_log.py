@@ -4,6 +4,7 @@ The log moves in *steps*, one for each head read that brings changes. A result f
 no step in between changed an entity that it read, in an *aspect* that it can see. A direct subject matters only to
 checks about that subject and to arrows over its relation: a group may gain a thousand members without invalidating what
 is known about the others. A pruned result skipped entities, so a new tuple is also recorded by its subject.
+So is a deleted one, apart from those, for lookups, which go from subjects to entities.
 
 A *gap* has too many rows for that. It invalidates all pruned results, and the others by entity alone. Its entities are
 recorded once it has been read, and until then nothing from before it holds.
@@ -14,8 +15,10 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from collections.abc import Collection, Iterable
+from itertools import takewhile
 
-from ringward.engine.decisions import ANY_ENTITY, holders_key
+from ringward.engine.decisions import ANY_ENTITY, holders_key, holding_of
+from ringward.engine.lookup.traversal import LookupDependencies
 from ringward.engine.records import EntityKey, slot_of
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.storage.versions import TupleVersion, Versions
@@ -27,6 +30,9 @@ MAX_GAP_ROWS = 20_000
 """A larger gap invalidates everything, since its entities would push the others out of the log."""
 
 ALL_CHECKS = ""  # the aspect of usersets, wildcards and attributes
+
+_MAX_RECENT_KEYS = 2_000  # that ``is_lookup_unchanged`` looks at, in about a millisecond
+_DELETED = "-"  # before a ``holders_key``
 
 _Key = EntityKey | tuple[EntityKey, str]
 """An entity, alone or with an aspect."""
@@ -92,10 +98,10 @@ class InvalidationLog:
             self._record(f"{row[0]}:{row[1]}", aspects_of(row))
             # A new tuple (its last column has no expiry) also invalidates pruned results, which depend on the entities
             # that hold its subject.
-            if not row[-1]:
-                key = holders_key(row[0], slot_of(row[2], row[3], row[5]), subject)
-                self._changes[key] = self.step
-                self._changes.move_to_end(key)
+            key = holders_key(row[0], slot_of(row[2], row[3], row[5]), subject)
+            key = _DELETED + key if row[-1] else key
+            self._changes[key] = self.step
+            self._changes.move_to_end(key)
         self.record_entities([f"{attribute[0]}:{attribute[1]}" for attribute in changes.attributes])
 
     def open_gap(self) -> int:
@@ -162,6 +168,16 @@ class InvalidationLog:
                 return False
         return True
 
+    def is_lookup_unchanged(self, step: int, found: LookupDependencies) -> bool:
+        """Return whether no step after ``step`` changed what the traversal of a lookup has read.
+
+        A traversal reads far more than a few steps change, so this goes through the changes. It gives up on many.
+        """
+        if step < max(self._known_from, self._last_gap):
+            return False
+        newer = takewhile(lambda change: change[1] > step, reversed(self._changes.items()))
+        return not any(number == _MAX_RECENT_KEYS or _affects(key, found) for number, (key, _) in enumerate(newer))
+
     def _record(self, entity: EntityKey, aspects: Iterable[str]) -> None:
         changes = self._changes
         # Results that read too many entities to list depend on ANY_ENTITY instead.
@@ -170,3 +186,15 @@ class InvalidationLog:
             for key in (*keys, changed):
                 changes[key] = self.step
                 changes.move_to_end(key)
+
+
+def _affects(key: _Key, found: LookupDependencies) -> bool:
+    """Return whether the change of a key matters to the traversal of a lookup."""
+    if isinstance(key, tuple):
+        entity, aspect = key
+        return entity.partition(":")[0] in found.types and (aspect == ALL_CHECKS or aspect in found.aspects)
+    if key.startswith(("@", _DELETED)):
+        entity_type, slot, subject_id = holding_of(key.removeprefix(_DELETED))
+        return subject_id in found.subjects.get((entity_type, slot), ())
+    entity_type, _, entity_id = key.partition(":")
+    return found.has_known_ids or entity_id in found.entities.get(entity_type, ())

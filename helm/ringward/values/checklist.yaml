@@ -10,9 +10,6 @@ config:
     # A starting node loads its tenants, so that it has them in an outage.
     # Price: more memory in use, and up to a minute until a node is ready.
     preload: ["*"]
-    # A check with an old snap token sees later revocations too.
-    # Price: a token no longer pins a check or a lookup to one snapshot.
-    snap_tokens: at-least-as-new
   database:
     # Deleted and replaced data is removed after 30 days.
     # Price: the past beyond that is DESTROYED, also in an existing database. --as-of and Explain can no longer read it.

@@ -32,6 +32,9 @@ STALENESS = "ringward-staleness"
 SNAP_TOKEN = "ringward-snap-token"  # noqa: S105 - a header
 """``replaced`` if the call's snap token is too old or of another database: it was answered at the newest state."""
 
+AT_SNAPSHOT = "ringward-at-snapshot"
+"""``true`` from a client whose question is about the data of its snap token, whatever ``service.snap_tokens`` is."""
+
 WRITE_LOCKS = "ringward-write-locks"
 """``stripes`` in the answer to a large write, if writes of different stripes run side by side. Imports read it."""
 
@@ -50,7 +53,10 @@ REASON = "ringward-reason"
 In the answer: a JSON list of texts.
 """
 
-REQUEST_HEADERS = (MAX_STALENESS, REASON)
+WARNING = "ringward-warning"
+"""In the answer to a schema write: the bans that a return to the previous version lifts, and the grants it revives."""
+
+REQUEST_HEADERS = (MAX_STALENESS, AT_SNAPSHOT, REASON)
 """The headers that ``read_headers`` reads. Repeated calls form a group only if they agree in these."""
 
 _SECONDS = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,9})?)s?", re.ASCII)
@@ -72,6 +78,8 @@ def read_headers(call: CurrentCall, default_bound: StalenessBound, *, is_stream:
         if _is_true(text, name=REASON, hint=hint):
             call.caller.require_role(Role.INSIGHT, f"the header {REASON}")
             call.asks_for_reason = call.wants_reasons = True
+    if text := header(AT_SNAPSHOT):
+        call.asks_for_snapshot = _is_true(text, name=AT_SNAPSHOT, hint="send true to see the data of the snap token")
     text = header(MAX_STALENESS)
     call.bound = default_bound if text is None else _parse_bound(text.strip())
 
@@ -100,6 +108,11 @@ def note_state(state: State) -> None:
         call.set_header(STALENESS, f"{math.ceil(age_s * 1000) / 1000:.3f}")
     if state.is_token_replaced:
         current_call().set_header(SNAP_TOKEN, "replaced")
+
+
+def note_warning(text: str) -> None:
+    """Have the response to the current call carry a warning, which must be in ASCII."""
+    current_call().set_header(WARNING, text[:_MAX_CHARACTERS])
 
 
 def note_reason(reason: Reason | None) -> None:

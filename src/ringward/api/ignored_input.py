@@ -24,6 +24,7 @@ _MAX_CHARACTERS = 100
 _OWN_HEADERS = (
     ALLOW,
     CHANGE_REASON,
+    "ringward-at-snapshot",
     "ringward-background",
     "ringward-knows-renames",
     "ringward-max-staleness",

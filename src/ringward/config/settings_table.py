@@ -539,10 +539,10 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.snap_tokens",
-        "What a check or lookup with a snap token sees. at-snapshot (alias exact): the data as of the token, missing "
-        "later revocations. at-least-as-new: the newest data.",
-        default="at-snapshot",
-        choices=("at-snapshot", "at-least-as-new", "exact"),
+        "What a check or lookup with a snap token sees. at-least-as-new: the newest data. at-snapshot (alias exact): "
+        "the token's data, missing later revocations.",
+        default="at-least-as-new",
+        choices=("at-least-as-new", "at-snapshot", "exact"),
     ),
     Setting(
         "service.max_staleness",

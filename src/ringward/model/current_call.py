@@ -87,6 +87,7 @@ class CurrentCall:
         caller: Set once the call is authenticated.
         tenant: Empty until it is known.
         bound: How stale an answer the call accepts.
+        asks_for_snapshot: Whether the client wants the data of its snap token, whatever the node's setting.
         asks_for_reason: Whether the client wants the reason of its answer in a header.
         wants_reasons: Whether anyone needs the reasons: the client, the decision log or the called node.
         response_headers: See ``set_header``.
@@ -104,7 +105,7 @@ class CurrentCall:
     caller: Caller = ANONYMOUS
     tenant = peer = ""
     bound = EXACT
-    asks_for_reason = wants_reasons = False
+    asks_for_snapshot = asks_for_reason = wants_reasons = False
     response_headers: tuple[tuple[str, str], ...] = ()
     age_s: float | None = None
     phase: Phase | None = None

@@ -22,6 +22,7 @@ class EntitiesRequest:
         depth: Bounds the checks of single entities, as in ``CheckRequest``.
         scope: For the types that it names, the only ids to consider, both as results and on the way to them.
         beyond: List only ids greater than this one.
+        page_version: The schema version of the previous page, if any. ``snap_token`` is then that page's too.
     """
 
     tenant: str
@@ -34,6 +35,7 @@ class EntitiesRequest:
     snap_token: str = ""
     schema_version: str = ""
     context: Context = NO_CONTEXT
+    page_version: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +58,7 @@ class SubjectsRequest:
     Attributes:
         subject_relation: If set, list the usersets with this relation instead.
         beyond: List only ids greater than this one.
+        page_version: The schema version of the previous page, if any. ``snap_token`` is then that page's too.
     """
 
     tenant: str
@@ -67,6 +70,7 @@ class SubjectsRequest:
     snap_token: str = ""
     schema_version: str = ""
     context: Context = NO_CONTEXT
+    page_version: str = ""
 
 
 class PageOf(NamedTuple, Generic[T]):

@@ -197,7 +197,7 @@ class NodeSettings:
     operations: OperationsSettings | None = None
     profiler: ProfilerSettings | None = None
     decisions: DecisionLogSettings | None = None
-    advances_tokens: bool = False
+    advances_tokens: bool = True
     slow_call_s: float = 1.0
     preload: tuple[str, ...] = ()
     warm_up_s: float = 60.0

@@ -138,6 +138,7 @@ class NodeClient(_WaitingConnection):
         self.locks_stripes = False
         self.on_write: Callable[[NodeClient, Call, Any], None] | None = None
         self._pace = JobPace()
+        self._is_at_snapshot = False
         # A second connection, with keepalive pings, for the streams of Ringward's own services; see ``stream``.
         self._with_keepalive = _WaitingConnection(
             Channels(access, keepalive_options()), access, busy_wait_s=busy_wait_s
@@ -161,6 +162,12 @@ class NodeClient(_WaitingConnection):
         """Return a client for bulk calls that shares this connection; clients derived from it are not paced."""
         client = self._sharing_channels(replace(self.access, tenant=self.tenant))
         client._pace = pace  # noqa: SLF001 - of the same class
+        return client
+
+    def at_snapshot(self) -> NodeClient:
+        """Return a client that shares this connection, and whose questions are about the data of their snap tokens."""
+        client = self._sharing_channels(replace(self.access, tenant=self.tenant))
+        client._is_at_snapshot = True  # noqa: SLF001 - of the same class
         return client
 
     def without_timeout(self) -> NodeClient:
@@ -244,7 +251,8 @@ class NodeClient(_WaitingConnection):
     def _metadata_of(self, call: Call, token: str) -> Metadata:
         if self._pace.is_marked:
             call = call._replace(is_background=True)
-        return super()._metadata_of(call, token)
+        metadata = super()._metadata_of(call, token)
+        return (*metadata, ("ringward-at-snapshot", "true")) if self._is_at_snapshot else metadata
 
     def _wants_headers(self, call: Call) -> bool:  # noqa: ARG002 - any answer may be stale
         return True

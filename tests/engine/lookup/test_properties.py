@@ -167,7 +167,7 @@ class KeptWindows(list):
     def find(self, kind, beyond):
         return next((window for its_kind, window in self if its_kind == kind and window.continues(beyond)), None)
 
-    def keep(self, kind, window):
+    def keep(self, kind, window, _dependencies):
         self.append((kind, window))
 
 

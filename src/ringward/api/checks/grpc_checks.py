@@ -127,7 +127,7 @@ class GrpcChecks:
             self._admit_group(group, call)
 
     def _call_of_group(self, parts: Sequence[native.KnownCalls]) -> CurrentCall | None:
-        """Return the call that stands for all of a group; None if each must get an error or a header of its own.
+        """Return the call that stands for all of a group; None if each must get an error or a response of its own.
 
         Responses are cached by request alone, so the caller of a repeated call must be checked like any other.
         """
@@ -146,7 +146,7 @@ class GrpcChecks:
             return None
         # Other headers differ from call to call, and are not there to read.
         call.headers = None
-        return None if call.asks_for_reason else call
+        return None if call.asks_for_reason or call.asks_for_snapshot else call
 
     def _handle_traced(self, parts: Sequence[native.KnownCalls]) -> Sequence[native.KnownCalls]:
         """Handle the sampled calls one by one, and return the parts that have other calls."""
@@ -233,7 +233,8 @@ class _GrpcCheck(ClientCheck):
         answers = self._checks.answers
         handler = self._route.handler
         request = self._request
-        if answers is None or len(self._message) > MAX_CACHED_REQUEST_BYTES:
+        # Responses are cached by request alone, and the same bytes without the header ask for the newest data.
+        if answers is None or len(self._message) > MAX_CACHED_REQUEST_BYTES or self._call.asks_for_snapshot:
             return
         if (revision := handler.pipeline.revision(request.tenant, arrived)) is not None:
             # A repeated call is not parsed. The transport returns this mark with it, for the counters and the decision

@@ -3,8 +3,9 @@
 A page has at most ``MAX_ITEMS`` items, whatever the client asks for: a response is sent in one piece, and
 other calls wait meanwhile. It has at most ``MAX_RESPONSE_BYTES``, since gRPC clients refuse more by default.
 
-The continuous token of a lookup holds the whole position: snapshot, schema version and the last id returned. So pages
-fit together whatever is written between them, and any node can continue a list.
+The continuous token of a lookup holds the last id returned, so any node can continue a list. Ids are listed in order,
+so whatever is written between two pages, none is listed twice, and none that stays allowed is skipped. The token also
+holds its page's snapshot and schema version, at which the next page is read if snap tokens mean ``at-snapshot``.
 """
 
 from __future__ import annotations
@@ -109,13 +110,13 @@ class PageCursor(NamedTuple):
     """The position at which a list continues.
 
     Attributes:
-        snap_token: Empty for the head.
-        schema_version: Empty for the latest version.
-        beyond: The last id that was returned; empty for the start.
+        snap_token: That of the previous page; at the start, that of the request.
+        page_version: The schema version of the previous page; empty at the start.
+        beyond: The last id that was returned; empty at the start.
     """
 
     snap_token: str
-    schema_version: str
+    page_version: str
     beyond: str
 
     @property
@@ -128,7 +129,6 @@ class Metadata(Protocol):
     """What the metadata of lookups have in common."""
 
     snap_token: str
-    schema_version: str
 
 
 class IdPage(NamedTuple):
@@ -139,12 +139,12 @@ class IdPage(NamedTuple):
 
 
 def cursor_of(token: str, metadata: Metadata) -> PageCursor:
-    """Return the position in a continuous token, or without one the start, at the state that the metadata names.
+    """Return the position in a continuous token, or without one the start, with the metadata's snap token.
 
     Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN), quoting a token that is not ours.
     """
     if not token:
-        return PageCursor(metadata.snap_token, metadata.schema_version, "")
+        return PageCursor(metadata.snap_token, "", "")
     parts = lower_bound_of(token).split(" ")
     if len(parts) != 3 or not all(parts):
         raise bad_token(token)

@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from functools import partial
+from math import inf
 from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
@@ -35,7 +36,7 @@ from ringward.model.check import NO_CONTEXT, CheckRequest, PermissionsRequest, Q
 from ringward.model.conditions import Condition
 from ringward.model.current_call import current_call
 from ringward.model.decision_log import AskedChecks
-from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, SnapshotExpired
+from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
 from ringward.model.turns import as_check, give_way
@@ -135,7 +136,8 @@ def _entities_request(request: PermissionLookupEntityRequest) -> PageOf[Entities
         scope={kind: frozenset(ids.data) for kind, ids in request.scope.items()},
         beyond=cursor.beyond,
         snap_token=cursor.snap_token,
-        schema_version=cursor.schema_version,
+        schema_version=request.metadata.schema_version,
+        page_version=cursor.page_version,
         context=context_from_proto(request.context),
     )
     return PageOf(wanted, request.page_size or DEFAULT_PAGE_SIZE)
@@ -167,7 +169,8 @@ def _subjects_request(request: PermissionLookupSubjectRequest) -> PageOf[Subject
         subject_relation=request.subject_reference.relation,
         beyond=cursor.beyond,
         snap_token=cursor.snap_token,
-        schema_version=cursor.schema_version,
+        schema_version=request.metadata.schema_version,
+        page_version=cursor.page_version,
         context=context_from_proto(request.context),
     )
     return PageOf(wanted, request.page_size or DEFAULT_PAGE_SIZE)
@@ -264,7 +267,9 @@ class PermissionService:
             note_state(at.state)
             return first, found
 
-        first, rest = await self._invoker.resolver.answer_lookup(state_request(wanted, current_call().bound), begin)
+        resolver = self._invoker.resolver
+        state = state_request(wanted, current_call().bound, advances=resolver.advances())
+        first, rest = await resolver.answer_lookup(state, begin)
         async with aclosing(rest):
             if first is not None:
                 yield PermissionLookupEntityStreamResponse(entity_id=first[0], continuous_token=first[1])
@@ -300,7 +305,7 @@ class PermissionService:
         return PermissionLookupSubjectResponse(subject_ids=page.ids, continuous_token=page.next_token)
 
     async def _permissions(self, request: PermissionsRequest) -> AnsweredChecks:
-        wanted = state_request(request, current_call().bound)
+        wanted = state_request(request, current_call().bound, advances=self._invoker.resolver.advances())
 
         async def decided(at: ResolvedRequest) -> AnsweredChecks:
             checks, results = await self._invoker.permissions(request, wanted, at)
@@ -368,12 +373,10 @@ class LookupService:
         wanted = request.of
         size = min(request.size, MAX_ITEMS)
         found, lookup = await self._invoker.lookups.subject_list(wanted, at, about=size + 1)
-        if wanted.beyond and not at.state.is_at_token:
-            # This page is read at a later state than the first, so its ids could have the opposite meaning.
-            was_everyone = await self._allowed_everyone(wanted)
-            if found.is_everyone != was_everyone:
-                message = "a start or an end has changed whether everyone is allowed; begin the list anew"
-                raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
+        # At a later state than the previous page's, the ids could have the opposite meaning.
+        if wanted.beyond and not at.state.is_at_token and found.is_everyone != await self._was_everyone(wanted, at):
+            message = "whether everyone is allowed may have changed since the previous page; begin the list anew"
+            raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
         page = await page_of(lookup, size)
         return LookupSubjectsResponse(
             everyone=found.is_everyone,
@@ -383,14 +386,19 @@ class LookupService:
             has_wildcard=found.has_wildcard,
         )
 
-    async def _allowed_everyone(self, request: SubjectsRequest) -> bool | None:
-        """Return ``SubjectList.is_everyone`` as it was at the request's snap token, or None if that has expired."""
-        past = StateRequest(request.tenant, request.snap_token, request.schema_version, use=TokenUse.PAST)
-        with suppress(SnapshotExpired):
-            found, _ = await self._invoker.lookups.subject_list(
-                request, await self._invoker.resolver.resolve(past), about=1
-            )
+    async def _was_everyone(self, request: SubjectsRequest, at: ResolvedRequest) -> bool | None:
+        """Return ``SubjectList.is_everyone`` of the previous page; None if that page's state cannot be read."""
+
+        async def is_everyone(then: ResolvedRequest) -> bool:
+            found, _ = await self._invoker.lookups.subject_list(request, then, about=1)
             return found.is_everyone
+
+        bound = current_call().bound
+        past = StateRequest(request.tenant, request.snap_token, request.page_version, bound, use=TokenUse.PAST)
+        # The head that has just served this page also confirms the previous one, so read no other.
+        arrived = None if at.state.is_writer_lost else -inf
+        with suppress(InvalidRequest):
+            return await self._invoker.resolver.answer(past, is_everyone, arrived)
         return None
 
 

@@ -80,12 +80,13 @@ class ReadHandler(Generic[R, M]):
 
     async def answer(self, request: R, bound: StalenessBound, terms: PeerTerms | None = None) -> ReadResult[M]:
         """Answer on this node."""
-        wanted = state_request(request, bound, terms)
-        return await self.invoker.resolver.answer_lookup(wanted, partial(self._work, request))
+        resolver = self.invoker.resolver
+        wanted = state_request(request, bound, terms, advances=resolver.advances(terms))
+        return await resolver.answer_lookup(wanted, partial(self._work, request))
 
     async def _forward(self, forwarder: Forwarder, route: Route, request: R, bound: StalenessBound) -> ReadResult[M]:
         resolver = self.invoker.resolver
-        wanted = state_request(request, bound)
+        wanted = state_request(request, bound, advances=resolver.advances())
         arrived = self.invoker.tenants.now()
         asked = request.of if isinstance(request, PageOf) else request
         message = partial(_message_of, request)
@@ -111,15 +112,23 @@ class ReadHandler(Generic[R, M]):
         return ReadResult(await self.work(request, at), at.state)
 
 
-def state_request(request: RoutedRequest | Read, bound: StalenessBound, terms: PeerTerms | None = None) -> StateRequest:
-    """Return the state that a request about permissions asks for."""
+def state_request(
+    request: RoutedRequest | Read, bound: StalenessBound, terms: PeerTerms | None = None, *, advances: bool = True
+) -> StateRequest:
+    """Return the state that a request about permissions asks for.
+
+    Args:
+        advances: The result of ``SnapshotResolver.advances``.
+    """
     asked = request.of if isinstance(request, PageOf) else request
-    use = TokenUse.QUESTION
+    version = asked.schema_version
+    use = TokenUse.AT_LEAST if advances else TokenUse.QUESTION
     if isinstance(asked, FilterRequest):
-        use = TokenUse.AT_LEAST
-    elif getattr(asked, "beyond", ""):
+        use = TokenUse.FILTER
+    elif not advances and isinstance(asked, EntitiesRequest | SubjectsRequest) and asked.beyond:
         use = TokenUse.FURTHER_PAGE
-    return StateRequest(asked.tenant, asked.snap_token, asked.schema_version, bound, terms, use)
+        version = asked.page_version
+    return StateRequest(asked.tenant, asked.snap_token, version, bound, terms, use)
 
 
 async def read_rows(
@@ -171,7 +180,7 @@ def _message_of(request: Read) -> Message:
     assert isinstance(request, PageOf)
     fields["page_size"] = request.size
     if wanted.beyond:
-        fields["continuous_token"] = PageCursor(wanted.snap_token, wanted.schema_version, wanted.beyond).token
+        fields["continuous_token"] = PageCursor(wanted.snap_token, wanted.page_version, wanted.beyond).token
     if isinstance(wanted, SubjectsRequest):
         fields["subject_reference"] = {"type": wanted.subject_type, "relation": wanted.subject_relation}
         return public.PermissionLookupSubjectRequest(**fields, entity=fields_of(wanted.entity))

@@ -249,7 +249,7 @@ def _explained(node: NodeClient, decision: pb.Decision) -> tuple[pb.ExplainRespo
         subject = SubjectRef.parse(decision.subject)
         request.subject.CopyFrom(base_pb2.Subject(type=subject.type, id=subject.id, relation=subject.relation))
         try:
-            return node.call("/ringward.v1.Insight/Explain", request, pb.ExplainResponse), notes
+            return node.at_snapshot().call("/ringward.v1.Insight/Explain", request, pb.ExplainResponse), notes
         except CallFailed as error:
             if not decision.snap_token or error.code in TRANSIENT:
                 raise

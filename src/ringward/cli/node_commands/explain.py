@@ -85,7 +85,8 @@ def explain(node: NodeClient, question: Sequence[str], output: str, **given: Any
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     request = _request(node.tenant, **given)
-    answer = ask_first_known(questions, partial(_ask, node, request))
+    asked = node.at_snapshot() if request.metadata.snap_token else node
+    answer = ask_first_known(questions, partial(_ask, asked, request))
     if output != "text":
         print_one(to_object(answer) | state_fields(node), "", output)
     else:

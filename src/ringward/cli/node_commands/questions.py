@@ -103,7 +103,7 @@ def context_of(added: Sequence[Stored], data: dict[str, Any]) -> Context:
 def _question_options(command: _F) -> _F:
     """Add the options that checks and lookups share."""
     version = click.option("--schema-version", default="", metavar="VERSION", help="Else the latest.")
-    explanation = "Answer at the state of this snap token, unless the node has service.snap_tokens: at-least-as-new."
+    explanation = "Answer at the state of this snap token, without later revocations."
     at = click.option("--at", "snap_token", default="", metavar="TOKEN", help=explanation)
     return context_options(version(at(command)))
 
@@ -231,6 +231,7 @@ class _Asker:
         """Create one from the values of the command's options."""
         context = context_of(given["added"], given["data"])
         metadata = {"schema_version": given["schema_version"], "snap_token": given["snap_token"], "depth": DEPTH}
+        node = node.at_snapshot() if given["snap_token"] else node
         return cls(node, metadata, None if context == NO_CONTEXT else context_to_proto(context))
 
     def answer(self, question: RelationTuple) -> tuple[RelationTuple, bool]:

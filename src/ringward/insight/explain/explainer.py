@@ -31,10 +31,10 @@ from ringward.insight.explain.unknown_ids import unknown_ids
 from ringward.insight.lost_past import PermissionScope
 from ringward.insight.moments import Moment, Moments
 from ringward.model.check import Verdict
-from ringward.model.current_call import current_call
+from ringward.model.current_call import EXACT, current_call
 from ringward.model.errors import InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, Period, time_at
-from ringward.model.snapshot import Snapshot, encode_snap_token
+from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_tuple
 from ringward.storage.base import Storage
@@ -72,7 +72,7 @@ class Explainer:
         return f"<Explainer over {self._store!r}>"
 
     async def explain(self, request: ExplainRequest) -> Explanation:
-        """Explain a check at the request's time or snap token, or else at the newest state.
+        """Explain a check at the request's time, or else at the state at which the check would be answered.
 
         It also raises the errors of ``Moments.answer`` and of the function ``explain``.
 
@@ -83,13 +83,20 @@ class Explainer:
         check = request.check
         if request.at is not None and check.snap_token:
             raise InvalidRequest("a check is explained at a time or at a snap token, not at both")
-        if as_of := request.at or check.snap_token:
+        bound = current_call().bound
+        as_of = request.at or check.snap_token
+        if check.snap_token and self._invoker.resolver.advances():
+            decode_snap_token(check.snap_token)  # refuses a malformed one
+            # An exact head is at least as new as any token.
+            as_of = ""
+            bound = EXACT
+        if as_of:
             work = partial(self.explain_at, request)
             scope = PermissionScope.of_check(check, shows_steps=True)
             version = check.schema_version
             return await self._moments.answer(check.tenant, as_of, work, scope=scope, schema_version=version)
         now = self._now()
-        wanted = StateRequest(check.tenant, "", check.schema_version, current_call().bound, use=TokenUse.PAST)
+        wanted = StateRequest(check.tenant, "", check.schema_version, bound, use=TokenUse.PAST)
         explanation = await self._invoker.resolver.answer(wanted, partial(self._explain, request, None))
         return replace(explanation, at=now)
 

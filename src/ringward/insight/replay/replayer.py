@@ -132,9 +132,7 @@ class Replayer:
             era = len(head.renames.steps) if drafted else compiled.era
             if token:
                 with suppress(SnapshotExpired):
-                    past = choose_state(
-                        StateRequest(tenant, token, version, use=TokenUse.PAST), known, advances_tokens=False
-                    )
+                    past = choose_state(StateRequest(tenant, token, version, use=TokenUse.PAST), known)
                     assert isinstance(past, State), "a fresh head decides about every token"
                     # With a rename in between, the version would find no rows of one name.
                     if not head.renames.misfit(names, era, past.snapshot):

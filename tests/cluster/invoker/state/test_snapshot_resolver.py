@@ -459,11 +459,11 @@ def test_in_an_outage_an_advanced_token_gets_no_state_from_before_itself() -> No
     async def play(store: Store) -> None:
         replica = Replica(store)
         tracker = HeadTracker(store, mark=0, replica=replica, clock=asyncio.get_running_loop().time)
-        resolver = SnapshotResolver(tenants_of(tracker), advances_tokens=True)
+        resolver = SnapshotResolver(tenants_of(tracker))
 
-        async def answered_at(commit: int, bound_s: float = 60.0, **options) -> int:
+        async def answered_at(commit: int, bound_s: float = 60.0, use: TokenUse = TokenUse.AT_LEAST) -> int:
             token = encode_snap_token(Snapshot.at_commit(commit))
-            known = await resolver.resolve(StateRequest(TENANT, token, "v1", StalenessBound(0.0, bound_s), **options))
+            known = await resolver.resolve(StateRequest(TENANT, token, "v1", StalenessBound(0.0, bound_s), use=use))
             return known.snapshot.xmax - 1
 
         for head in range(3):
@@ -477,6 +477,6 @@ def test_in_an_outage_an_advanced_token_gets_no_state_from_before_itself() -> No
         with pytest.raises(Unavailable):
             await answered_at(0, bound_s=0.0)
         with pytest.raises(Unavailable):  # a list filter needs a head
-            await answered_at(3, use=TokenUse.AT_LEAST)
+            await answered_at(3, use=TokenUse.FILTER)
 
     story(play)

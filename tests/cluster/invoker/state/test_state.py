@@ -63,7 +63,7 @@ OF_REQUEST = {
     "any-exact": {"terms": PeerTerms(DATABASE, at(25), "v1", accepts_lease=True)},
     "any-exact-v2": {"terms": PeerTerms(DATABASE, at(25), "v2", accepts_lease=True)},
     "any-exact-b": {"terms": PeerTerms(DatabaseId(7, "b"), at(25), "v1", accepts_lease=True)},
-    "owner-chooses": {"terms": PeerTerms(DATABASE, None, "", advances_tokens=True)},
+    "owner-chooses": {"terms": PeerTerms(DATABASE, None, "")},
 } | {name: {"snap_token": token} for name, token in TOKENS.items()}
 OF_NODE = {
     "leased": {"is_leased": True},
@@ -74,9 +74,8 @@ OF_NODE = {
     "no-times": {"has_times": False},
 }
 
-# ADVANCING is a QUESTION with service.snap_tokens: at-least-as-new.
 WITH_A_FRESH_HEAD = """
-                          QUESTION  ADVANCING AT_LEAST  FURTHER_PAGE PAST      ROWS     CURRENT_ROWS
+                          QUESTION  AT_LEAST  FILTER    FURTHER_PAGE PAST      ROWS     CURRENT_ROWS
 fresh                     head      head      head      head         head      head     head
 fresh,no-schema           no-schema no-schema no-schema no-schema    no-schema head     head
 fresh,token               token     head      head      token        token     token    token
@@ -97,7 +96,7 @@ fresh,permify             replaced  replaced  replaced  invalid      invalid   r
 fresh,malformed           invalid   invalid   invalid   invalid      invalid   invalid  invalid
 """
 WITH_AN_OLDER_HEAD = """
-                          QUESTION            ADVANCING           ROWS                CURRENT_ROWS
+                          QUESTION            AT_LEAST            ROWS                CURRENT_ROWS
 version                   read:HEAD           read:HEAD           read:HEAD           read:HEAD
 bound                     stale               stale               stale               stale
 short-bound               read:HEAD           read:HEAD           read:HEAD           read:HEAD
@@ -111,7 +110,7 @@ unknown,token,no-times    read:HEAD           read:HEAD           unconfirmed   
 token,times               read:HEAD           read:HEAD           unconfirmed         read:HEAD
 """
 WITH_A_LEASED_HEAD = """
-                          QUESTION  ADVANCING AT_LEAST  FURTHER_PAGE
+                          QUESTION  AT_LEAST  FILTER    FURTHER_PAGE
 leased                    head      head      head      head
 leased,bound              head      head      head      head
 leased,no-schema          read:HEAD read:HEAD read:HEAD read:HEAD
@@ -125,7 +124,7 @@ leased,lost               read:HEAD read:HEAD read:HEAD read:HEAD
 leased,permify            replaced  replaced  replaced  invalid
 """
 IN_AN_OUTAGE = """
-                                    QUESTION    ADVANCING   AT_LEAST    PAST        CURRENT_ROWS
+                                    QUESTION    AT_LEAST    FILTER      PAST        CURRENT_ROWS
 outage                              read:HEAD   read:HEAD   read:HEAD   read:HEAD   read:HEAD
 outage,read-failed                  unavailable unavailable unavailable unavailable unavailable
 outage,outage-bound                 stale       stale       stale       stale       stale
@@ -141,15 +140,15 @@ outage,outage-bound,due             read:HEAD   read:HEAD   read:HEAD   read:HEA
 outage,outage-bound,ending          stale       stale       stale       read:HEAD   read:HEAD
 outage,outage-bound,token,ending    replaced    stale       stale       token       read:HEAD
 outage,outage-bound,ahead,times     unavailable unavailable unavailable unconfirmed read:HEAD
-outage,outage-bound,lost-epoch      read:TIMES  read:TIMES  read:TIMES  unconfirmed read:TIMES
+outage,outage-bound,lost-epoch      read:TIMES  read:HEAD   read:HEAD   unconfirmed read:TIMES
 outage,outage-bound,ahead,no-times  unconfirmed unconfirmed read:HEAD   unconfirmed unconfirmed
-outage,outage-bound,lost,no-times   unconfirmed unconfirmed read:HEAD   unconfirmed unconfirmed
+outage,outage-bound,lost,no-times   unconfirmed read:HEAD   read:HEAD   unconfirmed unconfirmed
 read-failed,token,no-times          unavailable unavailable unavailable unavailable unconfirmed
 read-failed,token,no-times,version  unconfirmed unavailable unavailable unconfirmed unconfirmed
 read-failed,token,times,version     unavailable unavailable unavailable unconfirmed unavailable
 """
 FORWARDED_AND_RETRIED = """
-                              QUESTION            ADVANCING
+                              QUESTION            AT_LEAST
 at-15                         head                head
 at-15,foreign                 head                head
 at-15,due                     commit-15           commit-15
@@ -170,7 +169,7 @@ any-exact,leased,ahead        read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
 any-exact-v2,leased           read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
 any-exact-b,leased            read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
 at-25,leased                  read:HEAD_OR_OUTAGE read:HEAD_OR_OUTAGE
-owner-chooses,fresh,token     head                head
+owner-chooses,fresh,token     token               head
 fresh,token,store-refused     replaced            replaced
 fresh,due                     head                head
 """
@@ -190,10 +189,10 @@ def outcome_of(facts, use):
     assert {*facts} <= {*OF_TENANT, *OF_REQUEST, *OF_NODE}
     reading = HeadReading(StoreHead("a", HEAD, at(10), "", EPOCHS), read_at=100, time=1000)
     tenant = TenantHead("t1", DATABASE, reading, HEAD, 0, **fields(OF_TENANT, schema_version="v1"))
-    wanted = StateRequest("t1", use=TokenUse[use.replace("ADVANCING", "QUESTION")], **fields(OF_REQUEST))
+    wanted = StateRequest("t1", use=TokenUse[use], **fields(OF_REQUEST))
     known = Known(DATABASE, now=103, **fields(OF_NODE, tenant=tenant, is_fresh=False))
     try:
-        state = choose_state(wanted, known, advances_tokens=use == "ADVANCING")
+        state = choose_state(wanted, known)
     except tuple(ERRORS) as error:
         return ERRORS[type(error)]
     if isinstance(state, Missing):

@@ -1,7 +1,7 @@
 """Answers AuthZEN's searches for subjects, resources and actions through the handlers of lookups.
 
 A page token holds a digest of the question, the limit, and the lookup's own continuous token. So the node keeps no
-state, and all pages of subjects or resources show one snapshot.
+state.
 """
 
 from __future__ import annotations
