@@ -20,6 +20,8 @@ class Method(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     METHOD_SUBJECTS: _ClassVar[Method]
     METHOD_FILTER: _ClassVar[Method]
     METHOD_READ_BACK: _ClassVar[Method]
+    METHOD_WRITER_STATUS: _ClassVar[Method]
+    METHOD_SUBJECT_PERMISSION: _ClassVar[Method]
 METHOD_CHECK: Method
 METHOD_BULK_CHECK: Method
 METHOD_EXPAND: Method
@@ -29,6 +31,8 @@ METHOD_LOOKUP_SUBJECT: Method
 METHOD_SUBJECTS: Method
 METHOD_FILTER: Method
 METHOD_READ_BACK: Method
+METHOD_WRITER_STATUS: Method
+METHOD_SUBJECT_PERMISSION: Method
 
 class Asks(_message.Message):
     __slots__ = ("first_id", "requests", "options", "cancellations", "farewell", "terms", "terms_of_requests")
@@ -49,7 +53,7 @@ class Asks(_message.Message):
     def __init__(self, first_id: _Optional[int] = ..., requests: _Optional[_Iterable[bytes]] = ..., options: _Optional[_Iterable[_Union[AskOptions, _Mapping[str, object]]]] = ..., cancellations: _Optional[_Iterable[int]] = ..., farewell: _Optional[bool] = ..., terms: _Optional[_Iterable[bytes]] = ..., terms_of_requests: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Terms(_message.Message):
-    __slots__ = ("database", "head", "schema_version", "max_staleness_s", "max_outage_staleness_s", "advances_tokens", "accepts_lease")
+    __slots__ = ("database", "head", "schema_version", "max_staleness_s", "max_outage_staleness_s", "advances_tokens", "accepts_lease", "is_cut_off")
     DATABASE_FIELD_NUMBER: _ClassVar[int]
     HEAD_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -57,6 +61,7 @@ class Terms(_message.Message):
     MAX_OUTAGE_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
     ADVANCES_TOKENS_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_LEASE_FIELD_NUMBER: _ClassVar[int]
+    IS_CUT_OFF_FIELD_NUMBER: _ClassVar[int]
     database: Database
     head: Snapshot
     schema_version: str
@@ -64,7 +69,8 @@ class Terms(_message.Message):
     max_outage_staleness_s: float
     advances_tokens: bool
     accepts_lease: bool
-    def __init__(self, database: _Optional[_Union[Database, _Mapping[str, object]]] = ..., head: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., advances_tokens: _Optional[bool] = ..., accepts_lease: _Optional[bool] = ...) -> None: ...
+    is_cut_off: bool
+    def __init__(self, database: _Optional[_Union[Database, _Mapping[str, object]]] = ..., head: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., advances_tokens: _Optional[bool] = ..., accepts_lease: _Optional[bool] = ..., is_cut_off: _Optional[bool] = ...) -> None: ...
 
 class Database(_message.Message):
     __slots__ = ("mark", "timeline")
@@ -79,6 +85,14 @@ class ReadBackRequest(_message.Message):
     TENANT_FIELD_NUMBER: _ClassVar[int]
     tenant: str
     def __init__(self, tenant: _Optional[str] = ...) -> None: ...
+
+class WriterStatus(_message.Message):
+    __slots__ = ("is_connected", "head_age_s")
+    IS_CONNECTED_FIELD_NUMBER: _ClassVar[int]
+    HEAD_AGE_S_FIELD_NUMBER: _ClassVar[int]
+    is_connected: bool
+    head_age_s: float
+    def __init__(self, is_connected: _Optional[bool] = ..., head_age_s: _Optional[float] = ...) -> None: ...
 
 class AskOptions(_message.Message):
     __slots__ = ("id", "method", "request_id", "traceparent", "tracestate", "wants_reasons")
@@ -109,7 +123,7 @@ class Answers(_message.Message):
     def __init__(self, ids: _Optional[_Iterable[int]] = ..., responses: _Optional[_Iterable[bytes]] = ..., details: _Optional[_Iterable[_Union[AnswerDetails, _Mapping[str, object]]]] = ..., farewell: _Optional[bool] = ...) -> None: ...
 
 class AnswerDetails(_message.Message):
-    __slots__ = ("id", "refusal", "cause", "staleness_s", "is_token_replaced", "snapshot", "schema_version", "reasons", "is_loading", "is_clock_uncertain")
+    __slots__ = ("id", "refusal", "cause", "staleness_s", "is_token_replaced", "snapshot", "schema_version", "reasons", "is_loading", "is_clock_uncertain", "error", "question_errors")
     class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CAUSE_UNSPECIFIED: _ClassVar[AnswerDetails.Cause]
@@ -120,6 +134,13 @@ class AnswerDetails(_message.Message):
     CAUSE_REQUEST: AnswerDetails.Cause
     CAUSE_FAILURE: AnswerDetails.Cause
     CAUSE_OVERLOAD: AnswerDetails.Cause
+    class QuestionErrorsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: Error
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[_Union[Error, _Mapping[str, object]]] = ...) -> None: ...
     ID_FIELD_NUMBER: _ClassVar[int]
     REFUSAL_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
@@ -130,6 +151,8 @@ class AnswerDetails(_message.Message):
     REASONS_FIELD_NUMBER: _ClassVar[int]
     IS_LOADING_FIELD_NUMBER: _ClassVar[int]
     IS_CLOCK_UNCERTAIN_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    QUESTION_ERRORS_FIELD_NUMBER: _ClassVar[int]
     id: int
     refusal: str
     cause: AnswerDetails.Cause
@@ -140,7 +163,9 @@ class AnswerDetails(_message.Message):
     reasons: _containers.RepeatedCompositeFieldContainer[Reason]
     is_loading: bool
     is_clock_uncertain: bool
-    def __init__(self, id: _Optional[int] = ..., refusal: _Optional[str] = ..., cause: _Optional[_Union[AnswerDetails.Cause, str]] = ..., staleness_s: _Optional[float] = ..., is_token_replaced: _Optional[bool] = ..., snapshot: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., reasons: _Optional[_Iterable[_Union[Reason, _Mapping[str, object]]]] = ..., is_loading: _Optional[bool] = ..., is_clock_uncertain: _Optional[bool] = ...) -> None: ...
+    error: Error
+    question_errors: _containers.MessageMap[int, Error]
+    def __init__(self, id: _Optional[int] = ..., refusal: _Optional[str] = ..., cause: _Optional[_Union[AnswerDetails.Cause, str]] = ..., staleness_s: _Optional[float] = ..., is_token_replaced: _Optional[bool] = ..., snapshot: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., reasons: _Optional[_Iterable[_Union[Reason, _Mapping[str, object]]]] = ..., is_loading: _Optional[bool] = ..., is_clock_uncertain: _Optional[bool] = ..., error: _Optional[_Union[Error, _Mapping[str, object]]] = ..., question_errors: _Optional[_Mapping[int, Error]] = ...) -> None: ...
 
 class Reason(_message.Message):
     __slots__ = ("facts", "is_cached")
@@ -191,14 +216,18 @@ class Question(_message.Message):
     def __init__(self, entity_type: _Optional[str] = ..., entity_id: _Optional[str] = ..., permission: _Optional[str] = ..., subject_type: _Optional[str] = ..., subject_id: _Optional[str] = ..., subject_relation: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Error(_message.Message):
-    __slots__ = ("kind", "message", "code")
+    __slots__ = ("kind", "message", "code", "is_outside_schema", "token_fault")
     KIND_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
+    IS_OUTSIDE_SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FAULT_FIELD_NUMBER: _ClassVar[int]
     kind: str
     message: str
     code: int
-    def __init__(self, kind: _Optional[str] = ..., message: _Optional[str] = ..., code: _Optional[int] = ...) -> None: ...
+    is_outside_schema: bool
+    token_fault: str
+    def __init__(self, kind: _Optional[str] = ..., message: _Optional[str] = ..., code: _Optional[int] = ..., is_outside_schema: _Optional[bool] = ..., token_fault: _Optional[str] = ...) -> None: ...
 
 class CardRequest(_message.Message):
     __slots__ = ()

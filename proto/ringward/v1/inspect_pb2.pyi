@@ -97,7 +97,7 @@ class ClusterNode(_message.Message):
     def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., release: _Optional[str] = ..., share: _Optional[float] = ..., state: _Optional[str] = ..., problem: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping[str, object]]] = ..., absence: _Optional[str] = ...) -> None: ...
 
 class NodeLoad(_message.Message):
-    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes", "intervals", "memory_limit_bytes", "index_bytes", "busiest_tenants", "latest_calls", "warning", "unacknowledged_commits", "lease", "own_findings", "unfit_preload_count")
+    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes", "intervals", "memory_limit_bytes", "index_bytes", "busiest_tenants", "latest_calls", "warning", "unacknowledged_commits", "lease", "own_findings", "unfit_preload_count", "max_outage_staleness_s")
     HEALTH_FIELD_NUMBER: _ClassVar[int]
     UPTIME_S_FIELD_NUMBER: _ClassVar[int]
     BOUNDS_S_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +120,7 @@ class NodeLoad(_message.Message):
     LEASE_FIELD_NUMBER: _ClassVar[int]
     OWN_FINDINGS_FIELD_NUMBER: _ClassVar[int]
     UNFIT_PRELOAD_COUNT_FIELD_NUMBER: _ClassVar[int]
+    MAX_OUTAGE_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
     health: str
     uptime_s: float
     bounds_s: _containers.RepeatedScalarFieldContainer[float]
@@ -142,7 +143,8 @@ class NodeLoad(_message.Message):
     lease: NodeLease
     own_findings: OwnFindings
     unfit_preload_count: int
-    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ..., intervals: _Optional[_Iterable[_Union[LoadInterval, _Mapping[str, object]]]] = ..., memory_limit_bytes: _Optional[int] = ..., index_bytes: _Optional[int] = ..., busiest_tenants: _Optional[_Union[BusiestTenants, _Mapping[str, object]]] = ..., latest_calls: _Optional[_Iterable[_Union[LatestCall, _Mapping[str, object]]]] = ..., warning: _Optional[str] = ..., unacknowledged_commits: _Optional[int] = ..., lease: _Optional[_Union[NodeLease, _Mapping[str, object]]] = ..., own_findings: _Optional[_Union[OwnFindings, _Mapping[str, object]]] = ..., unfit_preload_count: _Optional[int] = ...) -> None: ...
+    max_outage_staleness_s: float
+    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ..., intervals: _Optional[_Iterable[_Union[LoadInterval, _Mapping[str, object]]]] = ..., memory_limit_bytes: _Optional[int] = ..., index_bytes: _Optional[int] = ..., busiest_tenants: _Optional[_Union[BusiestTenants, _Mapping[str, object]]] = ..., latest_calls: _Optional[_Iterable[_Union[LatestCall, _Mapping[str, object]]]] = ..., warning: _Optional[str] = ..., unacknowledged_commits: _Optional[int] = ..., lease: _Optional[_Union[NodeLease, _Mapping[str, object]]] = ..., own_findings: _Optional[_Union[OwnFindings, _Mapping[str, object]]] = ..., unfit_preload_count: _Optional[int] = ..., max_outage_staleness_s: _Optional[float] = ...) -> None: ...
 
 class OwnFindings(_message.Message):
     __slots__ = ("findings",)
