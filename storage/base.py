@@ -363,6 +363,28 @@ class SchemaRecord:
 NO_COMPILED_TEXTS: Mapping[str, SchemaNames] = {}
 
 
+class RowGroup(NamedTuple):
+    """Live or pending rows that differ only in ids and values; wildcards and zero values have groups of their own.
+
+    Attributes:
+        sample: A row that would be in the group. It need not be stored.
+    """
+
+    sample: RelationTuple | Attribute
+    size: int
+
+
+class RowGuard(NamedTuple):
+    """A test of the tenant's rows, between which and the new version no write can come.
+
+    Attributes:
+        judge: Gets the groups of each filter, and raises to refuse the version. It may run on another thread.
+    """
+
+    filters: Sequence[DataFilter]
+    judge: Callable[[Sequence[Sequence[RowGroup]]], None]
+
+
 class NewVersion(NamedTuple):
     """A version that is to be stored.
 
@@ -373,6 +395,7 @@ class NewVersion(NamedTuple):
     record: SchemaRecord
     names: SchemaNames
     replacing: str | None = None
+    guard: RowGuard | None = None
 
     def ensure_follows(self, latest: str) -> None:
         """Raise Conflict unless the version may follow the latest one."""
@@ -402,15 +425,16 @@ class SchemaStore(Protocol):
         *,
         names: SchemaNames = NO_NAMES,
         replacing: str | None = None,
+        guard: RowGuard | None = None,
         author: Author = UNKNOWN_AUTHOR,
     ) -> str:
         """Store a new version, which becomes the latest; return its id.
 
         If the version is a step of a rename, the same transaction copies or deletes the rows. It then has no time
-        limit, and the tenant's other writes wait.
+        limit, and the tenant's other writes wait. They also wait while the rows for a ``guard`` are counted.
 
-        Raises Conflict if ``replacing`` is given and is not the latest version, and FailedPrecondition if the tenant's
-        renames or rows don't allow the version.
+        Raises what the guard raises, Conflict if ``replacing`` is given and is not the latest version, and
+        FailedPrecondition if the tenant's renames or rows don't allow the version.
 
         Args:
             names: The compiled text.

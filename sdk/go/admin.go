@@ -4,9 +4,13 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"log/slog"
+	"strings"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 
 	"ringward/internal/wire"
 )
@@ -17,12 +21,34 @@ type Tenant struct {
 	CreatedAt time.Time
 }
 
-// WriteSchema stores the text of a schema as the tenant's newest, and returns its version.
-func (c *Client) WriteSchema(ctx context.Context, text string) (string, error) {
+// SchemaEffect is an effect of a schema on stored rows, which a node refuses unless the caller names it.
+type SchemaEffect string
+
+const (
+	// LiftBans lets stored bans stop counting.
+	LiftBans SchemaEffect = "lifted-bans"
+	// ReviveGrants lets grants that an earlier version left behind count again.
+	ReviveGrants SchemaEffect = "revived-grants"
+)
+
+// WriteSchema stores the text of a schema as the tenant's newest, and returns its version. A return to the previous
+// version needs no effects; what it lifts or revives is logged with [slog].
+func (c *Client) WriteSchema(ctx context.Context, text string, effects ...SchemaEffect) (string, error) {
+	if len(effects) > 0 {
+		names := make([]string, len(effects))
+		for i, effect := range effects {
+			names[i] = string(effect)
+		}
+		ctx = metadata.AppendToOutgoingContext(ctx, "ringward-allow", strings.Join(names, ","))
+	}
+	var headers metadata.MD
 	request := &wire.SchemaWriteRequest{TenantId: c.tenant, Schema: text}
-	response, err := change[wire.SchemaWriteResponse](ctx, c, "/base.v1.Schema/Write", request)
+	response, err := change[wire.SchemaWriteResponse](ctx, c, "/base.v1.Schema/Write", request, grpc.Header(&headers))
 	if err != nil {
 		return "", err
+	}
+	for _, warning := range headers.Get("ringward-warning") {
+		slog.WarnContext(ctx, "ringward: "+warning, "tenant", c.tenant)
 	}
 	if response.SchemaVersion == "" {
 		return "", invalidResponse("the written schema has no version")

@@ -43,9 +43,9 @@ func read[Response any](ctx context.Context, c *Client, method string, request a
 }
 
 // change retries only what a busy node refused. A repeated change could undo a later one of another caller.
-func change[Response any](ctx context.Context, c *Client, method string, request any) (*Response, error) {
+func change[Response any](ctx context.Context, c *Client, method string, request any, options ...grpc.CallOption) (*Response, error) {
 	response := new(Response)
-	return response, c.invoke(ctx, call{method, request, response, true, &c.writeBudget, nil})
+	return response, c.invoke(ctx, call{method, request, response, true, &c.writeBudget, options})
 }
 
 // invoke repeats a call; all attempts and pauses share the timeout. A retry beyond the budget is skipped, but not its

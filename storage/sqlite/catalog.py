@@ -20,6 +20,7 @@ from ringward.storage.base import (
     NO_COMPILED_TEXTS,
     Bundle,
     NewVersion,
+    RowGuard,
     SchemaRecord,
     StoredVersion,
     Tenant,
@@ -30,6 +31,7 @@ from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions, ti
 from ringward.storage.history.retention import IS_MARK
 from ringward.storage.history.scans import Sql
 from ringward.storage.reads import Page, PageRequest
+from ringward.storage.sqlite.changes import read_groups
 from ringward.storage.sqlite.commits import LATEST_SCHEMA, SqliteCommitter
 from ringward.storage.sqlite.layout import LIVE, for_sqlite, microseconds
 from ringward.storage.sqlite.pages import rows_in_slices
@@ -81,6 +83,7 @@ class SqliteSchemas:
         *,
         names: SchemaNames = NO_NAMES,
         replacing: str | None = None,
+        guard: RowGuard | None = None,
         author: Author = UNKNOWN_AUTHOR,
     ) -> str:
         """See SchemaStore."""
@@ -89,7 +92,7 @@ class SqliteSchemas:
         # A version's id has only whole seconds. Add the clock's fraction, but stay within the id's second.
         fraction_us = microseconds(self._committer.clock()) - microseconds(second.timestamp())
         record = SchemaRecord(version, text, second.replace(microsecond=min(max(fraction_us, 0), 999_999)))
-        await self._append(tenant, [NewVersion(record, names, replacing)], author)
+        await self._append(tenant, [NewVersion(record, names, replacing, guard)], author)
         return version
 
     async def restore(
@@ -153,7 +156,7 @@ class SqliteSchemas:
         return latest
 
     async def _append(self, tenant: str, versions: Sequence[NewVersion], author: Author) -> None:
-        """Store versions in order; only a step of a rename is a commit, which moves the head."""
+        """Store versions in order; only a step of a rename or a guarded version is a commit, which moves the head."""
 
         def publish(result: tuple[int, Sequence[NewVersion]]) -> None:
             self._commit_range.publish_schema(result[0])
@@ -161,7 +164,7 @@ class SqliteSchemas:
         while versions:
             _, rest = await self._committer.run(partial(_insert_up_to_step, tenant, versions), author, publish=publish)
             if rest:
-                plan_step = partial(_step_of, tenant, rest[0])
+                plan_step = partial(_guarded_step_of, tenant, rest[0])
                 await self._committer.commit_step(tenant, plan_step, partial(_insert, tenant, rest[0]), author)
             versions = rest[1:]
 
@@ -274,12 +277,19 @@ class SqliteBundles:
 def _insert_up_to_step(
     tenant: str, versions: Sequence[NewVersion], connection: Connection
 ) -> tuple[int, Sequence[NewVersion]]:
-    """Store the versions before the first step; return the newest sequence number, and the other versions."""
+    """Store the versions before the first step or guard; return the newest sequence number, and the others."""
     for place, new in enumerate(versions):
-        if _step_of(tenant, new, connection):
+        if _step_of(tenant, new, connection) or new.guard:
             return _newest_sequence(connection), versions[place:]
         _insert(tenant, new, connection, None)
     return _newest_sequence(connection), ()
+
+
+def _guarded_step_of(tenant: str, new: NewVersion, connection: Connection) -> RenameStep | None:
+    step = _step_of(tenant, new, connection)
+    if new.guard:
+        new.guard.judge([read_groups(connection, tenant, where) for where in new.guard.filters])
+    return step
 
 
 def _step_of(tenant: str, new: NewVersion, connection: Connection) -> RenameStep | None:

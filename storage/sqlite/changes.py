@@ -18,10 +18,11 @@ from ringward.model.periods import Relationship
 from ringward.model.snapshot import Epochs, Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Deletion
-from ringward.storage.base import AtomicChange, Changeset
+from ringward.storage.base import AtomicChange, Changeset, RowGroup
 from ringward.storage.changes import last_values
 from ringward.storage.encoding import encode_value
 from ringward.storage.reads import AttributeFilter, DataFilter
+from ringward.storage.row_groups import grouping, groups_of, tables_to_group
 from ringward.storage.schedule import (
     SCHEDULE,
     NothingDue,
@@ -124,6 +125,15 @@ def ensure_applicable(connection: sqlite3.Connection, tenant: str, *, change: At
             raise TransitionsDue
     for precondition in change.preconditions:
         precondition.ensure(exists=_has_match(connection, tenant, precondition.where))
+
+
+def read_groups(connection: sqlite3.Connection, tenant: str, where: DataFilter) -> Sequence[RowGroup]:
+    """Return the groups of the live and the pending rows that match a filter."""
+    groups = []
+    for table, also in tables_to_group(where):
+        source, condition, parameters = _matching(table, tenant, where)
+        groups += groups_of(table, connection.execute(grouping(table, f"{source} WHERE {condition}{also}"), parameters))
+    return groups
 
 
 def _stored(connection: sqlite3.Connection, tenant: str, keys: Iterable[RelationTuple]) -> Iterator[Relationship]:

@@ -123,13 +123,15 @@ class SqliteCommitter:
         """Store a schema version in one commit with the rows that it copies or deletes.
 
         Args:
-            plan_step: Returns the version's step; None if it has become an ordinary one.
+            plan_step: Returns the version's step; None if it is an ordinary one.
         """
 
         def work(connection: Connection) -> tuple[int, int]:
             number = self._commit_range.head + 1
             self._record(connection, tenant, number)
-            if step := plan_step(connection):
+            with self._writer.long_work():
+                step = plan_step(connection)
+            if step:
                 step = step._replace(xid=number, time=self.clock())
                 with self._writer.long_work(), self._authored(connection, author_of_rows(author, step.version)):
                     apply_step(connection, tenant=tenant, number=number, step=step)

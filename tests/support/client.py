@@ -49,6 +49,12 @@ class Client:
         hurried._timeout_s = timeout_s
         return hurried
 
+    def allowing(self, *effects: str) -> Client:
+        """The same client, whose calls ask for effects that a node refuses by default."""
+        asking = copy(self)
+        asking._metadata = (*self._metadata, ("ringward-allow", ",".join(effects)))
+        return asking
+
     async def call(self, method: str, request: Message, *, timeout_s: float | None = None) -> Any:
         """The response of a method written ``Service.Method``."""
         return await self._send(method, request, timeout_s or self._timeout_s)

@@ -58,14 +58,22 @@ def read_schema(scope: Scope, version: str = "") -> Steps[str]:
     raise CallFailed(text, grpc.StatusCode.NOT_FOUND, "ERROR_CODE_SCHEMA_NOT_FOUND")
 
 
-def write_schema(scope: Scope, schema: str, *, reason: str = "") -> Steps[str]:
+def write_schema(
+    scope: Scope, schema: str, *, lift_bans: bool = False, revive_grants: bool = False, reason: str = ""
+) -> Steps[str]:
     """Store the text of a schema as the tenant's newest; return its version.
 
     A version that starts or ends a rename copies or deletes rows, which is rolled back if the client's timeout ends
     first. Use a client with a longer timeout for a large tenant.
+
+    Args:
+        lift_bans: Store the schema even if stored bans stop counting under it.
+        revive_grants: Store it even if grants that an earlier version left behind count again.
     """
     call = new_call(scope, "/base.v1.Schema/Write", "base.v1.SchemaWrite", tenant_id=scope.tenant, schema=schema)
-    return str((yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)).schema_version)
+    asked = {"lifted-bans": lift_bans, "revived-grants": revive_grants}
+    call = call._replace(reason=reason, allow=",".join(name for name, is_asked in asked.items() if is_asked is True))
+    return str((yield from retried(call, write_policy, scope.write_budget)).schema_version)
 
 
 def erase(

@@ -261,6 +261,8 @@ class _ConnectionBase:
         return not self._has_warned and _has_snap_token(call)
 
     def _read_headers(self, call: Call, headers: Mapping[str, Any]) -> None:
+        if warning := headers.get("ringward-warning"):
+            log.warning("%s", warning)
         if is_token_replaced(call, headers):
             self._has_warned = True
             log.warning(

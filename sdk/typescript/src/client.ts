@@ -21,6 +21,7 @@ import type {
   Scope,
   WatchFilter,
   WatchOptions,
+  WriteSchemaOptions,
 } from "./options.js";
 import type { ColumnName, Entity, EntityType, EntityWith, Permission, Schema, TypeOf } from "./schema.js";
 import type {
@@ -415,8 +416,14 @@ export class Client<S extends Schema = Schema> {
   }
 
   /** Stores a schema as the tenant's newest, and returns its version. */
-  async writeSchema(text: string, options: ChangeOptions = {}): Promise<string> {
-    const reply = await this.#change(`${this.#tenant}/schemas/write`, { schema: wellFormed(text, "schema") }, options);
+  async writeSchema(text: string, options: WriteSchemaOptions = {}): Promise<string> {
+    const body = { schema: wellFormed(text, "schema") };
+    const call = this.#calls(options, "reason", "liftBans", "reviveGrants")("schemas/write", body);
+    const allow = [
+      ...(flag(options.liftBans, "liftBans") ? ["lifted-bans"] : []),
+      ...(flag(options.reviveGrants, "reviveGrants") ? ["revived-grants"] : []),
+    ].join();
+    const reply = await this.#connection.send("change", { ...call, reason: options.reason, allow });
     return reply.get("schema_version").string();
   }
 

@@ -23,6 +23,8 @@ export interface Call {
   reason?: string | undefined;
   /** Whether the node may delay the call in favour of checks. */
   isBackground?: boolean;
+  /** The value of the header `ringward-allow`. */
+  allow?: string;
   /** The value of the header `ringward-max-staleness`. */
   maxStaleness?: string | undefined;
   /** The snap token in the body, if the call asks for the state of one. */
@@ -124,6 +126,7 @@ export class Connection {
       // Unlike other headers, this one needs no entry in a node's `cors_allowed_headers`.
       accept: `application/json, */*; request=${performance.timeOrigin + performance.now()}-${requestCount++}`,
       ...(call.maxStaleness && { "ringward-max-staleness": call.maxStaleness }),
+      ...(call.allow && { "ringward-allow": call.allow }),
       ...(call.isBackground && { "ringward-background": "true" }),
       ...(token && { authorization: `Bearer ${token}` }),
       ...(reason && { "ringward-change-reason": reason }),
@@ -137,6 +140,8 @@ export class Connection {
     if (response.status === 200) {
       this.#addresses.recordAnswer(attempt.address);
       if (call.snapToken) this.#warnIfReplaced(response, attempt.address);
+      const warning = response.headers.get("ringward-warning");
+      if (warning) console.warn(`ringward: ${warning}`);
       return response;
     }
     const text = await attempt.io(response.text());

@@ -54,6 +54,13 @@ export interface ChangeOptions extends CallOptions {
   reason?: string | undefined;
 }
 
+export interface WriteSchemaOptions extends ChangeOptions {
+  /** Store the schema even if stored bans stop counting under it. */
+  liftBans?: boolean | undefined;
+  /** Store it even if grants that an earlier version left behind count again. */
+  reviveGrants?: boolean | undefined;
+}
+
 export interface ApplyOptions extends ChangeOptions {
   /** If the commit has not begun by this time of the node's clock, nothing is written: DEADLINE_EXCEEDED. */
   notAfter?: Date | undefined;

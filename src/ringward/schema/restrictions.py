@@ -11,12 +11,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
-from ringward.schema.compiled import CompiledSchema
-from ringward.schema.dependencies import MemberKind, ReverseSchema
+from ringward.schema.compiled import Arrow, CompiledSchema, RuleCall, SubjectArrow, negated_leaves
+from ringward.schema.dependencies import Edge, MemberKind, ReverseSchema
 
 _Row = RelationTuple | Relationship | EntityAttribute | Attribute
 
@@ -50,6 +51,11 @@ class Restrictions:
             (edge.kind for _, edge in uses if edge.kind not in self._excludable),
             ((source, edge.kind) for source, edge in uses if not edge.negates),
         )
+        self._only_denying = frozenset(
+            kind
+            for kind in {*reverse.edges, *reverse.arrows}
+            if all(edge.negates and edge.kind not in self._excludable for edge in _uses_of(kind, reverse))
+        )
         self._links = frozenset(
             link
             for link, edges in reverse.arrows.items()
@@ -68,6 +74,13 @@ class Restrictions:
         """Return whether the rows of a relation or attribute are bans for some stored data."""
         return kind in self._excludable or kind in self._links
 
+    def may_grant(self, kind: MemberKind) -> bool:
+        """Return whether the rows of a relation or attribute may allow something.
+
+        That is ruled out only if each use is behind the ``not`` of a permission that is not excluded in turn.
+        """
+        return kind not in self._only_denying
+
     def is_excludable(self, kind: MemberKind) -> bool:
         """Return whether the schema has a path from a member to an exclusion, whatever is stored."""
         return kind in self._excludable
@@ -75,6 +88,54 @@ class Restrictions:
     def is_only_excluded(self, kind: MemberKind) -> bool:
         """Return whether every use of a member leads to an exclusion."""
         return kind in self._excludable and kind not in self._also_granting
+
+
+class Exclusions(NamedTuple):
+    """The members that some relations or permissions depend on behind a ``not``, or through a rule.
+
+    Attributes:
+        are_plain: Whether no rule and no further ``not`` stands behind a ``not``.
+    """
+
+    members: frozenset[MemberKind]
+    are_plain: bool
+
+
+def exclusions_of(schema: CompiledSchema, members: Iterable[MemberKind]) -> Exclusions:
+    """Return what restricts some members, directly or through others."""
+    seen: set[tuple[MemberKind, int]] = set()
+    are_plain = True
+    stack = [(member, 0) for member in members]
+    while stack:
+        one = stack.pop()
+        (kind, name), negations = one
+        definition = schema.entities.get(kind)
+        if one in seen or definition is None:
+            continue
+        seen.add(one)
+        usersets = (target for target in definition.relations.get(name, ()) if target.relation)
+        stack += [((target.type, target.relation), negations) for target in usersets]
+        leaves = negated_leaves(definition.permissions[name]) if name in definition.permissions else ()
+        for leaf, further in leaves:
+            # Only none, one and more matter. Without the cap, a cycle through a ``not`` would never repeat a state.
+            negated = min(2, negations + further)
+            are_plain = are_plain and not (negated > 1 or (negated and isinstance(leaf, RuleCall)))
+            match leaf:
+                case Arrow(relation, below):
+                    ends = definition.relations[relation]
+                    # The relation that an arrow follows counts too: a new link can bring in an exclusion.
+                    stack += [((kind, relation), negated), *(((end.type, below), negated) for end in ends)]
+                case SubjectArrow(subject_type, below):
+                    stack.append(((subject_type, below), negated))
+                case RuleCall(_, arguments):
+                    stack += [((kind, argument), 1) for argument in arguments]
+                case _:
+                    stack.append(((kind, leaf.name), negated))
+    return Exclusions(frozenset(one for one, negations in seen if negations), are_plain)
+
+
+def _uses_of(kind: MemberKind, reverse: ReverseSchema) -> list[Edge]:
+    return [*reverse.edges.get(kind, ()), *reverse.arrows.get(kind, ())]
 
 
 def _leading_to(ends: Iterable[MemberKind], steps: Iterable[tuple[MemberKind, MemberKind]]) -> frozenset[MemberKind]:

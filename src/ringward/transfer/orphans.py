@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Literal, NamedTuple
 
+from ringward.model.allowances import Allowance
 from ringward.model.identifiers import MAX_NAME_LENGTH
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataPattern, without_times
@@ -25,7 +26,8 @@ from ringward.schema.orphans import (
     revived_kinds,
 )
 from ringward.schema.rename_steps import RenameEffect, rename_steps
-from ringward.schema.restrictions import Restrictions
+from ringward.schema.restrictions import Restrictions, is_default
+from ringward.schema.unsafe_changes import lifted_bans, revived_grants
 from ringward.text.documents import UnusableFile
 from ringward.transfer.foreign.names import direct_relations
 from ringward.transfer.refusals import if_found, if_implemented, unless_name_dropped
@@ -43,6 +45,7 @@ class Orphans:
         example: The text of one row.
         bans: Whether the rows deny something under the stored schema: all of them, or depending on other rows.
         notes: Lines that say so, and that suggest ``renamed from``.
+        needs: What a caller must ask for, or a node refuses the new schema because of these rows.
     """
 
     what: str
@@ -50,6 +53,7 @@ class Orphans:
     example: str
     bans: Literal["certain", "possible", ""] = ""
     notes: tuple[str, ...] = ()
+    needs: Allowance | None = None
 
     def __str__(self) -> str:
         """Return, for example, ``12 stored relationships document#owner@team, such as document:1#owner@team:a``."""
@@ -80,7 +84,8 @@ def find_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchem
             kept = {name: targets for name, targets in entities[type_].relations.items() if name != relation}
             entities[type_] = replace(entities[type_], relations=kept)
     kinds = orphaned_kinds(stored, replace(schema, entities=entities))
-    orphans = [(kind, found) for kind in kinds for found in _counted(node, kind)]
+    needs = dict.fromkeys((kind.pattern for kind in lifted_bans(stored, schema)), Allowance.LIFTED_BANS)
+    orphans = [(kind, found) for kind in kinds for found in _counted(node, kind, needs.get(kind.pattern))]
     if not orphans:
         return []
     excluded = Restrictions(stored)
@@ -89,7 +94,8 @@ def find_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchem
 
 def find_revived(node: NodeClient, stored: CompiledSchema, schema: CompiledSchema) -> Sequence[Orphans]:
     """Return the data that counts under a new schema, and not under the tenant's stored one."""
-    return [found for kind in revived_kinds(stored, schema) for found in _counted(node, kind)]
+    needs = dict.fromkeys((kind.pattern for kind in revived_grants(stored, schema)), Allowance.REVIVED_GRANTS)
+    return [found for kind in revived_kinds(stored, schema) for found in _counted(node, kind, needs.get(kind.pattern))]
 
 
 def find_copied(node: NodeClient, stored: CompiledSchema, schema: CompiledSchema) -> CopiedRows | None:
@@ -165,7 +171,7 @@ def _pattern_of(kind: DataKind) -> DataPattern | None:
     return DataPattern(kind.entity_type, "", kind.relation, *subject, kind.attribute)
 
 
-def _counted(node: NodeClient, kind: DataKind) -> Iterator[Orphans]:
+def _counted(node: NodeClient, kind: DataKind, needs: Allowance | None = None) -> Iterator[Orphans]:
     """Yield a count of the stored rows of a kind, if there are any."""
     if not (pattern := _pattern_of(kind)):
         return
@@ -173,4 +179,5 @@ def _counted(node: NodeClient, kind: DataKind) -> Iterator[Orphans]:
     with unless_name_dropped():  # the end of the rename deleted that name's rows
         rows = list(islice(filter(kind.includes, map(without_times, read_items(node, pattern))), MAX_COUNTED))
     if rows:
-        yield Orphans(f"{'attributes' if kind.attribute else 'relationships'} {kind.pattern}", len(rows), str(rows[0]))
+        what = f"{'attributes' if kind.attribute else 'relationships'} {kind.pattern}"
+        yield Orphans(what, len(rows), str(rows[0]), needs=None if all(map(is_default, rows)) else needs)

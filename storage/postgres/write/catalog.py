@@ -16,7 +16,7 @@ from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import Conflict, ErrorCode, NotFound, Unavailable
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.renames.names import NO_NAMES, SchemaNames
-from ringward.storage.base import NO_COMPILED_TEXTS, Bundle, NewVersion, SchemaRecord, StoredVersion, Tenant
+from ringward.storage.base import NO_COMPILED_TEXTS, Bundle, NewVersion, RowGuard, SchemaRecord, StoredVersion, Tenant
 from ringward.storage.bundles import decode_bundle, encode_bundle
 from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions
 from ringward.storage.history.retention import IS_MARK
@@ -113,12 +113,13 @@ class PostgresSchemas(_CatalogPart):
         *,
         names: SchemaNames = NO_NAMES,
         replacing: str | None = None,
+        guard: RowGuard | None = None,
         author: Author = UNKNOWN_AUTHOR,
     ) -> str:
         """See SchemaStore."""
         await self._heads.ensure_usable()
         version = self._versions.next()
-        new = NewVersion(SchemaRecord(version, text, time_of_xid(version)), names, replacing)
+        new = NewVersion(SchemaRecord(version, text, time_of_xid(version)), names, replacing, guard)
         await append_versions(self._writer, tenant, [new], author=author, is_restored=False)
         return version
 

@@ -12,8 +12,10 @@ import asyncpg
 
 from ringward.model.attributes import EntityAttribute
 from ringward.model.tuples import RelationTuple
+from ringward.storage.base import RowGroup
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.reads import DataFilter
+from ringward.storage.row_groups import grouping, groups_of, tables_to_group
 from ringward.storage.schedule import PENDING
 from ringward.storage.tables import TUPLES, Restriction, Table, restriction_of, table_of
 
@@ -47,6 +49,16 @@ async def read_matches(
         for place, *key in await connection.fetch(statement, tenant, *arguments, limit - len(found)):
             found.append((place, RelationTuple(*key) if table is TUPLES else EntityAttribute(*key)))
     return found
+
+
+async def read_groups(connection: asyncpg.Connection, tenant: str, where: DataFilter) -> Sequence[RowGroup]:
+    """Return the groups of the live and the pending rows that match a filter."""
+    condition, arguments = live_matching(restriction_of(where))
+    groups = []
+    for table, also in tables_to_group(where):
+        statement = grouping(table, f"ringward.{table.name} WHERE {condition}{also}")
+        groups += groups_of(table, await connection.fetch(statement, tenant, *arguments))
+    return groups
 
 
 def live_matching(restriction: Restriction) -> tuple[str, list[object]]:

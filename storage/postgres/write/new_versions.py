@@ -1,7 +1,8 @@
 """Stores new schema versions, each step of a rename together with its rows.
 
 Most versions need only the lock on the tenant's schemas, so that writes of data go on. Whether a version is a step can
-only be decided under that lock. If it is one, the transaction ends, and another takes the tenant's lock too.
+only be decided under that lock. If it is one, or has a guard, the transaction ends, and another takes the tenant's lock
+too.
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ from ringward.model.history import Author
 from ringward.model.renames.log import RenameStep
 from ringward.storage.base import NewVersion
 from ringward.storage.postgres.sequences import sequence_behind
+from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
+from ringward.storage.postgres.write.filters import read_groups
 from ringward.storage.postgres.write.history import author_statement, authors_setting
 from ringward.storage.postgres.write.locks import locks_on_schemas, locks_on_tenant_and_schemas
 from ringward.storage.postgres.write.permits import TransactionKind
@@ -64,24 +67,27 @@ class _Appender:
         self._is_restored = is_restored
 
     async def up_to_step(self, versions: Sequence[NewVersion], connection: asyncpg.Connection) -> Sequence[NewVersion]:
-        """Store the versions before the first step, and return the others."""
+        """Store the versions before the first step or guard, and return the others."""
         log = await read_rename_log(connection, self._tenant)
         for place, new in enumerate(versions):
             if not await self._is_needed(connection, new):
                 continue
-            if log.step_to(new.record.version, new.names):
+            if log.step_to(new.record.version, new.names) or new.guard:
                 return versions[place:]
             await self._insert(connection, new, None)
         return ()
 
     async def with_rows(self, new: NewVersion, connection: asyncpg.Connection) -> TransactionRecord:
-        """Store a version that was a step before the locks were released, and most likely still is."""
+        """Store a version that has a guard, or was a step before the locks were released and most likely still is."""
         version = new.record.version
         authors = authors_setting([(author_of_rows(self._author, version), ())])
         record = await record_transaction(connection, self._tenant, authors=authors)
         if not await self._is_needed(connection, new):
             return record
         step = (await read_rename_log(connection, self._tenant)).step_to(version, new.names)
+        if new.guard:
+            await connection.execute(PLAN_FOR_FILTERS)
+            new.guard.judge([await read_groups(connection, self._tenant, where) for where in new.guard.filters])
         if step is not None:
             step = step._replace(xid=record.id + record.id_offset, time=record.created_at.timestamp())
             await apply_step(connection, record, step)

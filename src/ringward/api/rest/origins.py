@@ -44,7 +44,13 @@ class Origins(CORSMiddleware):
             allow_methods=_METHODS,
             allow_headers=settings.cors_headers,
             allow_credentials=not is_open,
-            expose_headers=("Retry-After", "Ringward-Staleness", "Ringward-Snap-Token", "Ringward-Batch-Size"),
+            expose_headers=(
+                "Retry-After",
+                "Ringward-Staleness",
+                "Ringward-Snap-Token",
+                "Ringward-Batch-Size",
+                "Ringward-Warning",
+            ),
         )
         for own_headers in (self.simple_headers, self.preflight_headers):
             own_headers["Access-Control-Allow-Credentials"] = "true"

@@ -9,6 +9,7 @@ size.
     data.py, relationships.py, bundle.py           writes, reads and deletes of data; bundles
     earlier_repairs.py                             refuses the repairs of earlier releases that would delete a twin
     schema.py, tenancy.py, backup.py               schema versions, tenants, and their export and restore
+    schema_guard.py                                refuses a version that would lift bans or revive grants
     watch.py, commit_messages.py, feed_options.py  the streams of changes
     inspect.py, stored_orphans.py, playground.py   the cluster's state, drafts of schemas, validation files
     lease.py                                       shows, changes and waits out the read lease

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from datetime import datetime
+from weakref import WeakValueDictionary
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import page_request
+from ringward.api.rpc.schema_guard import GuardedSchemaWriter
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import latest_version
 from ringward.model.errors import Conflict
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.renames import ensure_old_names_exist
 from ringward.schema.syntax.partial import Partial, apply_partials
-from ringward.storage.base import Storage
+from ringward.storage.base import Head, Storage
 
 
 class SchemaService:
@@ -28,19 +30,20 @@ class SchemaService:
     def __init__(self, storage: Storage, invoker: Invoker) -> None:
         self._storage = storage
         self._invoker = invoker
+        self._writer = GuardedSchemaWriter(storage, invoker)
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def write(self, request: pb.SchemaWriteRequest) -> pb.SchemaWriteResponse:
         """Store a schema, with its comments and layout, as the new latest version.
 
-        Raises InvalidSchema, and as ``ensure_old_names_exist`` and ``SchemaStore.write``.
+        Raises InvalidSchema, and as ``GuardedSchemaWriter.write``.
         """
         schema = await self._invoker.tenants.catalog.compile_new(request.schema)
-        await self._ensure_can_rename(request.tenant_id, schema)
-        async with self._invoker.writes.writing(request.tenant_id):
-            version = await self._storage.schemas.write(
-                request.tenant_id, schema.text, names=schema, author=current_author()
-            )
-        return pb.SchemaWriteResponse(schema_version=version)
+
+        async def draft(_: Head) -> CompiledSchema:
+            return schema
+
+        return pb.SchemaWriteResponse(schema_version=await self._append(request.tenant_id, draft))
 
     async def partial_write(self, request: pb.SchemaPartialWriteRequest) -> pb.SchemaPartialWriteResponse:
         """Change members of entities, and store the whole schema as a new version; all or nothing.
@@ -49,26 +52,18 @@ class SchemaService:
         effect one after the other, and neither overwrites the other.
         """
         tenant = request.tenant_id
-        base = request.metadata.schema_version
         partials = {
             name: Partial(write=tuple(partial.write), update=tuple(partial.update), delete=tuple(partial.delete))
             for name, partial in request.partials.items()
         }
-        while True:
-            latest = await self._latest(tenant)
-            plan = await self._invoker.resolver.plan_for_write(tenant, base or latest)
+
+        async def draft(head: Head) -> CompiledSchema:
+            latest = latest_version(tenant, head)
+            plan = await self._invoker.resolver.plan_for_write(tenant, request.metadata.schema_version or latest)
             merged = await asyncio.to_thread(apply_partials, plan.schema.text, partials)
-            schema = await self._invoker.tenants.catalog.compile_new(merged)
-            await self._ensure_can_rename(tenant, schema)
-            try:
-                async with self._invoker.writes.writing(tenant):
-                    version = await self._storage.schemas.write(
-                        tenant, schema.text, names=schema, replacing=None if base else latest, author=current_author()
-                    )
-            except Conflict:
-                # Another write has replaced the latest version meanwhile, so merge again on top of it.
-                continue
-            return pb.SchemaPartialWriteResponse(schema_version=version)
+            return await self._invoker.tenants.catalog.compile_new(merged)
+
+        return pb.SchemaPartialWriteResponse(schema_version=await self._append(tenant, draft))
 
     async def read(self, request: pb.SchemaReadRequest) -> pb.SchemaReadResponse:
         """Return the compiled form of a version, by default the latest."""
@@ -89,9 +84,15 @@ class SchemaService:
             continuous_token=listed.next_token,
         )
 
-    async def _ensure_can_rename(self, tenant: str, schema: CompiledSchema) -> None:
-        if schema.renames and (latest := (await self._storage.head(tenant)).schema_version):
-            ensure_old_names_exist((await self._invoker.resolver.plan(tenant, latest)).schema, schema)
+    async def _append(self, tenant: str, draft: Callable[[Head], Awaitable[CompiledSchema]]) -> str:
+        """Store the draft that follows the latest version, and start again if another node replaces that first."""
+        # Without turns, each of many concurrent calls would make all the others start again.
+        async with self._turns.setdefault(tenant, asyncio.Lock()):
+            while True:
+                head = await self._storage.head(tenant)
+                schema = await draft(head)
+                with suppress(Conflict):
+                    return await self._writer.write(tenant, schema, head=head)
 
     async def _latest(self, tenant: str) -> str:
         return latest_version(tenant, await self._storage.head(tenant))

@@ -39,6 +39,14 @@ _Row = RelationTuple | Relationship | Attribute
 _Read = Callable[[PageRequest], Awaitable[Page[RelationTuple] | Page[Relationship] | Page[Attribute]]]
 
 
+def filter_of(kind: DataKind) -> TupleFilter | AttributeFilter:
+    """Return a filter that finds the rows of a kind, and perhaps others; see ``DataKind.includes``."""
+    if kind.attribute:
+        return AttributeFilter(kind.entity_type, (), [kind.attribute])
+    ids = [kind.subject_id] if kind.subject_id else []
+    return TupleFilter(kind.entity_type, (), kind.relation, kind.subject_type, ids, kind.subject_relation)
+
+
 class OrphanSearch:
     """One search for orphans at one snapshot.
 
@@ -114,12 +122,9 @@ class OrphanSearch:
     def _lists_of(self, kind: DataKind) -> list[_Read]:
         """Return the reads for a kind: that of its attributes, or those of its active and its pending relationships."""
         at = (self._tenant, self._snapshot)
-        if kind.attribute:
-            return [
-                partial(self._storage.read_attributes, *at, AttributeFilter(kind.entity_type, (), [kind.attribute]))
-            ]
-        ids = [kind.subject_id] if kind.subject_id else []
-        where = TupleFilter(kind.entity_type, (), kind.relation, kind.subject_type, ids, kind.subject_relation)
+        where = filter_of(kind)
+        if isinstance(where, AttributeFilter):
+            return [partial(self._storage.read_attributes, *at, where)]
         return [partial(read, *at, where) for read in (self._storage.read_tuples, self._storage.schedule.read_pending)]
 
     async def _rows(self, read: _Read, found: pb.OrphanedRows) -> AsyncIterator[_Row]:

@@ -6,12 +6,15 @@ from collections.abc import Sequence
 
 from ringward.api.rest.json_form import to_object
 from ringward.cli.terminal import say
+from ringward.model.allowances import Allowance
 from ringward.node_access.schema_diff import SchemaChange
 from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
 from ringward.transfer.orphans import CopiedRows, Orphans
 
 ORPHANS = 1
 """The exit code if stored data would stop counting."""
+
+_FLAGS = {Allowance.LIFTED_BANS: "--lift-bans", Allowance.REVIVED_GRANTS: "--revive-grants"}
 
 
 def changes_value(changes: Sequence[SchemaChange]) -> list[object]:
@@ -43,9 +46,18 @@ def _rows_value(rows: Sequence[Orphans] | None) -> list[object] | None:
     if rows is None:
         return None
     return [
-        {"data": each.what, "count": each.count, "example": each.example} | ({"bans": each.bans} if each.bans else {})
+        {"data": each.what, "count": each.count, "example": each.example}
+        | ({"bans": each.bans} if each.bans else {})
+        | ({"needs": each.needs} if each.needs else {})
         for each in rows
     ]
+
+
+def needed_flags(orphans: Sequence[Orphans] | None, revived: Sequence[Orphans] | None) -> list[str]:
+    """Return a line that names the flags without which a node refuses a schema that affects these rows, if any."""
+    needed = {each.needs for rows in (orphans, revived) for each in rows or ()}
+    flags = " and ".join(flag for needs, flag in _FLAGS.items() if needs in needed)
+    return [f"refused: `schema write` needs {flags}, unless this goes back to the previous version"] if flags else []
 
 
 def print_changes(changes: Sequence[SchemaChange]) -> None:

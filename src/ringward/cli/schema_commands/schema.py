@@ -14,7 +14,14 @@ from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import stored_warnings
-from ringward.cli.schema_commands.findings import ORPHANS, changes_value, copied_value, findings_value, print_changes
+from ringward.cli.schema_commands.findings import (
+    ORPHANS,
+    changes_value,
+    copied_value,
+    findings_value,
+    needed_flags,
+    print_changes,
+)
 from ringward.cli.schema_commands.format import format_files
 from ringward.cli.schema_commands.impact import (
     ACCESS_CHANGES,
@@ -28,6 +35,7 @@ from ringward.cli.schema_commands.rollout.run import Rollout
 from ringward.cli.schema_commands.sources import compile_or_exit, load_schema, schema_argument
 from ringward.cli.schema_commands.types import types
 from ringward.cli.terminal import give_up, say, warn
+from ringward.model.allowances import Allowance
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
@@ -76,6 +84,8 @@ def schema() -> None:
 @click.option(
     "--fail-on-orphans", is_flag=True, help="Store nothing, and exit with 1, if stored data would stop counting."
 )
+@click.option("--lift-bans", is_flag=True, help="Store the schema even if stored bans stop counting under it.")
+@click.option("--revive-grants", is_flag=True, help="Store the schema even if orphaned grants count again under it.")
 @click.option(
     "--skip-unchanged", is_flag=True, help="Store nothing if the latest version has this text; print that one."
 )
@@ -96,11 +106,14 @@ def write(
 
     Give a file, several .perm files or folders of them, or a validation file; `-` is standard input. Stored data that
     the new version does not admit stays where it is and counts for nothing, until a later version admits it again.
-    Warnings name both. With a --fail-on option that applies, nothing is stored, in any tenant.
+    Warnings name both. The node refuses a version that would thereby lift bans or revive grants, unless you ask for
+    that or go back to the previous version. With a --fail-on option that applies, nothing is stored, in any tenant.
 
     Of many tenants, current ones get no new version, so a second run finishes an interrupted one. Those whose schema
     differs from the others' are named and left out, with exit code 4.
     """
+    asked = {Allowance.LIFTED_BANS: more.pop("lift_bans"), Allowance.REVIVED_GRANTS: more.pop("revive_grants")}
+    node = node.allowing(*(each for each, is_asked in asked.items() if is_asked))
     many = pop_rollout_options(more)
     composed = load_schema(sources, translates=dry_run, tenant="" if many else node.tenant)
     text = composed.text
@@ -332,7 +345,11 @@ def _compare(
     copied = find_copied(node, stored, draft)
     if output == "text":
         print_changes(changes)
-        for line in (*orphan_lines(orphans, "orphaned:"), *orphan_lines(revived, "revived:")):
+        for line in (
+            *orphan_lines(orphans, "orphaned:"),
+            *orphan_lines(revived, "revived:"),
+            *needed_flags(orphans, revived),
+        ):
             say(line, style="yellow")
         if copied:
             say(str(copied), style="yellow")

@@ -25,7 +25,7 @@ from ringward.insight.explain.members import (
 )
 from ringward.insight.explain.rule_values import values_for
 from ringward.insight.explain.search import IMPOSSIBLE, NOTHING_NEEDED, FactSet, Search, Sets
-from ringward.insight.explain.witness import MAX_AT_ONCE, MAX_MEMBERS, exclusions_of
+from ringward.insight.explain.witness import MAX_AT_ONCE, MAX_MEMBERS, cached_exclusions
 from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
 from ringward.model.tuples import EntityRef, RelationTuple
@@ -238,7 +238,7 @@ def _only_add(evaluation: ExplainEvaluation, place: Place, changes: Sequence[Fac
 
     Such changes cannot take access away, so no check is needed to confirm them.
     """
-    excluding = exclusions_of(evaluation.plan, (place[0].type, place[1])).members
+    excluding = cached_exclusions(evaluation.plan, (place[0].type, place[1])).members
     return evaluation.overlay.fits_schema and all(
         one.adds and isinstance(one.fact, RelationTuple) and (one.fact.entity_type, one.fact.relation) not in excluding
         for one in changes

@@ -20,7 +20,7 @@ from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import Event, EventKind, ExplainRequest, Forecast
-from ringward.insight.explain.witness import exclusions_of
+from ringward.insight.explain.witness import cached_exclusions
 from ringward.model.check import Verdict
 from ringward.model.errors import LimitExceeded
 from ringward.model.periods import Period, Relationship, time_at
@@ -146,7 +146,7 @@ class _Timeline:
         self._pending_count = 0
         self._work = 0
         question = request.question
-        self._excluding = exclusions_of(plan, (question.entity.type, question.permission)).members
+        self._excluding = cached_exclusions(plan, (question.entity.type, question.permission)).members
         self._fits_schema = overlay_of(request.check.context, plan.schema).fits_schema
 
     def only_grants(self, row: RelationTuple) -> bool:

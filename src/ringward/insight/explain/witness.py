@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Sequence
 from itertools import islice
-from typing import NamedTuple, cast
+from typing import cast
 
 from ringward.engine.decisions import ALLOWED, DENIED, Outcome
 from ringward.engine.plan import Plan
@@ -26,13 +26,7 @@ from ringward.insight.explain.members import (
 from ringward.insight.explain.search import IMPOSSIBLE, NOTHING_NEEDED, FactSet, Search, Sets
 from ringward.model.check import Verdict
 from ringward.model.errors import LimitExceeded
-from ringward.schema.compiled import (
-    Arrow,
-    ComputedUserset,
-    RuleCall,
-    SubjectArrow,
-    negated_leaves,
-)
+from ringward.schema.restrictions import Exclusions, exclusions_of
 
 MAX_MEMBERS = 5_000
 """The limit on the relations and permissions that one explanation reads; each takes about 10 µs."""
@@ -192,59 +186,20 @@ async def _read_everything(members: Members, place: Place) -> None:
 async def _is_enough(members: Members, place: Place, facts: FactSet) -> bool:
     """Return whether the facts allow the place when nothing else is stored."""
     evaluation = members.evaluation
-    if evaluation.overlay.fits_schema and exclusions_of(evaluation.plan, (place[0].type, place[1])).are_plain:
+    if evaluation.overlay.fits_schema and cached_exclusions(evaluation.plan, (place[0].type, place[1])).are_plain:
         # No check is needed: what was denied behind a plain ``not`` stays denied when less is stored.
         return True
     answer = await evaluation.reduced_to(_facts(facts)).answer_about(place)
     return answer.outcome is Verdict.ALLOWED
 
 
-class Exclusions(NamedTuple):
-    """The members that a relation or permission depends on behind a ``not``.
-
-    Attributes:
-        members: Relations and permissions, as (entity type, name).
-        are_plain: Whether there is no rule and no further ``not`` among them.
-    """
-
-    members: frozenset[tuple[str, str]]
-    are_plain: bool
-
-
-def exclusions_of(plan: Plan, member: tuple[str, str]) -> Exclusions:
+def cached_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
     """Return the exclusions of a member, given as (entity type, name); the plan caches them."""
     return plan.derived(_find_exclusions, member)
 
 
 def _find_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
-    schema = plan.schema
-    seen: set[tuple[tuple[str, str], int]] = set()
-    are_plain = True
-    stack = [(member, 0)]
-    while stack:
-        one = stack.pop()
-        (kind, name), negations = one
-        definition = schema.entities.get(kind)
-        if one in seen or definition is None:
-            continue
-        seen.add(one)
-        usersets = (target for target in definition.relations.get(name, ()) if target.relation)
-        stack += [((target.type, target.relation), negations) for target in usersets]
-        leaves = negated_leaves(definition.permissions[name]) if name in definition.permissions else ()
-        for leaf, further in leaves:
-            # Only none, one and more matter. Without the cap, a cycle through a ``not`` would never repeat a state.
-            negated = min(2, negations + further)
-            are_plain = are_plain and not (negated > 1 or (negated and isinstance(leaf, RuleCall)))
-            match leaf:
-                case Arrow(relation, below):
-                    ends = definition.relations[relation]
-                    # The relation that an arrow follows counts too: a new link can bring in an exclusion.
-                    stack += [((kind, relation), negated), *(((end.type, below), negated) for end in ends)]
-                case SubjectArrow(subject_type, below):
-                    stack.append(((subject_type, below), negated))
-                case ComputedUserset(below):
-                    stack.append(((kind, below), negated))
-    return Exclusions(frozenset(one for one, negations in seen if negations), are_plain)
+    return exclusions_of(plan.schema, [member])
 
 
 def _all_facts(members: Members) -> Iterable[Fact]:

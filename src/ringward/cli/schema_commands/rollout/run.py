@@ -19,7 +19,7 @@ import grpc
 from ringward.cli.node_commands.command import FAILED
 from ringward.cli.node_commands.output import print_one
 from ringward.cli.progress import progress_bar
-from ringward.cli.schema_commands.findings import ORPHANS
+from ringward.cli.schema_commands.findings import ORPHANS, needed_flags
 from ringward.cli.schema_commands.impact import ACCESS_CHANGES, ImpactOptions
 from ringward.cli.schema_commands.rollout import report
 from ringward.cli.schema_commands.rollout.common_schemas import ROLLED_BACK, CommonSchemas, late_rollbacks
@@ -142,6 +142,7 @@ class Rollout:
             *lines_of(tenants, lambda one: one.warnings),
             *lines_of(tenants, lambda one: orphan_lines(one.orphans or (), "orphaned:")),
             *lines_of(tenants, lambda one: (f"revived: {each}" for each in one.revived or ())),
+            *lines_of(tenants if self.dry_run else (), lambda one: needed_flags(one.orphans, one.revived)),
             *lines_of(tenants, lambda one: [str(one.copied or "")]),
         ):
             warn(line)

@@ -1,0 +1,83 @@
+"""Finds the kinds of stored rows by which a new schema version would widen access as a side effect.
+
+An orphaned ban no longer denies, and a revived grant allows again, however old it is. Neither shows in the text of a
+permission. This module only compares the schemas; the node counts the rows (``api/rpc/schema_guard.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.dependencies import MemberKind, ReverseSchema, reachable
+from ringward.schema.orphans import DataKind, orphaned_kinds, revived_kinds
+from ringward.schema.restrictions import Restrictions, exclusions_of
+
+
+def lifted_bans(before: CompiledSchema, after: CompiledSchema) -> Iterator[DataKind]:
+    """Yield the kinds of bans that the second version orphans, although it still means to exclude someone by them.
+
+    That is so if their member still restricts, or if its permissions exclude another member in its place. If the
+    version only removes the exclusion, its author wants the bans gone.
+    """
+    # A value of the wrong type makes a check fail, so the ban is not lifted.
+    orphaned = [kind for kind in orphaned_kinds(before, after) if kind.attribute not in kind.after.attributes]
+    if not orphaned:
+        return
+    old, new = Restrictions(before), Restrictions(after)
+    change = _SchemaPair(before, after)
+    for kind in orphaned:
+        if old.may_deny(kind.member) and (new.may_deny(change.name(kind.member)) or change.is_replaced(kind.member)):
+            yield kind
+
+
+def revived_grants(before: CompiledSchema, after: CompiledSchema) -> Iterator[DataKind]:
+    """Yield the kinds of rows that only the second version admits, and that can allow something under it.
+
+    A relation that no permission uses counts, since the next version may use it without reviving anything.
+    """
+    # A clause that comes after its new name asks for the rows of the old name, which are orphans by then.
+    clauses = tuple(each for each in after.renames if each.declared_in(before) != [each.new])
+    if revived := list(revived_kinds(before, replace(after, renames=clauses))):
+        may_grant = Restrictions(after).may_grant
+        yield from (kind for kind in revived if may_grant((kind.entity_type, after.new_names.name(*kind.member))))
+
+
+class _SchemaPair:
+    """Follows members from one version into the next."""
+
+    def __init__(self, before: CompiledSchema, after: CompiledSchema) -> None:
+        self._before = before
+        self._after = after
+        self._reverse = ReverseSchema(before)
+        self._names = {
+            (rename.entity_type, rename.other(declared[0])): declared[0]
+            for rename in (*before.renames, *after.renames)
+            if len(declared := rename.declared_in(after)) == 1
+        }
+        self._has_new_exclusion: dict[frozenset[MemberKind], bool] = {}
+
+    def name(self, member: MemberKind) -> MemberKind:
+        """Return the name that a member of the first version has in the second."""
+        return member[0], self._names.get(member, member[1])
+
+    def is_replaced(self, member: MemberKind) -> bool:
+        """Return whether the permissions that used a member exclude stored rows that they did not exclude before."""
+        starts = [member, *(edge.kind for edge in self._reverse.arrows[member])]
+        users = frozenset(filter(self._reverse.is_permission, reachable(starts, self._reverse.edges.__getitem__)))
+        if users not in self._has_new_exclusion:
+            earlier = set(map(self.name, exclusions_of(self._before, users).members))
+            added = exclusions_of(self._after, self._successors(users)).members - earlier
+            entities = self._after.entities
+            self._has_new_exclusion[users] = any(name not in entities[kind].permissions for kind, name in added)
+        return self._has_new_exclusion[users]
+
+    def _successors(self, permissions: frozenset[MemberKind]) -> Iterator[MemberKind]:
+        """Yield the permissions that the second version keeps; for a removed one, the new permissions of its type."""
+        for entity_type in {kind for kind, _ in permissions} & self._after.entities.keys():
+            wanted = {name for kind, name in permissions if kind == entity_type}
+            declared = self._after.entities[entity_type].permissions.keys()
+            if not wanted <= declared:
+                wanted |= declared - self._before.entities[entity_type].permissions.keys()
+            yield from ((entity_type, name) for name in wanted & declared)
