@@ -48,7 +48,8 @@ func Contextual(facts ...Fact) QueryOption {
 	return func(q *query) { q.contextual = append(q.contextual, facts...) }
 }
 
-// SnapToken asks for the state after a change. The answer then does not see later revocations.
+// SnapToken names the state after a change. A read shows that state. A check or a lookup is at least as new, and sees
+// later revocations.
 func SnapToken(token string) QueryOption { return func(q *query) { q.metadata.SnapToken = token } }
 
 // SchemaVersion selects a version of the schema in place of the newest.

@@ -95,7 +95,7 @@ func (c *Client) LookupEntities(
 }
 
 // EntitiesPage returns up to size ids of [Client.LookupEntities]. Pass "" as the cursor of the first page, and then
-// that of the previous one with the same arguments. All pages show the state of the first.
+// that of the previous one with the same arguments. Each page shows the newest data.
 func (c *Client) EntitiesPage(
 	ctx context.Context, subject Subject, lookup Lookup, size int, cursor string, options ...QueryOption,
 ) (EntitiesPage, error) {

@@ -6,8 +6,8 @@
 # What you give up is the past beyond those 30 days. Only a backup brings it back.
 #
 #   - Explain and `ringward decisions show` cannot read an older moment, and a replay uses the current data instead.
-#   - A check or lookup with an older snap token is answered from the current data.
-#   - A read, a further page of a lookup, or a Watch with an older token is refused.
+#   - A check or lookup with --at and an older snap token is answered from the current data.
+#   - A read or a Watch with an older token is refused.
 #
 # Current data stays. So does the history of who changed what, which has its own limit, database.history.retention.
 #

@@ -185,7 +185,7 @@ export class Client<S extends Schema = Schema> {
     }
   }
 
-  /** Returns one page of `lookupEntities`. The cursor keeps the snapshot, and any client of the tenant can use it. */
+  /** Returns one page of `lookupEntities`. Each page shows the newest data; any client can use the cursor. */
   async entitiesPage<T extends EntityType<S>>(
     subject: Subject<S>,
     permission: Permission<S, T>,

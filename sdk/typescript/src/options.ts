@@ -77,7 +77,7 @@ export interface ApplyCascadeOptions extends ChangeOptions {
 }
 
 export interface ReadOptions extends CallOptions {
-  /** The state to read; by default the newest. */
+  /** The state that a read shows; by default the newest. A check or a lookup is at least as new as this state. */
   snapToken?: string | undefined;
   /** Accepts an answer that misses the writes of this last period. 0 overrides a node's default with an exact answer. */
   maxStalenessMs?: number | undefined;
