@@ -171,7 +171,7 @@ class BanFinder:
             seen.add(place)
             for above in self._reverse.edges[edge.kind]:
                 # Following an edge may read the store, so skip those from which the schema leads to no exclusion.
-                if above.negates or self._excluded.is_excludable(above.kind):
+                if self._excluded.leads_to_exclusion(above):
                     stack += [(above, each) for each in await self._follow(above, entity)]
         # No exclusion was reached from any of these places, so the searches for later facts can skip them.
         self._harmless |= seen
@@ -199,7 +199,9 @@ class BanFinder:
 async def bans_of_subject(
     reader: FactReader, plan: Plan, subject: EntityRef, facts: Sequence[FoundFact]
 ) -> list[FoundBan]:
-    """Return the bans among all facts of one subject."""
+    """Return the bans among all facts of one subject; during a rename, under their new names."""
+    if names := plan.schema.new_names:
+        facts = list({(own := fact.translated(names)).key: own for fact in facts}.values())
     known = EntityContents(plan.schema, {subject})
     known.add(facts)
     return await BanFinder(reader, plan, targets=known).bans(facts)

@@ -22,21 +22,30 @@ _PIECE = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _COMMENTS = re.compile(_COMMENT, re.DOTALL)
-_MEMBER = re.compile(r"\b(relation|attribute|permission|action)\s+(\w+)((?:\s*+[@#:]\s*+[\w*]+)*)")
+_MEMBER = re.compile(
+    r"""\b (relation|attribute|permission|action) \s+ (\w+) ( (?: \s*+ [@\#:] \s*+ [\w*]+ )* )
+        (?: (?: \s+ \w+ )?? [\s\[\]]+ renamed \s+ from \s+ (\w+) )?""",
+    re.VERBOSE,
+)
 
 
 Declaration = tuple[str, ...]
 """An entity type, as ``("document",)``; or a member, as ``("document", "relation", "viewer", "@user@group#member")``.
 
-The last part is empty for an attribute or a permission.
+The last part is empty for an attribute or a permission. A renamed member is listed under both of its names.
 """
 
 
 class DeclarationFinder:
-    """Finds the entity types and the members that have one of some names, in one version after another."""
+    """Finds the entity types and the members that have one of some names, in one version after another.
 
-    def __init__(self, names: Set[str]) -> None:
+    Args:
+        whole_types: Entity types of which all members are found.
+    """
+
+    def __init__(self, names: Set[str], whole_types: Set[str] = frozenset()) -> None:
         self._names = names
+        self._whole_types = whole_types
         self._previous: dict[str, tuple[str, Set[Declaration]]] = {}  # each entity type's text, and what it declares
 
     def find(self, text: str) -> frozenset[Declaration]:
@@ -56,7 +65,9 @@ class DeclarationFinder:
     def _in_entity(self, entity: str, members: str) -> Iterator[Declaration]:
         if entity in self._names:
             yield (entity,)
-        if any(name in members for name in self._names):
-            for keyword, name, targets in _MEMBER.findall(_COMMENTS.sub(" ", members)):
-                if name in self._names:
-                    yield entity, keyword, name, "".join(targets.split())
+        is_whole = entity in self._whole_types
+        if is_whole or any(name in members for name in self._names):
+            for keyword, name, targets, old_name in _MEMBER.findall(_COMMENTS.sub(" ", members)):
+                for each in filter(None, (name, old_name)):
+                    if is_whole or each in self._names:
+                        yield entity, keyword, each, "".join(targets.split())

@@ -11,7 +11,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import NamedTuple
+from functools import cached_property
+from typing import NamedTuple, TypeVar
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.periods import Relationship
@@ -20,6 +21,7 @@ from ringward.schema.compiled import Arrow, CompiledSchema, RuleCall, SubjectArr
 from ringward.schema.dependencies import Edge, MemberKind, ReverseSchema
 
 _Row = RelationTuple | Relationship | EntityAttribute | Attribute
+_T = TypeVar("_T")
 
 
 def member_of(item: _Row) -> MemberKind:
@@ -41,7 +43,8 @@ class Restrictions:
     """
 
     def __init__(self, schema: CompiledSchema) -> None:
-        reverse = ReverseSchema(schema)
+        self._schema = schema
+        self._reverse = reverse = ReverseSchema(schema)
         uses = [(source, edge) for source, edges in reverse.edges.items() for edge in edges]
         self._new_names = schema.new_names
         self._excludable = _leading_to(
@@ -57,9 +60,7 @@ class Restrictions:
             if all(edge.negates and edge.kind not in self._excludable for edge in _uses_of(kind, reverse))
         )
         self._links = frozenset(
-            link
-            for link, edges in reverse.arrows.items()
-            if any(edge.negates or edge.kind in self._excludable for edge in edges)
+            link for link, edges in reverse.arrows.items() if any(map(self.leads_to_exclusion, edges))
         )
 
     def may_be_ban(self, row: _Row) -> bool:
@@ -81,13 +82,54 @@ class Restrictions:
         """
         return kind not in self._only_denying
 
-    def is_excludable(self, kind: MemberKind) -> bool:
-        """Return whether the schema has a path from a member to an exclusion, whatever is stored."""
-        return kind in self._excludable
+    def only_denies(self, kind: MemberKind) -> bool:
+        """Return whether the rows of a member may be bans, and are safe to write before all other rows.
+
+        They may satisfy a permission such as ``blocked`` in ``viewer not blocked``, if nothing can deny that one.
+        """
+        return self.may_deny(kind) and (kind, True) not in self._allowing
+
+    @cached_property
+    def _allowing(self) -> frozenset[tuple[MemberKind, bool]]:
+        """Each member with True if more of its rows can allow more, and with False if fewer can."""
+        reverse = self._reverse
+        uses = [(source, edge) for source, edges in (*reverse.edges.items(), *reverse.arrows.items()) for edge in edges]
+        deniable = _leading_to((edge.kind for _, edge in uses if edge.negates), ((e.kind, s) for s, e in uses))
+        return _leading_to(
+            ((edge.kind, True) for _, edge in uses if edge.kind in deniable or edge.kind not in self._excludable),
+            (((source, more != edge.negates), (edge.kind, more)) for source, edge in uses for more in (True, False)),
+        )
 
     def is_only_excluded(self, kind: MemberKind) -> bool:
         """Return whether every use of a member leads to an exclusion."""
         return kind in self._excludable and kind not in self._also_granting
+
+    def leads_to_exclusion(self, edge: Edge) -> bool:
+        """Return whether an edge is behind a ``not``, or the schema has a path from its end to one."""
+        return edge.negates or edge.kind in self._excludable
+
+    def may_ban_others(self, entity_type: str) -> bool:
+        """Return whether the rows of such an entity can deny access to other subjects, as a blocked group's do."""
+        edges = (edge for (kind, _), own in self._reverse.edges.items() if kind == entity_type for edge in own)
+        return any(edge.via and self.leads_to_exclusion(edge) for edge in edges)
+
+    def denied_by(self, *, added: Iterable[MemberKind] = (), removed: Iterable[MemberKind] = ()) -> set[MemberKind]:
+        """Return the permissions that someone may lose if rows of some members are added, and of others removed."""
+        return self.granted_by(added=removed, removed=added)
+
+    def granted_by(self, *, added: Iterable[MemberKind] = (), removed: Iterable[MemberKind] = ()) -> set[MemberKind]:
+        """Return the permissions that someone may gain if rows of some members are added, and of others removed."""
+        stack = [*((member, True) for member in added), *((member, False) for member in removed)]
+        edges, arrows = self._reverse.edges, self._reverse.arrows
+        stack += [(edge.kind, grows != edge.negates) for member, grows in stack for edge in arrows.get(member, ())]
+        seen = set(stack)
+        while stack:
+            member, grows = stack.pop()
+            found = {(edge.kind, grows != edge.negates) for edge in edges.get(member, ())} - seen
+            seen |= found
+            stack += found
+        members = (member for member, grows in seen if grows and member[0] in self._schema.entities)
+        return set(filter(self._reverse.is_permission, members))
 
 
 class Exclusions(NamedTuple):
@@ -138,9 +180,9 @@ def _uses_of(kind: MemberKind, reverse: ReverseSchema) -> list[Edge]:
     return [*reverse.edges.get(kind, ()), *reverse.arrows.get(kind, ())]
 
 
-def _leading_to(ends: Iterable[MemberKind], steps: Iterable[tuple[MemberKind, MemberKind]]) -> frozenset[MemberKind]:
+def _leading_to(ends: Iterable[_T], steps: Iterable[tuple[_T, _T]]) -> frozenset[_T]:
     """Return the ends, and all members from which steps lead to one of them."""
-    sources: dict[MemberKind, list[MemberKind]] = defaultdict(list)
+    sources: dict[_T, list[_T]] = defaultdict(list)
     for source, target in steps:
         sources[target].append(source)
     found = set(ends)

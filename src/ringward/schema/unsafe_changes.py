@@ -6,7 +6,7 @@ permission. This module only compares the schemas; the node counts the rows (``a
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 
 from ringward.schema.compiled import CompiledSchema
@@ -26,7 +26,7 @@ def lifted_bans(before: CompiledSchema, after: CompiledSchema) -> Iterator[DataK
     if not orphaned:
         return
     old, new = Restrictions(before), Restrictions(after)
-    change = _SchemaPair(before, after)
+    change = SchemaPair(before, after)
     for kind in orphaned:
         if old.may_deny(kind.member) and (new.may_deny(change.name(kind.member)) or change.is_replaced(kind.member)):
             yield kind
@@ -44,10 +44,21 @@ def revived_grants(before: CompiledSchema, after: CompiledSchema) -> Iterator[Da
         yield from (kind for kind in revived if may_grant((kind.entity_type, after.new_names.name(*kind.member))))
 
 
-class _SchemaPair:
-    """Follows members from one version into the next."""
+class SchemaPair:
+    """Follows members from one version into a later one.
 
-    def __init__(self, before: CompiledSchema, after: CompiledSchema) -> None:
+    Args:
+        names_after: Returns the later names of a member, if the clauses of the two versions may not show all renames.
+    """
+
+    def __init__(
+        self,
+        before: CompiledSchema,
+        after: CompiledSchema,
+        *,
+        names_after: Callable[[MemberKind], Iterable[MemberKind]] | None = None,
+    ) -> None:
+        self._names_after = names_after or (lambda member: [self.name(member)])
         self._before = before
         self._after = after
         self._reverse = ReverseSchema(before)
@@ -56,7 +67,7 @@ class _SchemaPair:
             for rename in (*before.renames, *after.renames)
             if len(declared := rename.declared_in(after)) == 1
         }
-        self._has_new_exclusion: dict[frozenset[MemberKind], bool] = {}
+        self._new_exclusions: dict[frozenset[MemberKind], frozenset[MemberKind]] = {}
 
     def name(self, member: MemberKind) -> MemberKind:
         """Return the name that a member of the first version has in the second."""
@@ -64,14 +75,34 @@ class _SchemaPair:
 
     def is_replaced(self, member: MemberKind) -> bool:
         """Return whether the permissions that used a member exclude stored rows that they did not exclude before."""
-        starts = [member, *(edge.kind for edge in self._reverse.arrows[member])]
-        users = frozenset(filter(self._reverse.is_permission, reachable(starts, self._reverse.edges.__getitem__)))
-        if users not in self._has_new_exclusion:
-            earlier = set(map(self.name, exclusions_of(self._before, users).members))
-            added = exclusions_of(self._after, self._successors(users)).members - earlier
+        return bool(self._newly_excluded(self._users(member)))
+
+    def stand_ins(self, member: MemberKind) -> set[MemberKind]:
+        """Return the stored members that permissions exclude instead of one which they no longer exclude."""
+        member = member[0], self._before.new_names.name(*member)
+        names = set(self._names_after(member))
+        found: set[MemberKind] = set()
+        for one in (frozenset({permission}) for permission in self._users(member)):
+            was_excluded = member in exclusions_of(self._before, one).members
+            if was_excluded and names.isdisjoint(exclusions_of(self._after, self._successors(one)).members):
+                found |= self._newly_excluded(one)
+        return found
+
+    def _users(self, member: MemberKind) -> frozenset[MemberKind]:
+        """Return the permissions of the first version that depend on a member."""
+        starts = [edge.kind for edge in (*self._reverse.edges[member], *self._reverse.arrows[member])]
+        return frozenset(filter(self._reverse.is_permission, reachable(starts, self._reverse.edges.__getitem__)))
+
+    def _newly_excluded(self, permissions: frozenset[MemberKind]) -> frozenset[MemberKind]:
+        """Return the relations and attributes that only the second version excludes from some permissions."""
+        if permissions not in self._new_exclusions:
+            members = exclusions_of(self._before, permissions).members
+            earlier = {name for member in members for name in self._names_after(member)}
+            added = exclusions_of(self._after, self._successors(permissions)).members - earlier
             entities = self._after.entities
-            self._has_new_exclusion[users] = any(name not in entities[kind].permissions for kind, name in added)
-        return self._has_new_exclusion[users]
+            stored = (each for each in added if each[1] not in entities[each[0]].permissions)
+            self._new_exclusions[permissions] = frozenset(stored)
+        return self._new_exclusions[permissions]
 
     def _successors(self, permissions: frozenset[MemberKind]) -> Iterator[MemberKind]:
         """Yield the permissions that the second version keeps; for a removed one, the new permissions of its type."""

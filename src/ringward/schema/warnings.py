@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Set
 
-from ringward.model.check import Context
 from ringward.model.identifiers import MAX_NAME_LENGTH
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.compiled import (
@@ -63,21 +62,6 @@ def is_undeclared_wildcard(schema: CompiledSchema, row: RelationTuple) -> bool:
     if entity is None or row.relation not in entity.relations:
         return False
     return row.looks_like_wildcard and not entity.is_wildcard(row.relation, row.subject)
-
-
-def context_warnings(schema: CompiledSchema, context: Context) -> Iterator[str]:
-    """Yield warnings about contextual facts with names that the schema lacks.
-
-    The contract accepts and ignores such facts.
-    """
-    for row in map(schema.new_names.relation_tuple, context.tuples):
-        entity = schema.entities.get(row.entity_type)
-        if not entity or row.relation not in entity.relations:
-            yield f"a contextual tuple is ignored: the schema has no relation {row.entity_type}#{row.relation}"
-    for item in map(schema.new_names.attribute, context.attributes):
-        entity = schema.entities.get(item.entity_type)
-        if not entity or item.name not in entity.attributes:
-            yield f"a contextual attribute is ignored: the schema has no attribute {item.entity_type}${item.name}"
 
 
 def _precedence_warnings(schema: CompiledSchema) -> _Warnings:
