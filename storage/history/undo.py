@@ -22,8 +22,9 @@ from typing import Any, NamedTuple
 from ringward.model.attributes import Attribute
 from ringward.model.erasure import SubjectMentions
 from ringward.model.errors import FailedPrecondition
-from ringward.model.history import HistoryEntry, ItemKind
+from ringward.model.history import RENAME_CALLER, HistoryEntry, ItemKind
 from ringward.model.periods import ALWAYS, Relationship
+from ringward.model.renames.lineage import RowPath
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.model.undo import (
     RowEntries,
@@ -32,6 +33,7 @@ from ringward.model.undo import (
     Undo,
     UndoAction,
     ensure_complete,
+    key_of_entry,
     needs_earlier_state,
     plan_lost,
 )
@@ -94,7 +96,7 @@ class UndoDecisions:
 
     def reads(self, part: KeyPart) -> Iterator[Sequence[EntryWindow]]:
         """Yield windows of one side at a time, until all entries that a part needs were added."""
-        self._searches = {key: _RowSearch(self._undo.first_entries[key]) for key in part.keys}
+        self._searches = {key: self._search_for(key) for key in part.keys}
         sides = cycle((part.side, OTHER_SIDE[part.side]))
         depth = _FIRST_DEPTH
         while keys := [key for key, search in self._searches.items() if not search.is_done]:
@@ -105,18 +107,23 @@ class UndoDecisions:
 
     def add(self, window: EntryWindow, rows: Sequence[Sequence[Any]]) -> None:
         """Add the rows of a window, in any order."""
-        searches: dict[Sequence[str], _RowSearch] = {key: self._searches[key] for key in window.keys}
+        searches = [self._searches[key] for key in window.keys]
+        by_key: dict[Sequence[str], list[_RowSearch]] = defaultdict(list)
+        for search in searches:
+            for key in set(search.path.keys):
+                by_key[key].append(search)
         end = None
         for row in sorted(rows, key=itemgetter(0, 1), reverse=True):
             position = HistoryPosition(row[0], row[1])
-            search = searches.get(_key_of(row))
-            # A shared window begins at its newest search, so it can have entries that another one has passed.
-            if search and not search.is_done and position < search.before:
-                entry = entry_of(self._tenant, row[:-1])
-                search.add(entry, position, is_selected=entry.id in self._undo.selected)
+            found = _key_of(row)
+            for search in by_key.get(found, ()):
+                # A shared window begins at its newest search, so it can have entries that another one has passed.
+                if not search.is_done and position < search.before and search.path.at(position.time) == found:
+                    entry = entry_of(self._tenant, row[:-1])
+                    search.add(entry, position, is_selected=entry.id in self._undo.selected)
             if row[-1]:
                 end = position
-        for search in searches.values():
+        for search in searches:
             if end is None:
                 search.is_done = True
             else:
@@ -150,6 +157,10 @@ class UndoDecisions:
             raise FailedPrecondition(reason)
         return rows
 
+    def _search_for(self, key: RowKey) -> _RowSearch:
+        first = self._undo.first_entries[key]
+        return _RowSearch(first, self._undo.lineage.path(key_of_entry(first), first.time, key))
+
     def _windows(self, side: str, keys: Sequence[RowKey], depth: int) -> Iterator[EntryWindow]:
         groups: dict[tuple[str, str], dict[RowKey, str]] = defaultdict(dict)  # each key with its id on the other side
         for key in keys:
@@ -170,8 +181,10 @@ class _RowSearch:
         before: The search needs only entries before this position.
     """
 
-    def __init__(self, first: HistoryEntry) -> None:
-        self.entries = RowEntries(first)
+    def __init__(self, first: HistoryEntry, path: RowPath) -> None:
+        # A row is no longer stored under a former key, so the retention may have removed older entries of that key.
+        self.entries = RowEntries(first, was_always_stored=not path.times)
+        self.path = path
         self.before = _END_OF_TIME
         self.has_found_first = False
         self.is_done = False
@@ -180,6 +193,9 @@ class _RowSearch:
     def add(self, entry: HistoryEntry, position: HistoryPosition, *, is_selected: bool) -> None:
         self.before = position
         if position > self._first:
+            # The row lives on under its other name. But a copy is a change: it has merged another row into this one.
+            if entry.author.caller == RENAME_CALLER and entry.is_deletion:
+                return
             self.entries.add_later(entry, is_selected=is_selected)
             if self.entries.changed_by:
                 self.before = self._first._replace(id=self._first.id + 1)

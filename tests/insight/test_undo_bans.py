@@ -8,11 +8,10 @@ import pytest
 from ringward.insight import erasure
 from ringward.model.errors import Unavailable
 from ringward.node.node import opened_storage
-from ringward.node.settings import DatabaseEngine
 from ringward.proto.base.v1.service_pb2 import DataDeleteRequest
 from ringward.proto.ringward.v1.erasure_pb2 import EraseSubjectRequest
 from tests.insight.nodes import refusal, running
-from tests.insight.undo_calls import BAN, as_call, call, run_sql, undo, write_until
+from tests.insight.undo_calls import BAN, as_call, call, run_sql, truncate, undo, write_until
 from tests.support.client import tuple_message
 
 SCHEMA = """
@@ -68,13 +67,10 @@ async def delete(client, *rows, request_id="bad"):
 
 def erase(client, subject="user:ann", *, keep_bans=True):
     type_, id_ = subject.split(":")
-    request = EraseSubjectRequest(tenant_id="t1", subject={"type": type_, "id": id_}, keep_bans=keep_bans)
+    request = EraseSubjectRequest(
+        tenant_id="t1", subject={"type": type_, "id": id_}, keep_bans=keep_bans, lift_bans=not keep_bans
+    )
     return client.call("Erasure.Erase", request)
-
-
-def truncate(database):
-    verb = "DELETE FROM" if database.engine is DatabaseEngine.SQLITE else "TRUNCATE"
-    return run_sql(database, f"{verb} ringward.history")
 
 
 async def assert_refused(client, **fields):

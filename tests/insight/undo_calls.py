@@ -60,3 +60,8 @@ async def run_sql(database, statement):
         await connection.execute(statement)
     finally:
         await connection.close()
+
+
+def truncate(database):
+    verb = "DELETE FROM" if database.engine is DatabaseEngine.SQLITE else "TRUNCATE"
+    return run_sql(database, f"{verb} ringward.history")

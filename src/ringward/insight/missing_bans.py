@@ -1,19 +1,21 @@
-"""Decides whether an undo could grant what a ban denied that the history has lost.
+"""Decides whether an undo could grant what a ban denied that it cannot bring back.
 
-Say a job deletes ``doc:1#viewer@user:*`` and ``doc:1#blocked@user:ann``. If the ban's entry is lost, an undo restores
-only the grant. Entries are lost in two ways:
+Say a job deletes ``doc:1#viewer@user:*`` and ``doc:1#blocked@user:ann``. If the ban is missing, an undo restores only
+the grant. A ban goes missing in three ways:
 
-- An erasure removes those of its subject. It records which relations and attributes they were of.
+- An erasure removes the entries of its subject. It records which relations and attributes they were of.
 - SQL empties the history. The tenant's schema versions then have no entries, and the change feed shows what is lost.
+- The schema has changed. It no longer admits the ban or its wildcard, or excludes another relation in its place.
 
 Only the schema is consulted, since the ids of erased rows are gone. So a ban on one document counts for all.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence, Set
+from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
 from contextlib import aclosing
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import NamedTuple
 
 from ringward.engine.plan import Plan
@@ -21,12 +23,15 @@ from ringward.model.attributes import EntityAttribute
 from ringward.model.errors import SnapshotExpired
 from ringward.model.history import HistoryFilter
 from ringward.model.periods import ALWAYS, Relationship, text_of_time
-from ringward.model.tuples import WILDCARD
+from ringward.model.renames.log import RenameLog
+from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.model.turns import give_way
-from ringward.model.undo import RowKey, RowUndo, UndoAction, UndoObstacle
+from ringward.model.undo import RowKey, RowUndo, Undo, UndoAction, UndoObstacle, key_of_entry
 from ringward.schema.compiled import RuleCall, negated_leaves
 from ringward.schema.dependencies import MemberKind, reachable
 from ringward.schema.restrictions import is_default, member_of
+from ringward.schema.unsafe_changes import SchemaPair
+from ringward.schema.warnings import is_undeclared_wildcard
 from ringward.storage.base import Change, ChangeKind, Commit, Storage
 from ringward.storage.reads import PageRequest, TupleFilter
 
@@ -54,26 +59,94 @@ class MissingRows(NamedTuple):
     kept: frozenset[MemberKind] = frozenset()
 
 
-def risk_of(plan: Plan, rows: Sequence[RowUndo], missing: Iterable[MissingRows]) -> str:
-    """Return how an undo could allow what missing rows would deny; empty if it can't."""
-    missing = dict.fromkeys([*missing, *_left_for_erasure(rows)])
-    if not missing:
-        return ""
-    changes = _changes_by_shape(rows)
-    for each in missing:
-        denied = _affected(plan, added=each.deleted, removed=each.written, grants=False)
-        if not denied:
-            continue
-        reach = _SubjectReach(plan, each)
-        for key, adds in changes:
-            if not reach.includes(key):
+class MissingBans:
+    """Judges the decisions of one undo.
+
+    Args:
+        plan: That of the latest version.
+        lost: What the history lacks, under any names that the rows have had.
+        earlier: The plans under which the selected changes were made.
+    """
+
+    def __init__(
+        self, plan: Plan, lost: Iterable[MissingRows], *, undo: Undo, earlier: Sequence[Plan], renames: RenameLog
+    ) -> None:
+        self._plan = plan
+        self._first_entries = undo.first_entries
+        self._renames = renames
+        self._earlier = earlier
+        self._changes = [
+            SchemaPair(each.schema, plan.schema, names_after=partial(undo.lineage.members, era=each.era))
+            for each in earlier
+            if (each.schema.text, each.era) != (plan.schema.text, plan.era)
+        ]
+        self._lost = [self._in_latest(each) for each in lost]
+
+    def risk_of(self, rows: Sequence[RowUndo]) -> str:
+        """Return how the undo could allow what missing rows would deny; empty if it can't."""
+        missing = dict.fromkeys([*self._lost, *_left_for_erasure(rows), *self._without_effect(rows)])
+        if not missing:
+            return ""
+        restrictions = self._plan.restrictions
+        changes = _changes_by_shape(rows)
+        for each in missing:
+            denied = restrictions.denied_by(added=each.deleted, removed=each.written)
+            if not denied:
                 continue
-            member = [member_of(key)]
-            granted = _affected(plan, added=member if adds else (), removed=() if adds else member, grants=True)
-            if permissions := granted & denied:
-                verb = "restoring" if adds else "taking back"
-                return f"{verb} {key} may grant {'.'.join(min(permissions))} where a ban denied it, but {each.cause}"
-    return ""
+            reach = _SubjectReach(self._plan, each)
+            for key, adds in changes:
+                if not reach.includes(key):
+                    continue
+                member = [member_of(key)]
+                granted = restrictions.granted_by(added=member) if adds else restrictions.granted_by(removed=member)
+                if permissions := granted & denied:
+                    change = f"{'restoring' if adds else 'taking back'} {key}"
+                    return f"{change} may grant {'.'.join(min(permissions))} where a ban denied it, but {each.cause}"
+        return ""
+
+    def _in_latest(self, lost: MissingRows) -> MissingRows:
+        """Return missing rows with every name that the latest version may have for them."""
+        deleted, written, kept = (
+            frozenset((kind, name) for kind, own in members for name in self._renames.all_names_of(kind, own))
+            for members in (lost.deleted, lost.written, lost.kept)
+        )
+        return lost._replace(deleted=deleted.union(*map(self._stand_ins, deleted)), written=written, kept=kept)
+
+    def _without_effect(self, rows: Sequence[RowUndo]) -> Iterator[MissingRows]:
+        """Yield the bans that would not count again, because the schema has changed since they were deleted."""
+        if not self._changes:
+            return
+        # After a rename that ended with both names, one entry stands for several rows, of which one may be enough.
+        restored = {(self._first_entries[row.key].id, member_of(row.key)) for row in rows if self._counts_again(row)}
+        seen = set()
+        for row in rows:
+            if not (_restores_value(row) or (row.obstacle is UndoObstacle.SCHEMA and not is_default(row.earlier))):
+                continue
+            first = self._first_entries[row.key]
+            is_rejected = (first.id, member_of(row.key)) not in restored
+            kind = member_of(key_of_entry(first)), member_of(row.key), is_rejected
+            if kind in seen:
+                continue
+            seen.add(kind)
+            if is_rejected:
+                yield MissingRows(f"the latest schema does not admit {row.key}", frozenset({member_of(row.key)}))
+            if stand_ins := self._stand_ins(kind[0]):
+                cause = f"the latest schema excludes {'.'.join(min(stand_ins))} in place of {row.key}"
+                yield MissingRows(cause, stand_ins)
+
+    def _counts_again(self, row: RowUndo) -> bool:
+        """Return whether the undo restores a row, and not as a plain id ``*`` that used to be a wildcard."""
+        if not _restores_value(row):
+            return False
+        then = self._first_entries[row.key].item
+        if not (isinstance(row.key, RelationTuple) and is_undeclared_wildcard(self._plan.schema, row.key)):
+            return True
+        assert isinstance(then, RelationTuple)
+        schemas = (plan.schema for plan in self._earlier)
+        return all(is_undeclared_wildcard(each, each.new_names.relation_tuple(then)) for each in schemas)
+
+    def _stand_ins(self, member: MemberKind) -> frozenset[MemberKind]:
+        return frozenset(each for change in self._changes for each in change.stand_ins(member))
 
 
 async def erased_rows(
@@ -143,7 +216,7 @@ class _SubjectReach:
     def __init__(self, plan: Plan, missing: MissingRows) -> None:
         self._subject_type = missing.subject_type
         self._reverse = plan.reverse
-        self._is_anyone = not missing.subject_type or _can_ban_others(plan, missing.subject_type)
+        self._is_anyone = not missing.subject_type or plan.restrictions.may_ban_others(missing.subject_type)
         edges = self._reverse.edges
         starts = {*missing.kept, *_held_without_rows(plan, missing.subject_type)}
         held = reachable(starts, lambda member: (edge for edge in edges[member] if not edge.negates))
@@ -159,21 +232,8 @@ class _SubjectReach:
         return (key.entity_type, (key.relation, key.subject_relation), key.subject_type) in self._links
 
 
-def _affected(
-    plan: Plan, *, added: Iterable[MemberKind], removed: Iterable[MemberKind], grants: bool
-) -> Set[MemberKind]:
-    """Return the permissions that adding and removing rows of these members can grant, or else deny."""
-    reverse = plan.reverse
-    stack = [*((member, True) for member in added), *((member, False) for member in removed)]
-    stack += [(edge.kind, gains != edge.negates) for member, gains in stack for edge in reverse.arrows[member]]
-    seen = set(stack)
-    while stack:
-        member, gains = stack.pop()
-        found = {(edge.kind, gains != edge.negates) for edge in reverse.edges[member]} - seen
-        seen |= found
-        stack += found
-    members = (member for member, gains in seen if gains == grants and member[0] in plan.schema.entities)
-    return set(filter(reverse.is_permission, members))
+def _restores_value(row: RowUndo) -> bool:
+    return row.action is UndoAction.RESTORE and not is_default(row.earlier)
 
 
 def _changes_by_shape(rows: Sequence[RowUndo]) -> Sequence[tuple[RowKey, bool]]:
@@ -184,7 +244,7 @@ def _changes_by_shape(rows: Sequence[RowUndo]) -> Sequence[tuple[RowKey, bool]]:
         subject = None
         if not isinstance(key, EntityAttribute):
             subject = (key.subject_type, key.subject_id == WILDCARD, key.subject_relation)
-        if row.action is UndoAction.RESTORE and not is_default(row.earlier):
+        if _restores_value(row):
             found.setdefault((member_of(key), subject, True), (key, True))
         if row.takes_away():
             found.setdefault((member_of(key), subject, False), (key, False))
@@ -215,15 +275,6 @@ def _any_rows_of(plan: Plan, subject_type: str) -> MissingRows:
 def _stored_members(plan: Plan) -> frozenset[MemberKind]:
     entities = plan.schema.entities.values()
     return frozenset((entity.name, name) for entity in entities for name in (*entity.relations, *entity.attributes))
-
-
-def _can_ban_others(plan: Plan, subject_type: str) -> bool:
-    """Return whether the rows of such a subject can deny access to others, as those of a blocked group do."""
-    entity = plan.schema.entities.get(subject_type)
-    names = (*entity.relations, *entity.attributes, *entity.permissions) if entity else ()
-    links = (edge for name in names for edge in plan.reverse.edges[subject_type, name] if edge.via)
-    exclusions = plan.restrictions
-    return any(edge.negates or exclusions.is_excludable(edge.kind) for edge in links)
 
 
 def _held_without_rows(plan: Plan, subject_type: str) -> Iterator[MemberKind]:

@@ -22,12 +22,13 @@ from ringward.engine.plan import Plan
 from ringward.insight.bans import BanFinder
 from ringward.insight.facts import FactReader, FoundFact
 from ringward.insight.history import author_to_proto, entry_to_proto
-from ringward.insight.missing_bans import MissingRows, erased_rows, risk_of, truncated_rows
+from ringward.insight.missing_bans import MissingBans, erased_rows, truncated_rows
 from ringward.insight.undo_selection import (
     SelectedChanges,
     ensure_apart_from_renames,
     history_cut,
     history_gaps,
+    plans_of_changes,
     possible_gaps,
     select,
     stored_before,
@@ -37,8 +38,8 @@ from ringward.model.erasure import REDACTED
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
 from ringward.model.history import HistoryFilter
 from ringward.model.periods import ALWAYS, Relationship
+from ringward.model.renames.lineage import Lineage
 from ringward.model.snapshot import decode_snap_token, encode_snap_token
-from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
 from ringward.model.undo import RowKey, RowUndo, StoredRow, Undo, UndoAction, UndoObstacle, ensure_complete
 from ringward.proto.ringward.v1 import undo_pb2 as pb
@@ -65,7 +66,7 @@ class _PreparedUndo(NamedTuple):
     head: Head
     plan: Plan
     warnings: Sequence[str]
-    missing: Sequence[MissingRows]
+    missing: MissingBans
     allows_missing_bans: bool
 
 
@@ -116,11 +117,11 @@ class UndoService:
         if request.plan_id.removesuffix(_MISSES_BANS) != prepared.selection.plan_id(version):
             raise _outdated(request.plan_id)
         if request.plan_id.endswith(_MISSES_BANS) and not request.allow_missing_bans:
-            raise FailedPrecondition(f"{_REFUSED}: its plan warns that the history may have lost a ban. {_OVERRIDE}")
+            raise FailedPrecondition(f"{_REFUSED}: its plan warns that a ban may not return. {_OVERRIDE}")
         undo = replace(prepared.undo, refusal=partial(_refusal, prepared))
         try:
             async with self._invoker.writes.writing(tenant):
-                schema = RequiredSchema(version, must_be_latest=True)
+                schema = RequiredSchema(version)
                 snapshot, rows = await self._storage.undo(tenant, undo, schema=schema, author=author)
         except NotFound as error:
             raise _outdated(request.plan_id) from error
@@ -134,7 +135,8 @@ class UndoService:
     async def _prepare(self, request: pb.UndoRequest) -> _PreparedUndo:
         tenant = request.tenant_id
         where = _filter_of(request)
-        selection = await select(self._storage.history, tenant, where)
+        before = await self._storage.head(tenant)
+        selection = await select(self._storage.history, tenant, where, Lineage(before.renames))
         # Read after the entries: a pass of the retention raises its watermark before it removes any.
         complete_since = await self._complete_since()
         if where.since is not None:
@@ -143,7 +145,9 @@ class UndoService:
             raise _nothing_found(tenant, where)
         ensure_complete(selection.since, complete_since)
         head = await self._storage.head(tenant)
-        ensure_apart_from_renames(selection, head.renames)
+        if head.renames != before.renames:
+            return await self._prepare(request)
+        ensure_apart_from_renames(selection)
         plan = await self._invoker.resolver.plan(tenant, latest_version(tenant, head))
         undo = Undo(
             selected=selection.ids,
@@ -153,6 +157,8 @@ class UndoService:
             stored_before=await stored_before(self._storage, tenant, selection),
             planned_at=decode_snap_token(request.plan_token) if request.plan_token else head.snapshot,
             admits=partial(_admits, plan.schema),
+            lineage=selection.lineage,
+            merged=selection.merged,
         )
         missing = [*await erased_rows(self._storage, tenant, plan, where=where, first_change=selection.since)]
         cut_at = await history_cut(self._storage, tenant, where, undo.gaps)
@@ -162,7 +168,9 @@ class UndoService:
             )
             missing.append(truncated)
         warnings = await possible_gaps(self._storage, tenant, where, selection, cut_at)
-        return _PreparedUndo(undo, selection, head, plan, warnings, missing, request.allow_missing_bans)
+        earlier = await plans_of_changes(self._storage, self._invoker, tenant, selection)
+        bans = MissingBans(plan, missing, undo=undo, earlier=earlier, renames=head.renames)
+        return _PreparedUndo(undo, selection, head, plan, warnings, bans, request.allow_missing_bans)
 
     async def _plan_token(self, tenant: str, prepared: _PreparedUndo) -> str:
         """Return a snap token with the writes that a finished plan has seen."""
@@ -184,16 +192,11 @@ class UndoService:
 
     async def _lifted_bans(self, tenant: str, plan: Plan, rows: Sequence[RowUndo]) -> Mapping[RowKey, str]:
         """Return the rows that are bans and restrict less after the undo, each with a permission that it restricts."""
-        names = plan.schema.new_names
-        facts = {row.key: _fact_of(row.current).translated(names) for row in rows if row.current and row.takes_away()}
+        facts = [_fact_of(row.current) for row in rows if row.current and row.takes_away()]
         if not facts:
             return {}
         reader = FactReader.at(self._storage, tenant, (await self._storage.head(tenant)).snapshot)
-        # During a rename, twins are the same fact.
-        distinct = {fact.key: fact for fact in facts.values()}
-        bans = await BanFinder(reader, plan).bans(distinct.values())
-        denied = {ban.fact.key: ban.denies for ban in bans}
-        return {key: denied[fact.key] for key, fact in facts.items() if fact.key in denied}
+        return {ban.fact.key: ban.denies for ban in await BanFinder(reader, plan).bans(facts)}
 
 
 def _filter_of(request: pb.UndoRequest) -> HistoryFilter:
@@ -274,9 +277,7 @@ def _text_of_row(row: StoredRow, text_of_key: str) -> str:
 
 def _left_bans(plan: Plan, rows: Sequence[RowUndo], obstacle: UndoObstacle) -> list[RowUndo]:
     """Return the rows that are left for one reason, and may be bans."""
-    exclusions = plan.restrictions
-    left = (row for row in rows if row.obstacle is obstacle)
-    return [row for row in left if isinstance(row.key, RelationTuple) and exclusions.may_be_ban(row.key)]
+    return [row for row in rows if row.obstacle is obstacle and plan.restrictions.may_be_ban(row.earlier or row.key)]
 
 
 def _changes_any(rows: Sequence[RowUndo]) -> bool:
@@ -285,7 +286,7 @@ def _changes_any(rows: Sequence[RowUndo]) -> bool:
 
 def _refusal(prepared: _PreparedUndo, rows: Sequence[RowUndo]) -> str:
     """Return why an undo is refused, if it could bring back a grant without its ban; else empty."""
-    risk = "" if prepared.allows_missing_bans else risk_of(prepared.plan, rows, prepared.missing)
+    risk = "" if prepared.allows_missing_bans else prepared.missing.risk_of(rows)
     return _refusal_for_risk(risk) if risk else _refusal_for_unknown_state(prepared.plan, rows)
 
 
@@ -346,7 +347,7 @@ def _summary_of(prepared: _PreparedUndo, rows: Sequence[RowUndo]) -> pb.UndoSumm
         warnings=[*prepared.warnings, *_ban_warnings(prepared.plan, rows)],
         plan_id=selection.plan_id(prepared.head.schema_version),
     )
-    risk = risk_of(prepared.plan, rows, prepared.missing)
+    risk = prepared.missing.risk_of(rows)
     if risk and prepared.allows_missing_bans:
         summary.warnings.append(f"Missing bans are allowed: {risk}.")
     elif risk:

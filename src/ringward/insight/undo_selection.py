@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from hashlib import blake2b
 from typing import cast
 
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.engine.plan import Plan
 from ringward.insight.moments import version_at
-from ringward.model.errors import FailedPrecondition, LimitExceeded, SnapshotExpired
+from ringward.model.errors import FailedPrecondition, InvalidSchema, LimitExceeded, SnapshotExpired
 from ringward.model.history import RENAME_CALLER, SCHEDULE_AUTHOR, Author, HistoryEntry, HistoryFilter, ItemKind
 from ringward.model.periods import ALWAYS, Period, Relationship, text_of_time
-from ringward.model.renames.log import RenameLog
+from ringward.model.renames.lineage import Lineage
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way, in_slices
 from ringward.model.undo import HistoryGaps, RowKey, key_of_entry, needs_earlier_state
 from ringward.storage.base import HistoryStore, Storage, newest_entry
 from ringward.storage.reads import PageRequest, TupleFilter
-from ringward.storage.renames.twins import names_in
 
 MAX_CHANGES = 250_000
 """The most changes of one undo. The node needs 1 to 2 kB of memory for each."""
@@ -46,12 +47,14 @@ class SelectedChanges:
 
     Attributes:
         ids: The ids of their entries.
-        first_entries: The oldest selected entry of each row, the newest of these first.
+        first_entries, merged: See ``Undo``.
         calls: The newest first.
         other_changes: How many changes match that are not of data.
     """
 
+    lineage: Lineage
     ids: set[str] = field(default_factory=set)
+    merged: set[RowKey] = field(default_factory=set)
     first_entries: dict[RowKey, HistoryEntry] = field(default_factory=dict)
     calls: dict[Author, CallChanges] = field(default_factory=dict)
     other_changes: int = 0
@@ -74,10 +77,12 @@ class SelectedChanges:
             return
         self.ids.add(entry.id)
         self._digest.update(f"{entry.id} ".encode())
-        key = key_of_entry(entry)
-        # Removed first, so that the row moves to the end of the order.
-        self.first_entries.pop(key, None)
-        self.first_entries[key] = entry
+        for key in self.lineage.keys(key_of_entry(entry), entry.time):
+            # Removed first, so that the row moves to the end of the order.
+            later = self.first_entries.pop(key, None)
+            self.first_entries[key] = entry
+            if later and not self._is_one_row(entry, later):
+                self.merged.add(key)
         call = self.calls.get(entry.author) or self.calls.setdefault(entry.author, CallChanges(entry.time, entry.time))
         call.since = entry.time
         call.deleted += entry.is_deletion
@@ -89,14 +94,19 @@ class SelectedChanges:
         digest.update(schema_version.encode())
         return digest.hexdigest()
 
+    def _is_one_row(self, earlier: HistoryEntry, later: HistoryEntry) -> bool:
+        """Return whether two entries with the same present key were of one row already at the time of the later."""
+        then, own = (self.lineage.keys(key_of_entry(each), each.time, at=later.time) for each in (earlier, later))
+        return own[0] in then
 
-async def select(history: HistoryStore, tenant: str, where: HistoryFilter) -> SelectedChanges:
+
+async def select(history: HistoryStore, tenant: str, where: HistoryFilter, lineage: Lineage) -> SelectedChanges:
     """Return the changes that callers have made and that match a filter.
 
     Raises:
         LimitExceeded: There are more than ``MAX_CHANGES``.
     """
-    selection = SelectedChanges()
+    selection = SelectedChanges(lineage)
     token: str | None = ""
     while token is not None:
         page = await history.read(tenant, where, PageRequest(_PAGE_SIZE, token))
@@ -153,17 +163,13 @@ async def possible_gaps(
     return warnings
 
 
-def ensure_apart_from_renames(selection: SelectedChanges, renames: RenameLog) -> None:
-    """Raise FailedPrecondition for the changes of a rename, and for those whose name a rename has dropped since."""
+def ensure_apart_from_renames(selection: SelectedChanges) -> None:
+    """Raise FailedPrecondition for the changes that a rename has made."""
     if any(author.caller == RENAME_CALLER for author in selection.calls):
         raise FailedPrecondition(
             "the rows that a rename has copied or deleted can't be undone, since that would change both names; to go"
             " back, write a schema"
         )
-    dropped = renames.dropped_since(selection.since)
-    for key in selection.first_entries if dropped else ():
-        if found := next(filter(None, map(dropped.get, names_in(key))), None):
-            raise FailedPrecondition(f"these changes can't be undone any more: after them, {found}")
 
 
 async def history_gaps(
@@ -181,15 +187,29 @@ async def history_gaps(
     erased_under = {version_at(versions, time) for time in erased_at} - {""}
     exclusions = [(await invoker.resolver.plan(tenant, version)).restrictions for version in erased_under]
 
-    def may_be_unrecorded(row: RelationTuple) -> bool:
+    def may_be_unrecorded(row: RelationTuple, period: Period) -> bool:
         # Rows that are older than the history have no times, so a write without times would have left no entry.
-        if is_older_than_history and selection.first_entries[row].period != ALWAYS:
+        if is_older_than_history and period != ALWAYS:
             return True
         return any(each.may_be_ban(row) for each in exclusions)
 
-    unrecorded = {row async for rows in _first_written(selection) for row in rows if may_be_unrecorded(row)}
+    unrecorded = {row.key async for rows in _first_written(selection) for row in rows if may_be_unrecorded(*row)}
     tenant_since = _UNKNOWN_TIME if is_older_than_history else versions[0].time
     return HistoryGaps(tenant_since, complete_since, await storage.history.last_reset(), unrecorded)
+
+
+async def plans_of_changes(storage: Storage, invoker: Invoker, tenant: str, selection: SelectedChanges) -> list[Plan]:
+    """Return the plans of the versions that were the latest at some time during the selected changes."""
+    stored = await storage.schemas.stored_times(tenant)
+    since, until = selection.since, selection.until
+    versions = {version_at(stored, since), *(each.version for each in stored if since < each.time <= until)}
+    plans = {}
+    for version in sorted(versions - {""}):
+        # A version that does not compile here has denied nothing here.
+        with suppress(InvalidSchema, LimitExceeded):
+            plan = await invoker.resolver.plan(tenant, version)
+            plans[plan.schema.text, plan.era] = plan
+    return list(plans.values())
 
 
 async def stored_before(
@@ -200,7 +220,8 @@ async def stored_before(
     since = selection.since
     try:
         snapshot = await storage.times.snapshot_at(since - timedelta(microseconds=1))
-        async for rows in _first_written(selection):
+        async for written in _first_written(selection):
+            rows = list(dict.fromkeys(row.key for row in written))
             times = await storage.times.stored_since(tenant, snapshot, rows)
             found.update((row, ALWAYS) for row, time in zip(rows, times, strict=True) if time is not None)
             periods = await storage.schedule.read_periods(tenant, snapshot, rows)
@@ -225,10 +246,11 @@ async def _is_pending(storage: Storage, tenant: str, snapshot: Snapshot, row: Re
     return row in (await storage.schedule.read_pending(tenant, snapshot, where, PageRequest(_PAGE_SIZE))).items
 
 
-async def _first_written(selection: SelectedChanges) -> AsyncIterator[Sequence[RelationTuple]]:
-    """Yield the relationships whose first selected change is a write, some at a time."""
+async def _first_written(selection: SelectedChanges) -> AsyncIterator[Sequence[Relationship]]:
+    """Yield the relationships whose first selected change is a write, as it wrote them, some at a time."""
     async for entries in in_slices(list(selection.first_entries.values()), _PAGE_SIZE):
-        if rows := [cast("RelationTuple", entry.item) for entry in entries if needs_earlier_state(entry)]:
+        writes = filter(needs_earlier_state, entries)
+        if rows := [Relationship(cast("RelationTuple", entry.item), entry.period) for entry in writes]:
             yield rows
 
 

@@ -12,12 +12,14 @@ another call has changed it since. Starts and ends that the schedule has applied
 A deletion's entry has the row as it was. But new times of a relationship are recorded as a plain write, so what came
 before a write must be looked up: in the row's previous entry, or where that may be missing, in the stored state before
 the selected changes. If neither can tell, the row is left as unknown.
+
+A row is known by its present key. If it was renamed, its entries are those along its path (``renames/lineage.py``).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum, auto
 from typing import NamedTuple
@@ -27,6 +29,7 @@ from ringward.model.erasure import REDACTED, SubjectMentions
 from ringward.model.errors import FailedPrecondition
 from ringward.model.history import SCHEDULE_AUTHOR, HistoryEntry
 from ringward.model.periods import ALWAYS, Period, Relationship, text_of_time
+from ringward.model.renames.lineage import Lineage
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 
@@ -135,13 +138,14 @@ class Undo:
 
     Attributes:
         selected: The ids of their entries.
-        first_entries: The oldest selected entry of each row, the newest of these first.
+        first_entries: The oldest selected entry for each present key, the newest of these first.
         since: The time of the oldest change.
         stored_before: The relationships that held or were pending right before ``since``, among those for which
-            ``needs_earlier_state`` holds. None if that state is gone.
+            ``needs_earlier_state`` holds, under the keys of their entries. None if that state is gone.
         planned_at: A snapshot with the writes that the plan relies on. The undo is refused if any of them is lost.
         admits: Returns whether the latest schema admits a row.
         refusal: Returns why the decisions about all rows must not be applied; empty if they may.
+        merged: The keys into which a rename has merged several selected rows, each with an earlier state of its own.
     """
 
     selected: Set[str]
@@ -152,6 +156,8 @@ class Undo:
     planned_at: Snapshot
     admits: Callable[[StoredRow], bool]
     refusal: Callable[[Sequence[RowUndo]], str] = lambda _: ""
+    lineage: Lineage = field(default_factory=Lineage)
+    merged: Set[RowKey] = frozenset()
 
     def decide(
         self, key: RowKey, entries: RowEntries, *, time: float, erasures: Sequence[SubjectMentions]
@@ -162,9 +168,10 @@ class Undo:
             time: The present Unix time.
             erasures: The subjects whose erasure is unfinished.
         """
-        is_known, earlier = self._row_before(key, entries, time)
+        is_known, earlier = (False, None) if key in self.merged else self._row_before(entries, time)
+        earlier = _under(key, earlier)
         newest = entries.newest or entries.first
-        current = None if newest.is_deletion else _in_effect(_row_of(newest), time)
+        current = None if newest.is_deletion else _in_effect(_under(key, _row_of(newest)), time)
         wanted = _in_effect(earlier, time)
         if entries.changed_by:
             return RowUndo(key, UndoAction.LEAVE, earlier, current, UndoObstacle.CHANGED, entries.changed_by)
@@ -181,10 +188,11 @@ class Undo:
             return RowUndo(key, UndoAction.LEAVE, earlier, current, UndoObstacle.SCHEMA)
         return RowUndo(key, UndoAction.RESTORE, wanted, current)
 
-    def _row_before(self, key: RowKey, entries: RowEntries, time: float) -> tuple[bool, StoredRow | None]:
+    def _row_before(self, entries: RowEntries, time: float) -> tuple[bool, StoredRow | None]:
         """Return whether a row's state before its first selected change is known, and the row if there was one."""
         if entries.first.is_deletion:
             return True, _row_of(entries.first)
+        key = entries.first.item
         # Replacing a value begins with a deletion, so this attribute had none.
         if not isinstance(key, RelationTuple):
             return True, None
@@ -236,6 +244,16 @@ def _row_of(entry: HistoryEntry) -> StoredRow:
     item = entry.item
     assert not isinstance(item, str), "the entry is of data"
     return item if isinstance(item, Attribute) else Relationship(item, entry.period)
+
+
+def _under(key: RowKey, row: StoredRow | None) -> StoredRow | None:
+    """Return a row's times or value under its present key."""
+    if row is None or row.key == key:
+        return row
+    if isinstance(row, Attribute):
+        return row._replace(name=key[2])
+    assert isinstance(key, RelationTuple)
+    return Relationship(key, row.period)
 
 
 def _row_by_previous(entries: RowEntries) -> StoredRow | None:

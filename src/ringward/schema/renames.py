@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterable, Sequence
+
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidSchema
+from ringward.model.renames.log import RenameLog
 from ringward.model.renames.names import Rename
+from ringward.model.turns import give_way
 from ringward.schema.compiled import CompiledSchema
+from ringward.schema.declarations import DeclarationFinder
 from ringward.schema.faults import Faults
 from ringward.schema.source import SchemaText, did_you_mean
 from ringward.schema.syntax.ast import AttributeNode, EntityNode, Name, PermissionNode, SchemaNode
@@ -16,24 +21,53 @@ def renames_of(schema: SchemaNode, faults: Faults) -> tuple[Rename, ...]:
     return tuple(sorted(renames))
 
 
-def ensure_old_names_exist(latest: CompiledSchema, new: CompiledSchema) -> None:
+async def ensure_old_names_exist(
+    latest: CompiledSchema, new: CompiledSchema, *, log: RenameLog, versions: AsyncIterable[str]
+) -> None:
     """Raise FailedPrecondition for a clause that would copy nothing, as after a typo in the old name.
 
-    The rows of the name that was meant would stop counting. The clause is harmless in a new entity type, and if the
-    latest version has the new name already.
+    The rows of the name that was meant would stop counting. The clause is harmless in a new entity type. If the latest
+    version has the new name already, the clause comes late, and its old name must be one that the tenant has had.
+
+    Args:
+        versions: The texts of the tenant's versions. They are read only for a late clause.
     """
+    late = []
     for rename in new.renames:
         entity = latest.entities.get(rename.entity_type)
         if entity is None or rename.is_among(latest.renames):
             continue
-        kind, members = ("attribute", entity.attributes) if rename.is_attribute else ("relation", entity.relations)
+        members = entity.attributes if rename.is_attribute else entity.relations
         # The old name of a live rename counts, so that a chain gets its own error from the store.
-        if not {latest.new_names.name(entity.name, rename.old), rename.new} & members.keys():
+        if latest.new_names.name(entity.name, rename.old) in members:
+            continue
+        if rename.new not in members:
             hint = did_you_mean(rename.old, members) or "remove the clause if there is nothing to rename"
-            raise FailedPrecondition(
-                f"{rename.new!r} is renamed from {rename.old!r}, but the latest version has no {kind}"
-                f" {rename.pattern(rename.old)}; {hint}"
-            )
+            raise _no_old_name(rename, "the latest version has no", hint)
+        if rename.old not in log.all_names_of(entity.name, rename.new):
+            late.append(rename)
+    if late:
+        await _ensure_ever_declared(late, versions)
+
+
+async def _ensure_ever_declared(renames: Sequence[Rename], versions: AsyncIterable[str]) -> None:
+    finder = DeclarationFinder({rename.old for rename in renames})
+    declared = set()
+    async for text in versions:
+        declared |= {declaration[:3] for declaration in finder.find(text)}
+        await give_way()
+    for rename in renames:
+        if (rename.entity_type, _keyword(rename), rename.old) not in declared:
+            raise _no_old_name(rename, "no version has had the", "correct the old name, or remove the clause")
+
+
+def _keyword(rename: Rename) -> str:
+    return "attribute" if rename.is_attribute else "relation"
+
+
+def _no_old_name(rename: Rename, who_lacks: str, hint: str) -> FailedPrecondition:
+    missing = f"{who_lacks} {_keyword(rename)} {rename.pattern(rename.old)}"
+    return FailedPrecondition(f"{rename.new!r} is renamed from {rename.old!r}, but {missing}; {hint}")
 
 
 def _in_entity(entity: EntityNode, source: SchemaText, faults: Faults) -> list[Rename]:

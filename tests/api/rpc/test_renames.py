@@ -340,16 +340,62 @@ async def test_explain_finds_a_revocation_under_the_old_name(client):
         ]
 
 
-async def test_undo_changes_both_names_until_one_is_dropped(client, channel):
+async def test_undo_changes_both_names_but_not_what_a_rename_has_copied(client, channel):
     await in_request(channel, "second").write("doc:2#blocked@user:ann")
     version = await client.write_schema(LIVE)
     async with refused(Status.FAILED_PRECONDITION, "that a rename has copied"):
         await undo(channel, version)
-    assert await undo(channel, "second") == {"doc:2#blocked@user:ann": "doc.view"}
+    assert await undo(channel, "second") == {"doc:2#banned@user:ann": "doc.view"}
     assert await client.can("doc:2#view@user:ann")
-    await client.write_schema(NEW)
-    async with refused(Status.FAILED_PRECONDITION, "ended the rename of"):
-        await undo(channel, "first")
+    assert await client.can("doc:2#view@user:ann", schema_version=client.old_version)
+
+
+@pytest.mark.parametrize("last", [NEW, BOTH], ids=["finished", "both names"])
+async def test_the_version_with_the_clause_lists_only_its_own_names_after_the_rename(client, last):
+    version = await client.write_schema(LIVE)
+    await client.write_schema(last)
+    request = pb.PermissionSubjectPermissionRequest(
+        tenant_id=TENANT,
+        metadata={"depth": 20, "schema_version": version},
+        entity={"type": "doc", "id": "1"},
+        subject={"type": "user", "id": "eve"},
+    )
+    assert set((await client.call("Permission.SubjectPermission", request)).results) == {"view", "viewer", "banned"}
+
+
+@pytest.mark.parametrize(
+    ("excluded", "accepted"),
+    [
+        ("banned", {("live", "banned")}),
+        ("blocked", {("old", "blocked")}),
+        ("(banned or blocked)", {("live", "banned"), ("old", "blocked")}),
+    ],
+)
+async def test_a_pinned_ban_counts_or_is_refused_once_both_names_are_declared(client, excluded, accepted):
+    versions = {"old": client.old_version, "live": await client.write_schema(LIVE)}
+    await client.write_schema(BOTH.replace("not banned", f"not {excluded}"))
+    for pin, name in (("old", "blocked"), ("live", "blocked"), ("live", "banned")):
+        writing = client.write(f"doc:2#{name}@user:{pin}_{name}", schema_version=versions[pin])
+        if (pin, name) not in accepted:
+            async with refused(Status.NOT_FOUND, "banned"):
+                await writing
+            continue
+        await writing
+        for version in ("", versions[pin]):
+            assert not await client.can(f"doc:2#view@user:{pin}_{name}", schema_version=version)
+
+
+async def test_a_late_clause_needs_an_old_name_that_some_version_had(channel):
+    client = in_request(channel, "any")
+    await client.write_schema(OLD)
+    await client.write("doc:1#viewer@user:eve")
+    forgotten = OLD.replace("viewer", "reader")
+    await client.write_schema(forgotten)
+    late = forgotten.replace("reader @user @team#member", "reader @user @team#member renamed from viewer")
+    async with refused(Status.FAILED_PRECONDITION, "no version has had the relation doc#veiwer"):
+        await client.write_schema(late.replace("from viewer", "from veiwer"))
+    await client.write_schema(late)
+    assert await client.can(EVE)
 
 
 async def test_an_erasure_keeps_a_ban_under_both_names(client, monkeypatch):

@@ -24,6 +24,7 @@ from ringward.model.decision_log import DecisionQuery, StoredDecision
 from ringward.model.erasure import Erasure, SubjectMentions
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.model.periods import Period, Relationship
+from ringward.model.renames.lineage import Lineage
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.model.undo import HistoryGaps, Undo
 from ringward.schema.compiler import compile_schema
@@ -289,11 +290,13 @@ async def sizes(db):
 
 @operation
 async def undo(db):
-    selection = await select(db.store.history, TENANT, HistoryFilter(caller=MISTAKE.caller, since=db.recent.time))
+    selection = await select(
+        db.store.history, TENANT, HistoryFilter(caller=MISTAKE.caller, since=db.recent.time), Lineage()
+    )
     gaps = HistoryGaps(_LONG_AGO, None, None, set())
     wanted = Undo(selection.ids, selection.first_entries, selection.since, gaps, {}, db.at, admits=lambda _: True)
     assert await db.store.history.plan_undo(TENANT, wanted)
-    schema = RequiredSchema((await db.store.head(TENANT)).schema_version, must_be_latest=True)
+    schema = RequiredSchema((await db.store.head(TENANT)).schema_version)
     assert (await db.store.undo(TENANT, wanted, schema=schema, author=Author("operator", "undo", ""))).rows
 
 
@@ -305,7 +308,7 @@ async def cascade(db):
         return [fact.key for each in entities for fact in await reader.facts_of(each) if fact.item == _HOT]
 
     assert await find(FactReader.at(db.store, TENANT, db.at))
-    schema = RequiredSchema((await db.store.head(TENANT)).schema_version, must_be_latest=True)
+    schema = RequiredSchema((await db.store.head(TENANT)).schema_version)
     author = Author("operator", "cascade", "")
     await db.store.delete_found(TENANT, lambda step: find(FactReader(step)), schema=schema, author=author)
 

@@ -71,7 +71,8 @@ class GuardedSchemaWriter:
         latest = await self._compiled(tenant, head.schema_version)
         if latest is None:
             return await self._store(tenant, schema, head)
-        ensure_old_names_exist(latest, schema)
+        texts = (record.text async for record in schema_versions(self._storage.schemas, tenant))
+        await ensure_old_names_exist(latest, schema, log=head.renames, versions=texts)
         at_risk = await asyncio.to_thread(lambda: [*_at_risk(latest, schema, allowed)])
         try:
             return await self._store(tenant, schema, head, await self._without_unwritten(tenant, at_risk, head))

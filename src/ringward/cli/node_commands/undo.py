@@ -66,7 +66,7 @@ _SELECTOR = TextForm(_selector, "text")
 @click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask. Without it, nothing is changed where no terminal answers.")
 @click.option(
-    "--allow-missing-bans", is_flag=True, help="Undo even if a grant could return without a ban that the history lost."
+    "--allow-missing-bans", is_flag=True, help="Undo even if a grant could return without the ban that limited it."
 )
 @output_option
 def undo(node: NodeClient, *, dry_run: bool, yes: bool, allow_missing_bans: bool, output: str, **given: Any) -> None:

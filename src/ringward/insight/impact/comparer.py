@@ -22,7 +22,7 @@ from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.renames import ensure_old_names_exist
-from ringward.storage.base import Storage
+from ringward.storage.base import Storage, schema_versions
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
 
 _DEFAULT_TIME_LIMIT_MS = 120_000
@@ -66,7 +66,8 @@ class SchemaComparer:
         wanted = StateRequest(tenant, schema_version=request.schema_version)
         at = await resolver.resolve(wanted)
         data = TenantSnapshot(self._invoker.lookups.memory(at, CheckRequest(tenant, (), 0)).reader, tenant, at.snapshot)
-        ensure_old_names_exist(at.plan.schema, draft.schema)
+        texts = (record.text async for record in schema_versions(self._storage.schemas, tenant))
+        await ensure_old_names_exist(at.plan.schema, draft.schema, log=at.renames, versions=texts)
         step = await self._step_to(draft.schema, at.renames, data)
         schemas = await asyncio.to_thread(align_schemas, at.plan, draft, live=at.renames.live, step=step)
         affected = await asyncio.to_thread(AffectedMembers, schemas.before, schemas.after)

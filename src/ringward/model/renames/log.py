@@ -19,7 +19,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -186,9 +185,21 @@ class RenameLog:
             advice = f"use {self._survivor(found.change.name).name!r}"
             if not name.entity_type:
                 advice += ", or name the type in the filter if it means another one"
-            is_attribute = name.use is NameUse.ATTRIBUTE
-            code = ErrorCode.ATTRIBUTE_DEFINITION_NOT_FOUND if is_attribute else ErrorCode.RELATION_DEFINITION_NOT_FOUND
-            raise NotFound(f"{found}; {advice}", code)
+            raise NotFound(f"{found}; {advice}", _code_of_unknown(name))
+
+    def ensure_not_detached(self, schema: SchemaNames, names: Iterable[DataName]) -> None:
+        """Raise NotFound for the old name of a version's clause, if that rename has ended.
+
+        The version itself reads only the new name, and rows of the old one no longer have twins.
+        """
+        ended = {use: each for each in schema.renames if not each.is_among(self.live) for use in each.uses(each.old)}
+        for name in names if ended else ():
+            if rename := ended.get(name):
+                raise NotFound(
+                    f"the rename of {rename} has ended, so this schema version no longer reads {name};"
+                    f" use {rename.new!r}, or a later version",
+                    _code_of_unknown(name),
+                )
 
     def ensure_readable(self, names: Sequence[DataName], snapshot: Snapshot) -> None:
         """Raise NotFound for a dropped name, and SnapshotExpired for one whose rows were copied after a snapshot."""
@@ -206,11 +217,6 @@ class RenameLog:
             if len(declared) == 1:
                 names[rename.entity_type, rename.other(declared[0])] = declared[0]
         return NameTranslation(names)
-
-    def dropped_since(self, time: datetime) -> Mapping[DataName, DroppedName]:
-        """Return the names that were dropped from a time on, even if they are in use again."""
-        steps = (step for step in self.steps if datetime.fromtimestamp(step.time, UTC) >= time)
-        return {change.name: DroppedName(change, step.version) for step in steps for change in step.dropped}
 
     def successors(self) -> NameTranslation:
         """Return the translation of each name that was ever dropped to the name that has its rows now."""
@@ -296,10 +302,22 @@ class RenameLog:
 NO_RENAMES = RenameLog()
 
 
-@lru_cache(4096)
 def rename_log_of(text: str | None) -> RenameLog:
     """Return the log of the stored steps, which are joined by line feeds."""
-    return RenameLog(text.split("\n")) if text else NO_RENAMES
+    if not text:
+        return NO_RENAMES
+    # Each log repeats all earlier steps, so a tenant's cached log is replaced by its next one, and not kept beside it.
+    slot = _slot_of_tenant(text[: text.find("\n")] if "\n" in text else text)
+    cached_text, log = slot[0]
+    if cached_text != text:
+        log = RenameLog(text.split("\n"))
+        slot[0] = text, log
+    return log
+
+
+@lru_cache(4096)
+def _slot_of_tenant(_first_step: str) -> list[tuple[str, RenameLog]]:
+    return [("", NO_RENAMES)]
 
 
 def name_in_use(change: NameChange) -> FailedPrecondition:
@@ -339,6 +357,11 @@ def _first_declared(schema: SchemaNames, steps: Iterable[RenameStep]) -> NameCha
 def _change_of(stored: Any) -> NameChange:  # JSON
     (use, entity_type, name), rename = stored
     return NameChange(DataName(NameUse(use), entity_type, name), Rename(*rename))
+
+
+def _code_of_unknown(name: DataName) -> ErrorCode:
+    is_attribute = name.use is NameUse.ATTRIBUTE
+    return ErrorCode.ATTRIBUTE_DEFINITION_NOT_FOUND if is_attribute else ErrorCode.RELATION_DEFINITION_NOT_FOUND
 
 
 def _too_old(event: str) -> SnapshotExpired:
