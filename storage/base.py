@@ -109,22 +109,19 @@ class AppliedChange(NamedTuple):
 
 
 class RequiredSchema(NamedTuple):
-    """The schema version that a write was validated against, which the tenant must still have when it is applied.
+    """The schema version that a write took for the tenant's latest, which it must still be when the write is applied.
 
     Attributes:
-        must_be_latest: Whether it must also still be the tenant's latest version.
-        names: Given with ``era`` if the caller has pinned the version, which a rename may then have retired.
+        names: Given with ``era`` for a version that the caller has pinned, which a rename may then have retired.
     """
 
     version: str
-    must_be_latest: bool = False
     names: SchemaNames = NO_NAMES
     era: int = 0
 
     def not_found(self, tenant: str) -> NotFound:
         """Return the error for a tenant that does not meet the requirement."""
-        wanted = "latest schema version" if self.must_be_latest else "schema version"
-        return NotFound(f"tenant {tenant!r} has no {wanted} {self.version!r}", ErrorCode.SCHEMA_NOT_FOUND)
+        return NotFound(f"tenant {tenant!r} has no latest schema version {self.version!r}", ErrorCode.SCHEMA_NOT_FOUND)
 
 
 FindKeys = Callable[[ReadIdStep], Awaitable[Collection[RowKey]]]
@@ -641,6 +638,9 @@ class HistoryStore(Protocol):
 
         It waits for a running undo.
         """
+
+    async def cancel_erasure(self, tenant: str, subject: EntityRef) -> None:
+        """Take back one ``begin_erasure`` that has deleted nothing; other erasures of the subject stay unfinished."""
 
     async def unfinished_erasures(self, tenant: str) -> Sequence[EntityRef]:
         """Return the subjects whose erasure is running or was interrupted."""

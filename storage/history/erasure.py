@@ -23,7 +23,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 
 from ringward.model.erasure import Erasure, ErasureTrace, PastErasure, RowShape, is_distinctive
-from ringward.model.history import Author, ItemKind
+from ringward.model.history import RENAME_CALLER, Author, ItemKind
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.storage.history.entries import HIDE, IS_HIDDEN, KIND, time_in
@@ -66,6 +66,12 @@ async def add_mark(runner: SqlRunner, tenant: str, subject: EntityRef) -> None:
     update = f"""UPDATE ringward.history SET tenant = $1, entity_type = $2, entity_id = $3, relation = $2,
         subject_type = '(erasure)', is_deletion = false, {HIDE} {_OF_PLACEHOLDER}"""
     await runner.execute(_ADD_PLACEHOLDER, _REMOVE_PLACEHOLDER, Sql(update, (tenant, *subject)), locking=tenant)
+
+
+async def remove_mark(runner: SqlRunner, tenant: str, subject: EntityRef) -> None:
+    """See ``HistoryStore.cancel_erasure``. The marks of a subject are alike, so any one of them will do."""
+    marks = f"FROM ringward.history WHERE tenant = $1 AND entity_type = $2 AND entity_id = $3 AND {IS_MARK}"
+    await runner.execute(Sql(f"DELETE {marks} AND id = (SELECT max(id) {marks})", (tenant, *subject)), locking=tenant)
 
 
 async def read_unfinished(runner: SqlRunner, tenant: str) -> Sequence[EntityRef]:
@@ -176,8 +182,9 @@ class SubjectEraser:
                     alike[tuple(row[6:])].append(id_)
                     continue
                 self._report.history_entries += not is_hidden
-                *_, request_id, _, times_or_value = row
-                if is_deletion or times_or_value:
+                *_, caller, request_id, _, times_or_value = row
+                # A rename only moves a row to its other name.
+                if (is_deletion or times_or_value) and caller != RENAME_CALLER:
                     request_id = self._mentions.redact_author(Author("", request_id, "")).request_id
                     self._trace.add((key[0], key[2]), time=time_in(changed_at), request_id=request_id)
             for (kind, *names, text), ids in alike.items():

@@ -14,7 +14,7 @@ from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo
 from ringward.storage.base import RetentionReport
 from ringward.storage.history.entries import HIDE, microseconds_of, time_of
-from ringward.storage.history.erasure import add_mark, read_erasures, read_unfinished
+from ringward.storage.history.erasure import add_mark, read_erasures, read_unfinished, remove_mark
 from ringward.storage.history.pages import read_history
 from ringward.storage.history.retention import (
     OLD_SCHEMA_ENTRIES,
@@ -105,6 +105,10 @@ class SqliteHistory:
     async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
         """See HistoryStore."""
         await add_mark(self._runner, tenant, subject)
+
+    async def cancel_erasure(self, tenant: str, subject: EntityRef) -> None:
+        """See HistoryStore."""
+        await remove_mark(self._runner, tenant, subject)
 
     async def unfinished_erasures(self, tenant: str) -> Sequence[EntityRef]:
         """See HistoryStore."""

@@ -27,7 +27,7 @@ from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 from ringward.proto.validate import validate_pb2 as validate_dot_validate__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19ringward/v1/erasure.proto\x12\x0bringward.v1\x1a\x12\x62\x61se/v1/base.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x17validate/validate.proto\"\x82\x02\n\x13\x45raseSubjectRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12*\n\x07subject\x18\x02 \x01(\x0b\x32\x0f.base.v1.EntityB\x08\xfa\x42\x05\x8a\x01\x02\x10\x01\x12\x18\n\x07\x64ry_run\x18\x03 \x01(\x08R\x07\x64ry_run\x12\x1c\n\tkeep_bans\x18\x04 \x01(\x08R\tkeep_bans\x12\x1e\n\nnode_count\x18\x05 \x01(\rR\nnode_count\x12\x1c\n\terased_at\x18\x06 \x03(\tR\terased_at\"\xee\x02\n\x14\x45raseSubjectResponse\x12\x1e\n\nsnap_token\x18\x01 \x01(\tR\nsnap_token\x12\x0f\n\x07\x64\x65leted\x18\x02 \x01(\x04\x12\x0c\n\x04rows\x18\x03 \x01(\x04\x12(\n\x0fhistory_entries\x18\x04 \x01(\x04R\x0fhistory_entries\x12\x11\n\tdecisions\x18\x05 \x01(\x04\x12\x10\n\x08redacted\x18\x06 \x01(\x04\x12\x11\n\tremaining\x18\x07 \x03(\t\x12\"\n\x0cout_of_reach\x18\x08 \x03(\tR\x0cout_of_reach\x12\x1e\n\x04\x62\x61ns\x18\t \x03(\x0b\x32\x10.ringward.v1.Ban\x12\x0f\n\x07similar\x18\n \x03(\t\x12\r\n\x05\x66ound\x18\x0b \x01(\x08\x12\x1c\n\terased_at\x18\x0c \x03(\tR\terased_at\x12\x33\n\tlost_past\x18\r \x03(\x0b\x32\x15.ringward.v1.LostPastR\tlost_past\"\x8a\x01\n\x08LostPast\x12\x12\n\npermission\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12$\n\rchecks_remain\x18\x03 \x01(\x08R\rchecks_remain\x12\x34\n\x15known_subjects_remain\x18\x04 \x01(\x08R\x15known_subjects_remain\"8\n\x03\x42\x61n\x12\x0c\n\x04\x66\x61\x63t\x18\x01 \x01(\t\x12\x12\n\npermission\x18\x02 \x01(\t\x12\x0f\n\x07pending\x18\x03 \x01(\x08\x32\x8d\x02\n\x07\x45rasure\x12y\n\x05\x45rase\x12 .ringward.v1.EraseSubjectRequest\x1a!.ringward.v1.EraseSubjectResponse\"+\x82\xd3\xe4\x93\x02%\" /v1/tenants/{tenant_id}/erasures:\x01*\x12\x86\x01\n\x0c\x45raseSubject\x12 .ringward.v1.EraseSubjectRequest\x1a!.ringward.v1.EraseSubjectResponse\"1\x82\xd3\xe4\x93\x02+\"&/v1/tenants/{tenant_id}/subjects/erase:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19ringward/v1/erasure.proto\x12\x0bringward.v1\x1a\x12\x62\x61se/v1/base.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x17validate/validate.proto\"\xa0\x02\n\x13\x45raseSubjectRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12*\n\x07subject\x18\x02 \x01(\x0b\x32\x0f.base.v1.EntityB\x08\xfa\x42\x05\x8a\x01\x02\x10\x01\x12\x18\n\x07\x64ry_run\x18\x03 \x01(\x08R\x07\x64ry_run\x12\x1c\n\tkeep_bans\x18\x04 \x01(\x08R\tkeep_bans\x12\x1e\n\nnode_count\x18\x05 \x01(\rR\nnode_count\x12\x1c\n\terased_at\x18\x06 \x03(\tR\terased_at\x12\x1c\n\tlift_bans\x18\x07 \x01(\x08R\tlift_bans\"\xee\x02\n\x14\x45raseSubjectResponse\x12\x1e\n\nsnap_token\x18\x01 \x01(\tR\nsnap_token\x12\x0f\n\x07\x64\x65leted\x18\x02 \x01(\x04\x12\x0c\n\x04rows\x18\x03 \x01(\x04\x12(\n\x0fhistory_entries\x18\x04 \x01(\x04R\x0fhistory_entries\x12\x11\n\tdecisions\x18\x05 \x01(\x04\x12\x10\n\x08redacted\x18\x06 \x01(\x04\x12\x11\n\tremaining\x18\x07 \x03(\t\x12\"\n\x0cout_of_reach\x18\x08 \x03(\tR\x0cout_of_reach\x12\x1e\n\x04\x62\x61ns\x18\t \x03(\x0b\x32\x10.ringward.v1.Ban\x12\x0f\n\x07similar\x18\n \x03(\t\x12\r\n\x05\x66ound\x18\x0b \x01(\x08\x12\x1c\n\terased_at\x18\x0c \x03(\tR\terased_at\x12\x33\n\tlost_past\x18\r \x03(\x0b\x32\x15.ringward.v1.LostPastR\tlost_past\"\x8a\x01\n\x08LostPast\x12\x12\n\npermission\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12$\n\rchecks_remain\x18\x03 \x01(\x08R\rchecks_remain\x12\x34\n\x15known_subjects_remain\x18\x04 \x01(\x08R\x15known_subjects_remain\"8\n\x03\x42\x61n\x12\x0c\n\x04\x66\x61\x63t\x18\x01 \x01(\t\x12\x12\n\npermission\x18\x02 \x01(\t\x12\x0f\n\x07pending\x18\x03 \x01(\x08\x32\x8d\x02\n\x07\x45rasure\x12y\n\x05\x45rase\x12 .ringward.v1.EraseSubjectRequest\x1a!.ringward.v1.EraseSubjectResponse\"+\x82\xd3\xe4\x93\x02%\" /v1/tenants/{tenant_id}/erasures:\x01*\x12\x86\x01\n\x0c\x45raseSubject\x12 .ringward.v1.EraseSubjectRequest\x1a!.ringward.v1.EraseSubjectResponse\"1\x82\xd3\xe4\x93\x02+\"&/v1/tenants/{tenant_id}/subjects/erase:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -43,13 +43,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ERASURE'].methods_by_name['EraseSubject']._loaded_options = None
   _globals['_ERASURE'].methods_by_name['EraseSubject']._serialized_options = b'\202\323\344\223\002+\"&/v1/tenants/{tenant_id}/subjects/erase:\001*'
   _globals['_ERASESUBJECTREQUEST']._serialized_start=118
-  _globals['_ERASESUBJECTREQUEST']._serialized_end=376
-  _globals['_ERASESUBJECTRESPONSE']._serialized_start=379
-  _globals['_ERASESUBJECTRESPONSE']._serialized_end=745
-  _globals['_LOSTPAST']._serialized_start=748
-  _globals['_LOSTPAST']._serialized_end=886
-  _globals['_BAN']._serialized_start=888
-  _globals['_BAN']._serialized_end=944
-  _globals['_ERASURE']._serialized_start=947
-  _globals['_ERASURE']._serialized_end=1216
+  _globals['_ERASESUBJECTREQUEST']._serialized_end=406
+  _globals['_ERASESUBJECTRESPONSE']._serialized_start=409
+  _globals['_ERASESUBJECTRESPONSE']._serialized_end=775
+  _globals['_LOSTPAST']._serialized_start=778
+  _globals['_LOSTPAST']._serialized_end=916
+  _globals['_BAN']._serialized_start=918
+  _globals['_BAN']._serialized_end=974
+  _globals['_ERASURE']._serialized_start=977
+  _globals['_ERASURE']._serialized_end=1246
 # @@protoc_insertion_point(module_scope)

@@ -8,20 +8,22 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class EraseSubjectRequest(_message.Message):
-    __slots__ = ("tenant_id", "subject", "dry_run", "keep_bans", "node_count", "erased_at")
+    __slots__ = ("tenant_id", "subject", "dry_run", "keep_bans", "node_count", "erased_at", "lift_bans")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     KEEP_BANS_FIELD_NUMBER: _ClassVar[int]
     NODE_COUNT_FIELD_NUMBER: _ClassVar[int]
     ERASED_AT_FIELD_NUMBER: _ClassVar[int]
+    LIFT_BANS_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     subject: _base_pb2.Entity
     dry_run: bool
     keep_bans: bool
     node_count: int
     erased_at: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, tenant_id: _Optional[str] = ..., subject: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., dry_run: _Optional[bool] = ..., keep_bans: _Optional[bool] = ..., node_count: _Optional[int] = ..., erased_at: _Optional[_Iterable[str]] = ...) -> None: ...
+    lift_bans: bool
+    def __init__(self, tenant_id: _Optional[str] = ..., subject: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., dry_run: _Optional[bool] = ..., keep_bans: _Optional[bool] = ..., node_count: _Optional[int] = ..., erased_at: _Optional[_Iterable[str]] = ..., lift_bans: _Optional[bool] = ...) -> None: ...
 
 class EraseSubjectResponse(_message.Message):
     __slots__ = ("snap_token", "deleted", "rows", "history_entries", "decisions", "redacted", "remaining", "out_of_reach", "bans", "similar", "found", "erased_at", "lost_past")

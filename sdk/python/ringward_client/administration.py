@@ -76,12 +76,13 @@ def write_schema(
     return str((yield from retried(call, write_policy, scope.write_budget)).schema_version)
 
 
-def erase(
+def erase(  # noqa: PLR0913 - the fields of the request
     scope: Scope,
     subject: str,
     *,
     dry_run: bool = False,
     keep_bans: bool = False,
+    lift_bans: bool = False,
     node_count: int = 0,
     erased_at: Iterable[str] = (),
     reason: str = "",
@@ -93,6 +94,7 @@ def erase(
     Args:
         dry_run: Only report what would happen.
         keep_bans: Keep the subject's relationships and attributes that restrict access. They still contain its id.
+        lift_bans: Erase those too. If the subject has any, the call fails without one of these two options.
         node_count: How many nodes share the database. Needed if they write decision files, since each node erases only
             its own.
         erased_at: The nodes called so far: ``erased_at`` of the previous node's result.
@@ -105,6 +107,7 @@ def erase(
         subject=encoding.entity_fields(subject),
         dry_run=dry_run,
         keep_bans=keep_bans,
+        lift_bans=lift_bans,
         node_count=node_count,
         erased_at=encoding.listed(erased_at),
     )

@@ -81,8 +81,9 @@ request id and the plan id with values from your own node.
   [unknown fields](#unknown-fields) for what happens if you send a field that the call does not have.
 - **Consistency.** A data write returns a [snap token](../design/consistency.md#snap-tokens), a string that names the
   state of the data (the *snapshot*) just after that write. A call without a snap token sees every acknowledged write.
-  By default, a call with a snap token sees the data as of the write that returned the token. With the header
-  `ringward-max-staleness`, a call [accepts stale answers](../design/consistency.md#accept-stale-answers).
+  So does a check or a lookup with a token, unless it has the header `ringward-at-snapshot: true`. A read with a token
+  shows the token's snapshot. With the header `ringward-max-staleness`, a call
+  [accepts stale answers](../design/consistency.md#accept-stale-answers).
 - **Pages.** To get the next page of a list, repeat the request with the `continuous_token` of the response. The token
   is empty on the last page.
 - **Streams.** Over REST, each message is one line, `{"result": …}`. If a stream fails after it has begun, the HTTP
@@ -100,12 +101,11 @@ call:
   [harmless fields](compatibility.md#rest).
 - **Every call refuses what looks like a misspelt field of the context**, such as `tupels` for `tuples`, or `value` in
   place of `data`.
-- **The calls of `ringward.v1` refuse a misspelt filter**, as the next list describes.
+- **Reads refuse any unknown key inside `filter`.** The exceptions are a comment, such as `_comment`, and a key whose
+  value is null or empty.
 
-A call of `ringward.v1` refuses the following:
+A call of `ringward.v1` also refuses the following:
 
-- Any unknown key inside `filter`. The exceptions are a comment, such as `_comment`, and a key whose value is null or
-  empty.
 - An unknown enum value in a filter.
 - A misspelt or misplaced field that was evidently meant to narrow the call or to make it safer. Examples are
   `id_prefix` in place of `entity_id_prefix`, `dryRun` in place of `dry_run`, and `?ends_at=…` in the query string. The
@@ -115,8 +115,8 @@ A call of `ringward.v1` refuses the following:
   apply to `tenantId`, or to numbers and booleans such as `pageSize`. A number or boolean that makes the call safer,
   such as `dryRun`, is still refused by the previous rule.
 
-**All other unknown fields are ignored.** If you misspell a filter in a way that the node does not recognize, a read
-returns unfiltered rows.
+**All other unknown fields are ignored.** If you put a restriction outside `filter`, under a name that the node does
+not recognize, a read returns unfiltered rows.
 
 When a node ignores a JSON field, a query parameter or a `Ringward-` header, it logs the warning
 `a part of a request is ignored` with the ignored name. The node logs each name once an hour for each method, and logs

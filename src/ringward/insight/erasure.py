@@ -1,4 +1,8 @@
-"""Handles the Erasure service: erases a subject from the store and the decision log, and reports what is left."""
+"""Handles the Erasure service: erases a subject from the store and the decision log, and reports what is left.
+
+Unless the caller lifts the subject's bans, the deletion looks for them under the tenant's lock. So it also finds a ban
+that was written after a dry run, or after this call began.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Sequence, Set
 from contextlib import suppress
 from functools import partial
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from ringward.api.rpc.author import current_author
 from ringward.cluster.invoker.invoker import Invoker
@@ -17,14 +21,16 @@ from ringward.insight.lost_past import Loss, lost_permissions
 from ringward.insight.moments import version_at
 from ringward.model.attributes import Attribute
 from ringward.model.erasure import ErasedRows, Erasure, SubjectMentions, is_distinctive
-from ringward.model.errors import ErrorCode, InvalidRequest, InvalidSchema, LimitExceeded, NotFound
+from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, InvalidSchema, LimitExceeded, NotFound
 from ringward.model.history import Author, HistoryFilter
-from ringward.model.snapshot import encode_snap_token
+from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import WILDCARD, EntityRef
+from ringward.model.undo import RowKey
 from ringward.proto.ringward.v1 import erasure_pb2 as pb
-from ringward.storage.base import AppliedChange, AtomicChange, Changeset, Storage
+from ringward.storage.base import AtomicChange, Head, RequiredSchema, Storage
 from ringward.storage.reads import PageRequest
 from ringward.storage.renames.twins import forms_of
+from ringward.storage.scans.id_scans import ReadIdStep
 
 SETTLE_S = 2.0  # the minimum pause between the deletion and the removal of its rows
 _ROWS_PER_SETTLING = 20_000  # so many deleted rows add another ``SETTLE_S``, since watchers need longer for them
@@ -56,6 +62,23 @@ class LogEraser(Protocol):
             erased_at: The nodes that the erasure has reached, including this one.
             node_count: The number of nodes according to the caller; 0 if unknown.
         """
+
+
+class _ChoiceMissing(FailedPrecondition):
+    """The subject has bans, and the caller has asked neither to keep nor to lift them."""
+
+
+class _SubjectFacts(NamedTuple):
+    """What a tenant has of a subject.
+
+    Attributes:
+        kept: The keys of the bans, if the caller keeps them.
+        deleted: The keys of the other facts.
+    """
+
+    bans: Sequence[FoundBan]
+    kept: Set[RowKey]
+    deleted: Sequence[RowKey]
 
 
 class ErasureService:
@@ -93,28 +116,28 @@ class ErasureService:
         It can also fail like any write. ADR 0024 explains the two commits.
 
         Raises:
-            InvalidRequest: The subject is the wildcard.
+            InvalidRequest: The subject is the wildcard, or both ``keep_bans`` and ``lift_bans`` are set.
             NotFound: The tenant is unknown.
+            FailedPrecondition: The subject has bans, and neither is set. Nothing has changed then.
         """
         tenant = request.tenant_id
         subject = EntityRef(request.subject.type, request.subject.id)
         if subject.id == WILDCARD:
             raise InvalidRequest(f"{subject} is not one subject; delete its relationships", ErrorCode.VALIDATION)
+        if request.keep_bans and request.lift_bans:
+            raise InvalidRequest("set keep_bans or lift_bans, not both", ErrorCode.VALIDATION)
         head = await self._storage.head(tenant)
         # A mistyped tenant must not pass for an erasure. A deleted one has a history, and may have decisions.
         if not head.schema_version and not await self._has_history(tenant, HistoryFilter()):
             raise NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
+        plan = await self._latest_plan(tenant, head)
+        mentions = await self._mentions_of(tenant, subject, plan)
+        facts = await _find(FactReader.at(self._storage, tenant, head.snapshot), request, mentions, plan, head)
+        author = _author_of(mentions)
+        deletion, deleted = head.snapshot, len(facts.deleted)
         if not request.dry_run:
-            # From here on no undo restores the subject's rows, so the facts are read only afterwards.
-            await self._storage.history.begin_erasure(tenant, subject)
-            head = await self._storage.head(tenant)
-        plan = await self._invoker.resolver.plan(tenant, head.schema_version) if head.schema_version else None
-        reader = FactReader.at(self._storage, tenant, head.snapshot)
-        facts = await reader.facts_of(subject)
-        bans = await bans_of_subject(reader, plan, subject, facts) if plan else []
-        # Deleting the twin of a ban would delete the ban too.
-        kept = {form for ban in bans if request.keep_bans for form in forms_of(ban.fact.key, head.renames)}
-        erasure = Erasure(tenant, await self._mentions_of(tenant, subject, plan), request.dry_run, kept)
+            deletion, deleted, facts = await self._delete(request, mentions, facts, author)
+        erasure = Erasure(tenant, mentions, request.dry_run, facts.kept)
         # The caller passes ``erased_at`` on from node to node. A dry run at a node must not count for a real erasure.
         erased_at = {name for name in request.erased_at if request.dry_run or not name.startswith(_DRY_RUN)}
         erased_at.add(_DRY_RUN + self._logs.node if request.dry_run else self._logs.node)
@@ -126,11 +149,10 @@ class ErasureService:
             # Only the first node counts what the store has, since all nodes share it.
             if not request.erased_at:
                 await self._storage.erase(erasure, head.snapshot)
-                response.deleted = len(facts) - len(kept)
+                response.deleted = deleted
                 erasure.report.history_entries += response.deleted  # those that the deletion would add
         else:
-            author = _author_of(erasure)
-            deletion, response.deleted = await self._delete(erasure, facts, author)
+            response.deleted = deleted
             # Apply the deletion here before its rows are removed: an index that missed it would be loaded again.
             await self._invoker.tenants.read_back(tenant)
             # Until the read lease has run out, checks may still use the deleted rows, and log them.
@@ -140,7 +162,7 @@ class ErasureService:
             async with self._invoker.writes.writing(tenant):
                 await self._storage.erase(erasure, deletion, author=author)
             response.snap_token = encode_snap_token(deletion, self._storage.mark)
-        response.MergeFrom(_findings(erasure, bans))
+        response.MergeFrom(_findings(erasure, facts.bans))
         if plan and erasure.report.rows:
             for loss in await self._lost_past(tenant, erasure.rows):
                 response.lost_past.add(
@@ -169,17 +191,46 @@ class ErasureService:
                 break
         return list(losses.values())
 
-    async def _delete(self, erasure: Erasure, facts: Sequence[FoundFact], author: Author) -> AppliedChange:
-        """Delete the subject's facts, except the bans that are kept."""
-        async with self._invoker.writes.writing(erasure.tenant):
-            if not erasure.kept:
-                change = AtomicChange(deletes=filters_of(erasure.mentions.subject))
-                return await self._storage.apply(erasure.tenant, change, author=author)
-            # The subject's filters would delete the kept bans too, so delete the other facts by key.
-            keys = [fact.key for fact in facts if fact.key not in erasure.kept]
-            change = AtomicChange(writes=[Changeset.deleting(keys)])
-            applied = await self._storage.apply(erasure.tenant, change, author=author)
-            return applied._replace(deleted=len(keys))
+    async def _delete(
+        self, request: pb.EraseSubjectRequest, mentions: SubjectMentions, facts: _SubjectFacts, author: Author
+    ) -> tuple[Snapshot, int, _SubjectFacts]:
+        """Begin the erasure and delete the subject's facts; return the commit, their number, and what it has found."""
+        tenant = request.tenant_id
+        # From here on no undo restores the subject's rows.
+        await self._storage.history.begin_erasure(tenant, mentions.subject)
+
+        async def find(plan: Plan, head: Head, read_step: ReadIdStep) -> Set[RowKey]:
+            nonlocal facts
+            reader = FactReader(read_step)
+            facts = await _find(reader, request, mentions, plan, head)
+            # SQL may have deleted a relationship and left its times.
+            return {*facts.deleted, *await reader.timed_keys_of(mentions.subject)} - facts.kept
+
+        while not request.lift_bans:
+            head = await self._storage.head(tenant)
+            if not (plan := await self._latest_plan(tenant, head)):
+                break
+            schema = RequiredSchema(head.schema_version)
+            try:
+                async with self._invoker.writes.writing(tenant):
+                    commit = await self._storage.delete_found(
+                        tenant, partial(find, plan, head), schema=schema, author=author
+                    )
+            except _ChoiceMissing:
+                await self._storage.history.cancel_erasure(tenant, mentions.subject)
+                raise
+            except NotFound:
+                if (await self._storage.head(tenant)).schema_version == head.schema_version:
+                    raise
+            else:
+                return commit, len(facts.deleted), facts
+        async with self._invoker.writes.writing(tenant):
+            change = AtomicChange(deletes=filters_of(mentions.subject))
+            commit, deleted = await self._storage.apply(tenant, change, author=author)
+        return commit, deleted, facts
+
+    async def _latest_plan(self, tenant: str, head: Head) -> Plan | None:
+        return await self._invoker.resolver.plan(tenant, head.schema_version) if head.schema_version else None
 
     async def _mentions_of(self, tenant: str, subject: EntityRef, plan: Plan | None) -> SubjectMentions:
         """Return a matcher for the subject's mentions, and decide whether its bare id counts as one.
@@ -203,6 +254,23 @@ class ErasureService:
         return bool((await self._storage.history.read(tenant, where, PageRequest(1))).items)
 
 
+async def _find(
+    reader: FactReader, request: pb.EraseSubjectRequest, mentions: SubjectMentions, plan: Plan | None, head: Head
+) -> _SubjectFacts:
+    """Return the subject's facts, or raise if a real erasure finds bans and has no choice about them."""
+    facts = await reader.facts_of(mentions.subject)
+    bans = await bans_of_subject(reader, plan, mentions.subject, facts) if plan else []
+    if bans and not (request.keep_bans or request.lift_bans or request.dry_run):
+        raise _ChoiceMissing(
+            f"the subject has bans, {len(bans)} in all: {_text_of(bans[0].fact, mentions)} restricts {bans[0].denies}."
+            " Nothing was erased; set keep_bans (--keep-bans) to keep them with the id, or lift_bans (--lift-bans) to"
+            " erase them too"
+        )
+    # Deleting the twin of a ban would delete the ban too.
+    kept = {form for ban in bans if request.keep_bans for form in forms_of(ban.fact.key, head.renames)}
+    return _SubjectFacts(bans, kept, [fact.key for fact in facts if fact.key not in kept])
+
+
 def _actor_types(plan: Plan) -> set[str]:
     """Return the types that act, such as ``user``.
 
@@ -218,10 +286,10 @@ def _actor_types(plan: Plan) -> set[str]:
     }
 
 
-def _author_of(erasure: Erasure) -> Author:
+def _author_of(mentions: SubjectMentions) -> Author:
     """Return the current call's author without the subject's id, which the erasure would otherwise store again."""
-    caller, *texts = erasure.mentions.redact_author(current_author())
-    return Author(caller, *map(erasure.mentions.redact_own, texts))
+    caller, *texts = mentions.redact_author(current_author())
+    return Author(caller, *map(mentions.redact_own, texts))
 
 
 def _findings(erasure: Erasure, bans: Sequence[FoundBan]) -> pb.EraseSubjectResponse:
@@ -235,15 +303,16 @@ def _findings(erasure: Erasure, bans: Sequence[FoundBan]) -> pb.EraseSubjectResp
         remaining=report.remaining,
         similar=[f"{place}: {count}" for place, count in sorted(report.similar.items()) if count],
         bans=[
-            pb.Ban(fact=_text_of(fact, erasure), permission=denies, pending=fact.is_pending) for fact, denies, _ in bans
+            pb.Ban(fact=_text_of(fact, erasure.mentions), permission=denies, pending=fact.is_pending)
+            for fact, denies, _ in bans
         ],
     )
 
 
-def _text_of(ban: FoundFact, erasure: Erasure) -> str:
+def _text_of(ban: FoundFact, mentions: SubjectMentions) -> str:
     item = ban.item
     text = f"{item.entity_type}:{item.entity_id}${item.name}" if isinstance(item, Attribute) else str(item)
-    return erasure.mentions.redact_fact(text)
+    return mentions.redact_fact(text)
 
 
 async def _settle(deleted: int) -> None:

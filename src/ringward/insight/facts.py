@@ -64,6 +64,11 @@ class FactReader:
         facts += [fact async for some in self.references([subject]) for fact in some]
         return list(dict.fromkeys(facts))
 
+    async def timed_keys_of(self, subject: EntityRef) -> list[RelationTuple]:
+        """Return the relationships with a subject on either side whose times are stored."""
+        scans = (self._times(side, subject.type, {subject.id}) for side in (_BY_ENTITY, _BY_SUBJECT))
+        return [row.relationship for scan in scans async for rows in scan for row in rows]
+
     async def own_facts(self, entities: Iterable[EntityRef]) -> AsyncIterator[Sequence[FoundFact]]:
         """Yield the relationships and attributes of some entities."""
         for type_, ids in _ids_by_type(entities).items():
@@ -94,10 +99,13 @@ class FactReader:
         width = len(TUPLES.columns)
         async for rows in scan_ids(self._read_step, IdScan(TUPLES, TUPLES.indexes[side], type_, ids, further)):
             yield [FoundFact(RelationTuple._make(row[:width])) for row in rows]
+        async for timed in self._times(side, type_, ids, *further):
+            yield [FoundFact(row.relationship, is_pending=True) for row in timed if row.state == PENDING]
+
+    async def _times(self, side: int, type_: str, ids: Set[str], *further: str) -> AsyncIterator[Iterable[ScheduleRow]]:
         index = (*SCHEDULE.indexes, *SCHEDULE.scan_indexes)[side]
         async for rows in scan_ids(self._read_step, IdScan(SCHEDULE, index, type_, ids, further)):
-            timed = map(ScheduleRow.of, rows)
-            yield [FoundFact(row.relationship, is_pending=True) for row in timed if row.state == PENDING]
+            yield map(ScheduleRow.of, rows)
 
 
 def _ids_by_type(entities: Iterable[EntityRef]) -> Mapping[str, Set[str]]:

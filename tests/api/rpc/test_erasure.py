@@ -385,7 +385,7 @@ async def test_bans_are_named_and_can_be_kept(any_store):
         }
         assert (kept.deleted, kept.remaining) == (7, [])
         assert not any([await client.can(f"doc:{id_}#view@user:zoe") for id_ in "1235"])
-        lifted = await erase(client, "zoe")
+        lifted = await erase(client, "zoe", lift_bans=True)
         assert (lifted.bans, lifted.deleted) == (kept.bans, 6)
         assert all([await client.can(f"doc:{id_}#view@user:zoe") for id_ in "123"])
 

@@ -21,6 +21,16 @@ def test_erase_reports_counts_and_exits_with_1_while_something_remains(ringward)
     assert "zoe" not in history.lower()
 
 
+@pytest.mark.slow
+def test_a_subject_with_bans_is_erased_only_with_a_choice(ringward):
+    ban = "document:plan#blocked@user:zoe"
+    ringward("data", "write", ban)
+    refusal = ringward("erase", "user:zoe", "--yes", code=2).stderr
+    assert all(text in refusal for text in (ban, "--keep-bans", "--lift-bans"))
+    assert "not both" in ringward("erase", "user:zoe", "--keep-bans", "--lift-bans", code=2).output
+    assert f"ban lifted: {ban}" in ringward("erase", "user:zoe", "--yes", "--lift-bans").stdout
+
+
 def test_a_dry_run_says_that_a_typo_finds_nothing(ringward):
     ringward("data", "write", "document:plan#owner@user:zoe")
     printed = ringward("erase", "user:Zoe", "--dry-run").stdout

@@ -212,7 +212,11 @@ class RandomHistory:
         is_interrupted = self._random.random() < 0.5
         keeps_bans = self._random.random() < 0.4
         actor = self._actor()
-        fields = {"tenant_id": tenant.name, "subject": subject._asdict(), "keep_bans": keeps_bans}
+        fields = {
+            "tenant_id": tenant.name,
+            "subject": subject._asdict(),
+            "keep_bans" if keeps_bans else "lift_bans": True,
+        }
         dry_run = await node.call("Erasure/Erase", erasure_pb2.EraseSubjectRequest(**fields, dry_run=True))
         bans = {ban.fact.replace(REDACTED, subject.id) for ban in dry_run.bans if keeps_bans}
         kept = {key for key in tenant.rows if key_text(key) in bans}

@@ -62,6 +62,7 @@ async def client(stored_in, storage, monkeypatch):
 
 
 def erase(client, subject="user:zoe", **options):
+    options["lift_bans"] = not options.get("keep_bans")
     request = erasure_pb2.EraseSubjectRequest(tenant_id=TENANT, subject=EntityRef.parse(subject)._asdict(), **options)
     return client.call("Erasure.Erase", request)
 

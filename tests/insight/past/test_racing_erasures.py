@@ -162,15 +162,9 @@ class RacingHistory:
         self._erased.append(subject)
         keeps_bans = self._random.random() < 0.3
         request = erasure_pb2.EraseSubjectRequest(
-            tenant_id=self._tenant, subject=subject._asdict(), keep_bans=keeps_bans
+            tenant_id=self._tenant, subject=subject._asdict(), keep_bans=keeps_bans, lift_bans=not keeps_bans
         )
-        try:
-            await self._clients[0].call("Erasure.Erase", request)
-        except grpc.aio.AioRpcError as error:
-            # To keep bans, it deletes the other rows by key. A rename may just have dropped one of their names.
-            if "rename" not in explanation(error):
-                raise
-            await self._clients[0].call("Erasure.Erase", request)
+        await self._clients[0].call("Erasure.Erase", request)
         self._erasures_ended += 1
 
     async def _question(self):

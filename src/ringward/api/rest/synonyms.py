@@ -254,7 +254,12 @@ _SPELLINGS: Mapping[str, tuple[Spelling, ...]] = {
     ),
     "ringward.v1.AddRequest": (*_TIMES, Spelling("", "dryrun|notafter|precondition|mustexist|mustnotexist")),
     "ringward.v1.DeleteRequest": (Spelling("", f"dryrun|notafter|precondition|mustexist|mustnotexist|{_ANY_FILTER}"),),
-    "ringward.v1.EraseSubjectRequest": (Spelling("dry_run"), Spelling("keep_bans"), Spelling("node_count", "nodes")),
+    "ringward.v1.EraseSubjectRequest": (
+        Spelling("dry_run"),
+        Spelling("keep_bans"),
+        Spelling("lift_bans"),
+        Spelling("node_count", "nodes"),
+    ),
     "ringward.v1.PastRequest": (Spelling("time", "asof|at"), Spelling("snap_token", _SNAPSHOT)),
     "ringward.v1.CascadeRequest": (
         Spelling("belongs_to", "cascade|links|relations"),

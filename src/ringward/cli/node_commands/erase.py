@@ -29,8 +29,9 @@ Examples:
   ringward erase user:zoe --keep-bans --reason DSR-311
   ringward erase user:zoe --nodes node-1:3478,node-2:3478
 
-Exit code: 0 if nothing is known to remain, 1 if something does or may, 2 if a call failed. It is safe to repeat."""
+Exit code: 0 if nothing is known to remain, 1 if something does or may, 2 if it failed. It is safe to repeat."""
 
+_CHOICE = "--keep-bans keeps them, and --lift-bans lifts them"
 _COUNTS = {
     "deleted": "relationships and attributes deleted",
     "rows": "stored rows removed",
@@ -44,6 +45,7 @@ _COUNTS = {
 @click.argument("subject", metavar="TYPE:ID")
 @click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
 @click.option("--keep-bans", is_flag=True, help="Keep what excludes the subject from a permission, with its id.")
+@click.option("--lift-bans", is_flag=True, help="Erase that too. A subject with bans needs one of the two options.")
 @click.option(
     "--nodes",
     multiple=True,
@@ -52,8 +54,16 @@ _COUNTS = {
 )
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
 @output_option
-def erase(
-    node: NodeClient, *, subject: str, dry_run: bool, keep_bans: bool, nodes: Sequence[str], yes: bool, output: str
+def erase(  # noqa: PLR0913 - the command's options
+    node: NodeClient,
+    *,
+    subject: str,
+    dry_run: bool,
+    keep_bans: bool,
+    lift_bans: bool,
+    nodes: Sequence[str],
+    yes: bool,
+    output: str,
 ) -> None:
     """Erase a subject's relationships, attributes, pending grants, deleted rows, history and decisions.
 
@@ -64,6 +74,8 @@ def erase(
         type_, id_ = EntityRef.parse(subject)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
+    if keep_bans and lift_bans:
+        raise click.UsageError("give --keep-bans or --lift-bans, not both")
     addresses = " ".join(nodes).replace(",", " ").split()
     if nodes and not addresses:
         raise click.UsageError("--nodes has no address")
@@ -75,6 +87,7 @@ def erase(
         subject={"type": type_, "id": id_},
         dry_run=True,
         keep_bans=keep_bans,
+        lift_bans=lift_bans,
         node_count=len(addresses),
     )
     addresses = addresses or [node.address]
@@ -84,6 +97,10 @@ def erase(
     if not erased.found:
         warn_of_wildcards(subject)
     if not dry_run:
+        # The node refuses too, but only after the user has confirmed.
+        if erased.bans and not (keep_bans or lift_bans):
+            bans = "".join(f"\n  {_ban_text(ban, request)}" for ban in erased.bans)
+            give_up(printable(f"nothing was erased: {subject} has bans; {_CHOICE}:{bans}"), code=FAILED)
         warning = f"{subject} is erased from tenant {node.tenant!r} at {', '.join(addresses)}, with its history."
         confirm(printable("\n".join([warning, *_past_lines(erased), *_ban_lines(erased, request)])), is_confirmed=yes)
         request.dry_run = False
@@ -164,13 +181,14 @@ def _extent_of(lost: pb.LostPast) -> str:
 
 def _ban_lines(erased: pb.EraseSubjectResponse, request: pb.EraseSubjectRequest) -> list[str]:
     outcome = ("to be " if request.dry_run else "") + ("kept" if request.keep_bans else "lifted")
-    lines = [
-        f"ban {outcome}: {ban.fact.replace(REDACTED, request.subject.id)}"
-        f" (restricts {ban.permission}{'; starts later' if ban.pending else ''})"
-        for ban in erased.bans
-    ]
+    lines = [f"ban {outcome}: {_ban_text(ban, request)}" for ban in erased.bans]
     if lines and request.keep_bans:
         lines.append("kept bans have the id, and still grant whatever else depends on them, such as a group's access")
-    elif lines and request.dry_run:
-        lines.append("--keep-bans keeps them")
+    elif lines and request.dry_run and not request.lift_bans:
+        lines.append(f"{_CHOICE}; the erasure needs one of the two")
     return lines
+
+
+def _ban_text(ban: pb.Ban, request: pb.EraseSubjectRequest) -> str:
+    start = "; starts later" if ban.pending else ""
+    return f"{ban.fact.replace(REDACTED, request.subject.id)} (restricts {ban.permission}{start})"
