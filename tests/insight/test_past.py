@@ -47,8 +47,9 @@ async def test_a_token_from_before_the_first_schema_never_uses_the_latest(any_no
     first = await any_node.client.write_schema(SCHEMA)
     await any_node.client.write_schema(SCHEMA + "entity team {}")
     assert (await ask(any_node.client, newest)).moment.schema_version == first
-    assert (await explain(any_node.client, ANN, snap_token=newest)).schema_version == first
-    for call in (ask(any_node.client, too_old), explain(any_node.client, ANN, snap_token=too_old)):
+    past = any_node.client.at_snapshot()
+    assert (await explain(past, ANN, snap_token=newest)).schema_version == first
+    for call in (ask(any_node.client, too_old), explain(past, ANN, snap_token=too_old)):
         assert "had no schema" in (await refusal(call))[1]
 
 

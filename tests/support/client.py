@@ -55,6 +55,12 @@ class Client:
         asking._metadata = (*self._metadata, ("ringward-allow", ",".join(effects)))
         return asking
 
+    def at_snapshot(self) -> Client:
+        """The same client, whose checks and lookups with a snap token see the token's data."""
+        past = copy(self)
+        past._metadata = (*self._metadata, ("ringward-at-snapshot", "true"))
+        return past
+
     async def call(self, method: str, request: Message, *, timeout_s: float | None = None) -> Any:
         """The response of a method written ``Service.Method``."""
         return await self._send(method, request, timeout_s or self._timeout_s)

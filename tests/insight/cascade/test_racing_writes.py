@@ -137,7 +137,8 @@ class RacingCascade:
         assert not {each.entity for each in allowed_after} & removed
         for each in QUESTIONS:
             text = f"{each.entity}#{each.permission}@{each.subject}"
-            assert await other.can(text, tenant=self._tenant, snap_token=token) == (each in allowed_after), text
+            can = await other.at_snapshot().can(text, tenant=self._tenant, snap_token=token)
+            assert can == (each in allowed_after), text
 
     async def _rows_at(self, token):
         fields = {"tenant_id": self._tenant, "metadata": {"snap_token": token}, "filter": {}, "page_size": 100}

@@ -211,10 +211,22 @@ async def test_during_a_rename_both_names_go_and_a_restriction_is_listed_once(an
     client = await filled(any_node, "doc:2#folder@folder:top")
     renamed = SCHEMA.replace("relation folder @folder", "relation place @folder renamed from folder")
     await client.write_schema(renamed.replace("folder.", "place."))
+    before = await stored(client)
     result = await cascade(as_call(client), links=(*LINKS[:3], f"doc#{name}"), lift_restrictions=True)
     assert [each.row for each in result.restrictions] == ["doc:2#place@folder:top"]
     assert (counts(result)["doc"], await stored(client)) == ((1, 4, 0, 2), len(BETA) + 1)
-    assert (await undo(client)).summary.restored == result.summary.deleted
+    await undo(client)
+    assert await stored(client) == before
+
+
+async def test_a_cascade_is_undone_after_a_rename_has_finished(any_node):
+    client = await filled(any_node)
+    before = await stored(client)
+    deleted = (await cascade(as_call(client))).summary.deleted
+    finished = SCHEMA.replace("relation folder @folder", "relation place @folder").replace("folder.", "place.")
+    await client.write_schema(finished.replace("place @folder", "place @folder renamed from folder"))
+    await client.write_schema(finished)
+    assert ((await undo(client)).summary.restored, await stored(client)) == (deleted, before)
 
 
 async def test_above_the_limit_the_error_names_a_part_that_can_be_removed_first(any_node, monkeypatch):

@@ -97,7 +97,10 @@ async def test_the_others_keep_their_past(client):
         response = await viewers(client, as_of)
         assert (response.subjects.subject_ids, response.moment.erased_subjects_missing) == (["ann", "ben", "cyd"], True)
         assert not await could(client, as_of, "doc:1#view@user:zoe")
-    for explained in (await explain(client, VIEW, at=time), await explain(client, VIEW, snap_token=token)):
+    for explained in (
+        await explain(client, VIEW, at=time),
+        await explain(client.at_snapshot(), VIEW, snap_token=token),
+    ):
         assert (explained.can, explained.erased_subjects_missing) == (base.CHECK_RESULT_ALLOWED, True)
         assert "Subjects that were erased since are missing" in explained.text
     assert not (await viewers(client, await client.write(*VIEWERS))).moment.erased_subjects_missing
@@ -108,7 +111,7 @@ async def test_an_erased_ban_ends_only_the_questions_that_may_be_about_its_subje
     (lost,) = (await erase(client)).lost_past
     assert (lost.permission, lost.known_subjects_remain) == ("doc.browse", True)
     assert await could(client, token, BROWSE)
-    assert (await explain(client, BROWSE, snap_token=token)).can == base.CHECK_RESULT_ALLOWED
+    assert (await explain(client.at_snapshot(), BROWSE, snap_token=token)).can == base.CHECK_RESULT_ALLOWED
     for name in ("zoe", "guest"):
         assert "could appear as allowed" in await reason_of(client, token, f"doc:1#browse@user:{name}")
         assert not await could(client, token, f"doc:private#browse@user:{name}")
@@ -136,7 +139,7 @@ async def test_the_token_of_a_past_answer_has_expired(client):
     response = await viewers(client, token, page_size=1)
     returned = response.moment.snap_token
     assert await could(client, returned, VIEW)
-    assert not await client.can(VIEW, snap_token=returned)
+    assert not await client.at_snapshot().can(VIEW, snap_token=returned)
     read = relationships_pb2.ReadRelationshipsRequest(tenant_id=TENANT, filter={}, snap_token=returned)
     assert "too old" in (await refusal(client.call("Relationships.Read", read)))[1]
     further = pb.PermissionLookupSubjectRequest(
@@ -147,7 +150,7 @@ async def test_the_token_of_a_past_answer_has_expired(client):
         subject_reference={"type": "user"},
         continuous_token=response.subjects.continuous_token,
     )
-    assert "too old" in (await refusal(client.call("Lookup.Subjects", further)))[1]
+    assert "too old" in (await refusal(client.at_snapshot().call("Lookup.Subjects", further)))[1]
 
 
 async def test_the_dry_run_names_the_permissions_that_are_refused_afterwards(client):

@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from contextlib import AsyncExitStack, suppress
+from dataclasses import replace
 from itertools import count
 from typing import NamedTuple
 
@@ -19,6 +20,7 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import changes_pb2, erasure_pb2, past_pb2, relationships_pb2
 from ringward.schema.compiler import compile_schema
+from ringward.schema.warnings import is_undeclared_wildcard
 from tests.insight.nodes import running
 from tests.insight.past.erasable import (
     ATTRIBUTES,
@@ -112,7 +114,8 @@ class RacingHistory:
         text = text.replace("blocked", "banned") if self._rename_step else text
         text = text.replace("{}", DECLARATIONS[self._rename_step])
         self._schema = compile_schema(text)
-        self._schemas[await self._clients[1].write_schema(text, self._tenant)] = self._schema
+        writer = self._clients[1].allowing("lifted-bans", "revived-grants")
+        self._schemas[await writer.write_schema(text, self._tenant)] = self._schema
 
     async def _changes(self, how_many):
         for _ in range(how_many):
@@ -139,7 +142,7 @@ class RacingHistory:
             times = random.choice([{}, {}, {}, {"starts_at": FAR}, {"ends_at": FAR}])
             request.relationships.add(tuple=tuple_to_proto(row), **times)
         if rows:
-            await client.call("Changes.Apply", request)
+            await client.allowing("ineffective-rows").call("Changes.Apply", request)
         values = {each.key: str(each) for each in random.sample(ATTRIBUTES, 1 + size // 5)}
         token = await client.write(attributes=values.values(), tenant=self._tenant)
         # An erasure may expire the token first.
@@ -200,7 +203,7 @@ class CrossingQuestion:
         self._entity = EntityRef(self._entity_type, random.choice(IDS[self._entity_type]))
         self._name = random.choice(MEMBERS[self._entity_type])
         self._subject = random.choice([*SUBJECTS, *(SubjectRef(*each) for each in erased)])
-        self._context = random_context(random)
+        self._context = _fitting(random_context(random), schemas.values())
         self._pinned = random.choice([*schemas]) if random.random() < 0.15 else ""
         self._page_size = random.choice([1, 2, 50])
         self._schema = None
@@ -318,3 +321,17 @@ def _renamed(row, schema):
 
 def _active_in(pages):
     return [tuple_from_proto(each.tuple) for page in pages for each in page.relationships if not each.pending]
+
+
+def _fitting(context, schemas):
+    """Return a context without the tuples that some version refuses."""
+
+    def fits(row):
+        own = ((schema, _renamed(row, schema)) for schema in schemas)
+        return all(
+            schema.entities[row.entity_type].admits(each.relation, each.subject)
+            and not is_undeclared_wildcard(schema, each)
+            for schema, each in own
+        )
+
+    return replace(context, tuples=tuple(filter(fits, context.tuples)))

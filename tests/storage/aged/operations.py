@@ -29,7 +29,7 @@ from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.model.undo import HistoryGaps, Undo
 from ringward.schema.compiler import compile_schema
 from ringward.storage.atomic import Precondition
-from ringward.storage.base import AtomicChange, Bundle, Changeset, RequiredSchema, Storage, Tenant
+from ringward.storage.base import AtomicChange, Bundle, Changeset, RequiredSchema, RowGuard, Storage, Tenant
 from ringward.storage.commit_changes import MAX_WHOLE_ROWS
 from ringward.storage.lease import change_lease
 from ringward.storage.postgres.admin import readiness
@@ -227,7 +227,7 @@ async def pages_of_history(db):
 
 @growing(_PASSES_OVER_HISTORY)
 async def history_of_a_request_without_a_time(db):
-    assert (await select(db.store.history, TENANT, HistoryFilter(request_id=MISTAKE.request_id))).ids
+    assert (await select(db.store.history, TENANT, HistoryFilter(request_id=MISTAKE.request_id), Lineage())).ids
 
 
 @growing("its binary search reads up to a thousand transactions in each step")
@@ -390,6 +390,22 @@ async def rename(db):
     for member in (f"scarce @user renamed from {RARE_RELATION}", "scarce @user"):
         schema = compile_schema(f"entity user {{}} entity document {{ relation {member} }}")
         await db.store.schemas.write(TENANT, schema.text, names=schema)
+
+
+@growing(_PASSES_OVER_VERSIONS)
+async def guarded_schema(db):
+    groups = []
+    guard = RowGuard([TupleFilter("document", relation="viewer"), AttributeFilter("document")], groups.extend)
+    schema = compile_schema("entity user {} entity document { relation scarce @user @user:* }")
+    await db.store.schemas.write(TENANT, schema.text, names=schema, guard=guard)
+    assert all(groups)
+
+
+@operation
+async def cancelled_erasure(db):
+    subject = EntityRef("user", _HOT.subject_id)
+    await db.store.history.begin_erasure(TENANT, subject)
+    await db.store.history.cancel_erasure(TENANT, subject)
 
 
 @operation
