@@ -32,11 +32,9 @@ class Overlay:
     Attributes:
         subjects: Contextual subjects by entity relation, in the order given, without duplicates.
         attributes: Contextual values. The last one given for a key wins.
-        fits_schema: Whether the schema would admit every contextual tuple. If not, a permission may allow types of
-            subject that ``CompiledSchema.reach`` rules out, so plans must not leave out any operand.
     """
 
-    __slots__ = ("attributes", "fits_schema", "rules", "subjects")
+    __slots__ = ("attributes", "rules", "subjects")
 
     def __init__(self, context: Context, schema: CompiledSchema) -> None:
         self.subjects: Mapping[EntityRelation, Sequence[SubjectRef]] = _by_entity_relation(context.tuples)
@@ -44,7 +42,7 @@ class Overlay:
             attribute.key: attribute.value for attribute in context.attributes
         }
         self.rules = RuleRuns(context.data)
-        self.fits_schema = all(_fits(schema, row) for row in context.tuples)
+        assert all(is_admitted(schema, row) for row in context.tuples), "plans leave out what the schema rules out"
 
     def entity_ids(self, entity_type: str) -> set[str]:
         """Return the ids of the entities of a type that the context names, as entity or as subject."""
@@ -152,16 +150,17 @@ def overlay_of(context: Context, schema: CompiledSchema) -> Overlay:
     return NO_OVERLAY if context is NO_CONTEXT and not schema.rules else Overlay(context, schema)
 
 
+def is_admitted(schema: CompiledSchema, row: RelationTuple) -> bool:
+    """Return whether a tuple counts under a schema, as each tuple of an overlay must."""
+    entity = schema.entities.get(row.entity_type)
+    return entity is not None and entity.admits(row.relation, row.subject)
+
+
 def _by_entity_relation(tuples: Sequence[RelationTuple]) -> dict[EntityRelation, list[SubjectRef]]:
     subjects: dict[EntityRelation, list[SubjectRef]] = {}
     for row in dict.fromkeys(tuples):
         subjects.setdefault(row.entity_relation, []).append(row.subject)
     return subjects
-
-
-def _fits(schema: CompiledSchema, row: RelationTuple) -> bool:
-    entity = schema.entities.get(row.entity_type)
-    return entity is not None and entity.admits(row.relation, row.subject)
 
 
 NO_OVERLAY = Overlay(NO_CONTEXT, CompiledSchema(entities={}, rules={}, reach={}, text=""))

@@ -41,8 +41,6 @@ _UNDECLARED = RelationTarget("")  # stands for all subjects that no relation men
 
 _ANY_PREDICATE = ("", "")
 
-_PlanKey = tuple[RelationTarget, bool]
-
 T = TypeVar("T")
 
 
@@ -66,9 +64,9 @@ class Plan:
     def __init__(self, schema: CompiledSchema, era: int = 0) -> None:
         self.schema = schema
         self.era = era
-        self._predicates: dict[_PlanKey, _SubjectPlan] = {}
-        self._planning: ThreadJobs[_PlanKey, _SubjectPlan] = ThreadJobs()
-        self._whole: dict[tuple[RelationTarget, bool, str], WholePlan] = {}
+        self._predicates: dict[RelationTarget, _SubjectPlan] = {}
+        self._planning: ThreadJobs[RelationTarget, _SubjectPlan] = ThreadJobs()
+        self._whole: dict[tuple[RelationTarget, str], WholePlan] = {}
         self._derived: dict[Hashable, Any] = {}
         self._unions: dict[tuple[str, str], Mapping[tuple[str, str], Union]] = {}
         self._context_keys: dict[tuple[str, str], frozenset[str] | None] = {}
@@ -115,29 +113,22 @@ class Plan:
         """The members whose rows can deny access."""
         return self.derived(_restrictions_of)
 
-    async def prepare(self, targets: Iterable[RelationTarget], *, fits_schema: bool = True) -> None:
+    async def prepare(self, targets: Iterable[RelationTarget]) -> None:
         """Make the predicate plans for these types of subject; those of a long schema on a thread."""
-        for target in targets:
-            key = (self._canonical_target(target), fits_schema)
-            if key in self._predicates:
+        for target in map(self._canonical_target, targets):
+            if target in self._predicates:
                 continue
             if len(self.schema.reach) <= _MAX_PREDICATES_AT_ONCE:
-                self.predicates_for(target, fits_schema=fits_schema)
+                self.predicates_for(target)
             else:
-                work = partial(self._compile, key)
-                await self._planning.join(key, work, self._keep)
+                await self._planning.join(target, partial(self._compile, target), self._keep)
 
-    def predicates_for(
-        self, target: RelationTarget, *, fits_schema: bool = True
-    ) -> Mapping[tuple[str, str], PredicatePlan]:
+    def predicates_for(self, target: RelationTarget) -> Mapping[tuple[str, str], PredicatePlan]:
         """Return the predicate plans for one type of subject, by entity type and name.
 
         Predicates that can never allow such a subject have no plan.
-
-        Args:
-            fits_schema: False for a request whose contextual tuples go beyond the schema. Then nothing is left out.
         """
-        return self._subject_plan((self._canonical_target(target), fits_schema)).predicates
+        return self._subject_plan(self._canonical_target(target)).predicates
 
     def unions_for(self, subject: SubjectRef) -> Mapping[tuple[str, str], Union]:
         """Return the compiled unions for the type of a subject, by entity type and name.
@@ -149,17 +140,17 @@ class Plan:
         if unions is None:
             target = self._canonical_target(RelationTarget(subject.type, subject.relation))
             # Compiling a long schema here would block the event loop.
-            if (target, True) not in self._predicates and len(self.schema.reach) > _MAX_PREDICATES_AT_ONCE:
+            if target not in self._predicates and len(self.schema.reach) > _MAX_PREDICATES_AT_ONCE:
                 return {}
-            unions = self._unions[target] = self._subject_plan((target, True)).unions
+            unions = self._unions[target] = self._subject_plan(target).unions
         return unions
 
-    def whole_for(self, target: RelationTarget, entity_type: str, *, fits_schema: bool = True) -> WholePlan:
+    def whole_for(self, target: RelationTarget, entity_type: str) -> WholePlan:
         """Return what to read of an entity for all of its predicates."""
-        key = (self._canonical_target(target), fits_schema, entity_type)
+        key = (self._canonical_target(target), entity_type)
         whole = self._whole.get(key)
         if whole is None:
-            predicates = self.predicates_for(target, fits_schema=fits_schema)
+            predicates = self.predicates_for(target)
             plans = [plan for (kind, _), plan in predicates.items() if kind == entity_type]
             # Many plans may share one set (see ``_Needs`` in planner.py), so join each set only once.
             distinct = {id(plan.covers): plan.covers for plan in plans}
@@ -202,7 +193,7 @@ class Plan:
         readable: set[str] = set()
         for question in request.questions:
             predicate = (question.entity.type, question.permission)
-            if context.tuples or predicate not in self.schema.reach:  # contextual tuples may lead anywhere
+            if predicate not in self.schema.reach:
                 predicate = _ANY_PREDICATE
             if predicate not in self._context_keys:
                 keys = [self.schema.rules[name].context_keys for name in self._rules_below(predicate)]
@@ -239,14 +230,14 @@ class Plan:
                 elif isinstance(leaf, ComputedUserset):
                     stack.append((kind, leaf.name))
 
-    def _subject_plan(self, key: _PlanKey) -> _SubjectPlan:
-        return self._predicates.get(key) or self._keep(key, self._compile(key))
+    def _subject_plan(self, target: RelationTarget) -> _SubjectPlan:
+        return self._predicates.get(target) or self._keep(target, self._compile(target))
 
-    def _keep(self, key: _PlanKey, made: _SubjectPlan) -> _SubjectPlan:
+    def _keep(self, target: RelationTarget, made: _SubjectPlan) -> _SubjectPlan:
         # Recursive unions refer to each other. Unlink them when the plan is freed, so they need no garbage collection.
         finalize(self, unlink_unions, made.unions).atexit = False
         self._grow(made.size_bytes)
-        return self._predicates.setdefault(key, made)
+        return self._predicates.setdefault(target, made)
 
     def _grow(self, size_bytes: int) -> None:
         size_bytes += _PART_BYTES
@@ -255,10 +246,9 @@ class Plan:
         if self.on_growth:
             self.on_growth(size_bytes)
 
-    def _compile(self, key: _PlanKey) -> _SubjectPlan:
-        target, fits_schema = key
-        predicates = plan_predicates(self.schema, target, fits_schema=fits_schema)
-        unions = compile_unions(predicates, target) if fits_schema else {}
+    def _compile(self, target: RelationTarget) -> _SubjectPlan:
+        predicates = plan_predicates(self.schema, target)
+        unions = compile_unions(predicates, target)
         return _SubjectPlan(predicates, unions, derived_bytes((predicates, unions)))
 
     def _canonical_target(self, target: RelationTarget) -> RelationTarget:

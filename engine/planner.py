@@ -46,17 +46,12 @@ from ringward.storage.reads import Wanted
 _MAX_LEAVES = 200  # the most leaves that are collected for one permission; hardly any schema has as many
 
 
-def plan_predicates(
-    schema: CompiledSchema, target: RelationTarget, *, fits_schema: bool
-) -> dict[tuple[str, str], PredicatePlan]:
+def plan_predicates(schema: CompiledSchema, target: RelationTarget) -> dict[tuple[str, str], PredicatePlan]:
     """Return the plan of each predicate, by entity type and name.
 
     Predicates that can never allow the subject have no plan.
-
-    Args:
-        fits_schema: False to keep every operand, for contextual tuples that go beyond the schema.
     """
-    return _Planner(schema, target, fits_schema).predicates()
+    return _Planner(schema, target).predicates()
 
 
 def joined_wanted(plans: Iterable[PredicatePlan]) -> Wanted:
@@ -77,10 +72,9 @@ def _sorted(names: Iterable[tuple[str, ...]]) -> tuple[str, ...]:
 
 
 class _Planner:
-    def __init__(self, schema: CompiledSchema, target: RelationTarget, fits_schema: bool) -> None:
+    def __init__(self, schema: CompiledSchema, target: RelationTarget) -> None:
         self._schema = schema
         self._target = target
-        self._fits_schema = fits_schema
 
     def predicates(self) -> dict[tuple[str, str], PredicatePlan]:
         entities = self._schema.entities.values()
@@ -163,7 +157,7 @@ class _Planner:
         if reach is None:
             # Only relations and permissions have a reach. An attribute can allow any subject.
             return name in entity.attributes
-        return not self._fits_schema or reach.anyone or self._target in reach.targets
+        return reach.anyone or self._target in reach.targets
 
 
 def _gate_of(

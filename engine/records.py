@@ -36,7 +36,7 @@ at the limit. Valid until the next await.
 
 EMPTY_RECORD: Record = {}
 
-_CACHED_SLOTS = 10_000  # up to 600 bytes each; contextual tuples can name any slot
+_CACHED_SLOTS = 10_000  # up to 600 bytes each
 _MAX_PARTIAL = 500  # subjects of a slot in a partial read; listing a million would block the event loop
 _STORED_ORDER = itemgetter(2, 0, 1)  # of a SubjectRef: relation, type, id
 

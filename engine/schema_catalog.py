@@ -24,10 +24,12 @@ from ringward.engine.plan import Plan
 from ringward.engine.thread_jobs import ThreadJobs
 from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded, NotFound
+from ringward.model.turns import give_way
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.declarations import DeclarationFinder
 from ringward.schema.source import MAX_SCHEMA_BYTES, require_size
-from ringward.storage.base import SchemaStore, version_digest
+from ringward.storage.base import SchemaStore, schema_versions, version_digest
 from ringward.storage.statement_batcher import StatementBatcher
 from ringward.text.value_forms import print_size
 
@@ -165,6 +167,16 @@ class SchemaCatalog:
         """
         require_size(text, self._max_text_bytes)
         return await asyncio.to_thread(compile_schema, text, all_errors=all_errors)
+
+    async def texts_declaring(self, tenant: str, entity_type: str, name: str) -> Sequence[str]:
+        """Return the distinct texts of a tenant's versions in which an entity type has a member, newest first."""
+        finder = DeclarationFinder({name})
+        texts: dict[str, None] = {}
+        async for record in schema_versions(self._store, tenant):
+            await give_way()
+            if record.text not in texts and any(each[0] == entity_type for each in finder.find(record.text)):
+                texts[record.text] = None
+        return list(texts)
 
     def peek(self, tenant: str, version: str, incarnation: object) -> Plan | None:
         """Return the plan of a stored version if it is cached and needs no read, else None."""

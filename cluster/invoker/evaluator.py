@@ -6,8 +6,6 @@ from collections.abc import Sequence
 from functools import partial
 from time import monotonic
 
-import structlog
-
 from ringward.cluster.invoker.cache import AnswerCache, cache_key
 from ringward.cluster.invoker.results import Checked, CheckResults, PendingResult
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
@@ -16,15 +14,12 @@ from ringward.engine.check.check import CheckRun, answer_of
 from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision
 from ringward.engine.records import EntityKey
-from ringward.model.check import NO_CONTEXT, CheckRequest, Context
+from ringward.model.check import CheckRequest
 from ringward.model.current_call import current_call
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import SubjectRef
 from ringward.model.turns import give_way
-from ringward.schema.warnings import context_warnings
 from ringward.telemetry.histogram import Histogram
-
-log = structlog.get_logger(__name__)
 
 GAP_WAIT_S = 0.05
 """How long after a gap was noticed checks wait for the index to learn what it touches, before they read the store.
@@ -33,7 +28,6 @@ Within that time, a batch of an import is read, and a larger gap is counted. Wit
 store would take the CPU from reading the gap, and at a high rate the index would never catch up.
 """
 
-_WARNING_INTERVAL_S = 60
 # The bounds of the histograms' buckets.
 _ROUND_BUCKETS = (0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 50)
 _ENTITY_BUCKETS = (0, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 5_000, 20_000, 100_000)
@@ -54,7 +48,6 @@ class Evaluator:
         self.entities_read = Histogram(_ENTITY_BUCKETS)
         self._tenants = tenants
         self._cache = cache
-        self._next_warning_at = 0.0
 
     def memory(self, at: ResolvedRequest, scope: str) -> RequestMemory:
         """Return the source of facts and cached sub-checks for one request.
@@ -70,8 +63,6 @@ class Evaluator:
         Args:
             max_steps: See ``CheckRun.start``.
         """
-        if request.context is not NO_CONTEXT:
-            self.warn_of_ignored_facts(request.tenant, request.context, at)
         memory = self.memory(at, scope)
         run = CheckRun(memory.reader, at.plan, at.snapshot, request, memory, wants_reasons=current_call().wants_reasons)
         # Waiting briefly for the index costs less than reading the store; see GAP_WAIT_S.
@@ -97,13 +88,6 @@ class Evaluator:
             return results_of(await run.finish(), at, run.tally)
         finally:
             self._count(run.tally)
-
-    def warn_of_ignored_facts(self, tenant: str, context: Context, at: ResolvedRequest) -> None:
-        """Log a contextual fact that is outside the schema, at most once a minute."""
-        warning = next(context_warnings(at.plan.schema, context), None)
-        if warning and monotonic() >= self._next_warning_at:
-            self._next_warning_at = monotonic() + _WARNING_INTERVAL_S
-            log.warning("the context of a request does not fit the schema", tenant=tenant, reason=warning[:300])
 
     def _count(self, tally: Tally) -> None:
         self.rounds.observe(tally.rounds)

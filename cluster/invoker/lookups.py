@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from ringward.cluster.invoker.cache import AnswerCache, scope_of
 from ringward.cluster.invoker.evaluator import Evaluator, RequestMemory
+from ringward.cluster.invoker.fitted_requests import RequestFitter
 from ringward.cluster.invoker.lookup_cache import LookupCache
-from ringward.cluster.invoker.renamed_requests import in_own_names
 from ringward.cluster.invoker.routing.router import RoutedRequest, Router
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.tenants import Tenants
@@ -50,7 +50,10 @@ class Lookups:
     Run its methods through ``SnapshotResolver.answer``, which supplies their state.
     """
 
-    def __init__(self, tenants: Tenants, evaluator: Evaluator, cache: AnswerCache, router: Router | None) -> None:
+    def __init__(
+        self, tenants: Tenants, evaluator: Evaluator, cache: AnswerCache, router: Router | None, fitter: RequestFitter
+    ) -> None:
+        self._fitter = fitter
         self._tenants = tenants
         self._evaluator = evaluator
         self._cache = cache
@@ -62,10 +65,10 @@ class Lookups:
 
         Raises as ``engine.expand``.
         """
-        request = in_own_names(request, at)
+        request = await self._fitter.fit(request, at)
         return await expand(self.memory(at, request).reader, at.plan.schema, at.snapshot, request)
 
-    def entities(self, request: EntitiesRequest, at: ResolvedRequest, *, about: int) -> Lookup:
+    async def entities(self, request: EntitiesRequest, at: ResolvedRequest, *, about: int) -> Lookup:
         """Start a lookup of entities.
 
         Iterating over its ids raises as ``engine.lookup.entities``.
@@ -73,7 +76,7 @@ class Lookups:
         Args:
             about: How many ids the caller expects to take.
         """
-        request = in_own_names(request, at)
+        request = await self._fitter.fit(request, at)
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         ids = lookup_entities(memory.reader, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
@@ -84,7 +87,7 @@ class Lookups:
 
         The state must be a head, since the caller filters its newest rows. Raises as ``filter_of``.
         """
-        request = in_own_names(request, at)
+        request = await self._fitter.fit(request, at)
         memory = self.memory(at, request)
         assert at.tenant is not None, "a filter is made at a head"
         candidates = ColumnCandidates(
@@ -100,12 +103,12 @@ class Lookups:
         )
         return ListFilter(encode_snap_token(at.snapshot, self._mark), at.state.schema_version, condition)
 
-    def subjects(self, request: SubjectsRequest, at: ResolvedRequest, *, about: int) -> Lookup:
+    async def subjects(self, request: SubjectsRequest, at: ResolvedRequest, *, about: int) -> Lookup:
         """Start a lookup of subjects, with the arguments of ``entities``.
 
         Iterating over its ids raises as ``engine.lookup.subjects``.
         """
-        request = in_own_names(request, at)
+        request = await self._fitter.fit(request, at)
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         ids = lookup_subjects(memory.reader, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
@@ -118,7 +121,7 @@ class Lookups:
 
         Raises as ``subjects``.
         """
-        request = in_own_names(request, at)
+        request = await self._fitter.fit(request, at)
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         found = await lookup_subject_list(
@@ -130,7 +133,6 @@ class Lookups:
         """Return the source of facts and cached sub-checks for evaluating a request on this node."""
         if self._router is not None:
             self._router.placement.count_unrouted(request.tenant)
-        self._evaluator.warn_of_ignored_facts(request.tenant, request.context, at)
         return self._evaluator.memory(at, scope_of(request.tenant, at, request.context.digest))
 
     def _lookup_cache(self, at: ResolvedRequest, request: EntitiesRequest | SubjectsRequest) -> LookupCache | None:

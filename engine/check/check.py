@@ -124,7 +124,7 @@ class CheckRun:
         """
         questions = self._request.questions
         targets = {RelationTarget(each.type, each.relation) for each in {question.subject for question in questions}}
-        await self._plan.prepare(targets, fits_schema=self.overlay.fits_schema)
+        await self._plan.prepare(targets)
         for _ in range(_MAX_ROUNDS):
             while self._searched < len(questions):
                 await give_way()
@@ -227,9 +227,8 @@ class CheckRun:
         entity_type, entity_id = question.entity
         subject = question.subject
         union = self._plan.unions_for(subject).get((entity_type, question.permission))
-        # The walk handles names without a union, such as unknown ones and rules. It also handles contextual tuples that
-        # the schema does not admit, since unions have no slots for them.
-        if union is None or not self.overlay.fits_schema:
+        # The walk handles names without a union, such as unknown ones and rules.
+        if union is None:
             return None
         if self._memory is not None:
             # Ask for each search: a peek function is valid only until the next await.

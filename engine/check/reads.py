@@ -164,7 +164,7 @@ class FactBatcher:
         # that is asked for by name is not a predicate, so it has a key and a read of its own.
         if key in self._pending:
             target = RelationTarget(subject.type, subject.relation)
-            whole = self.plan.whole_for(target, entity_type, fits_schema=self.overlay.fits_schema)
+            whole = self.plan.whole_for(target, entity_type)
             wanted = whole.wanted
             known.cover(whole.covers)
         known.cover(plan.covers)

@@ -104,13 +104,13 @@ class Walk:
         self.is_exhaustive = is_exhaustive
         self.is_plain = not subject.relation and not self.overlay.subjects
         target = RelationTarget(subject.type, subject.relation)
-        self.predicates = facts.plan.predicates_for(target, fits_schema=self.overlay.fits_schema)
+        self.predicates = facts.plan.predicates_for(target)
         self.count = 0
         self.has_exceeded_depth = False
         self._facts = facts
         self._depth = depth
         self._decided = decided
-        self._pruner = pruner if self.overlay.fits_schema else None
+        self._pruner = pruner
         self._pruned_by: set[str] = set()  # the keys that the pruning depends on
         self._level = 0
         self._nodes: dict[Place, SubCheck] = {}

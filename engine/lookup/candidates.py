@@ -123,7 +123,7 @@ class CandidateSources:
         return KnownIds(sure={WILDCARD if edge.is_wildcard else self._subject.id})
 
     def _listings(self, edge: TupleEdge, ids: Set[str]) -> Sequence[Listing]:
-        if not edge.is_stored or not ids:
+        if not ids:
             return ()
         return (EntitiesHolding(edge.entity_type, edge.relation, *edge.subject, sorted(ids)),)
 

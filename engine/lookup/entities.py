@@ -166,8 +166,8 @@ class EntitySearch:
         """Return the permission as expressions over sets of entities."""
         request = self.request
         subject = self.request.subject
-        await self.plan.prepare([RelationTarget(subject.type, subject.relation)], fits_schema=self.overlay.fits_schema)
-        return reverse_expand(self.plan, (request.entity_type, request.permission), subject, self.overlay)
+        await self.plan.prepare([RelationTarget(subject.type, subject.relation)])
+        return reverse_expand(self.plan, (request.entity_type, request.permission), subject)
 
     async def sets(
         self, expansion: ReverseExpansion, named: Sequence[EntityRef] = ()

@@ -179,7 +179,7 @@ async def equations_for(
     Args:
         is_solved: Returns whether the caller will give the solver the set at a place. Such a place gets no equation.
     """
-    await plan.prepare([target], fits_schema=overlay.fits_schema)
+    await plan.prepare([target])
     builder = _Builder(read, plan, target, overlay, is_solved)
     for place in places:
         builder.refer_to(place)
@@ -206,9 +206,7 @@ class _Builder:
         self._stranger = SubjectRef(target.type, STRANGER)
         self._target = target
         self._overlay = overlay
-        self._predicates: Mapping[tuple[str, str], PredicatePlan] = plan.predicates_for(
-            target, fits_schema=overlay.fits_schema
-        )
+        self._predicates: Mapping[tuple[str, str], PredicatePlan] = plan.predicates_for(target)
         self._known: dict[EntityRef, KnownFacts] = {}
         self.equations = Equations()
         self.waiting: list[tuple[Place, PredicatePlan]] = []

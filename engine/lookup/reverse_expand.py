@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from ringward.engine.overlay import NO_OVERLAY, Overlay
 from ringward.engine.plan import Plan
 from ringward.model.tuples import SubjectRef
 from ringward.schema.compiled import (
@@ -40,7 +39,6 @@ class TupleEdge(NamedTuple):
 
     Attributes:
         source: The predicate whose set the subjects come from; None for the subject of the lookup.
-        is_stored: False if the schema admits no such tuple, so that only the context can have some.
         is_wildcard: Whether the tuples hold the wildcard instead of the subject of the lookup.
     """
 
@@ -48,7 +46,6 @@ class TupleEdge(NamedTuple):
     relation: str
     subject: RelationTarget
     source: Predicate | None
-    is_stored: bool
     is_wildcard: bool = False
 
 
@@ -187,17 +184,13 @@ class ReverseExpansion:
         return sorted({leaf.name for leaf in leaves if isinstance(leaf, WhereSubjectHas)})
 
 
-def reverse_expand(plan: Plan, goal: Predicate, subject: SubjectRef, overlay: Overlay) -> ReverseExpansion:
-    """Return the expressions for a goal, which must be a predicate of its type."""
-    target = RelationTarget(subject.type, subject.relation)
-    if overlay.subjects:
-        return _GoalExpansion(plan, target, overlay).whole(goal)
-    # Without contextual tuples the result can be cached, which saves a tenth of the engine's CPU for a lookup.
-    return plan.derived(_reverse_without_context, goal, target)
+def reverse_expand(plan: Plan, goal: Predicate, subject: SubjectRef) -> ReverseExpansion:
+    """Return the expressions for a goal, which must be a predicate of its type; the plan caches them."""
+    return plan.derived(_expand_goal, goal, RelationTarget(subject.type, subject.relation))
 
 
-def _reverse_without_context(plan: Plan, goal: Predicate, target: RelationTarget) -> ReverseExpansion:
-    return _GoalExpansion(plan, target, NO_OVERLAY).whole(goal)
+def _expand_goal(plan: Plan, goal: Predicate, target: RelationTarget) -> ReverseExpansion:
+    return _GoalExpansion(plan, target).whole(goal)
 
 
 def driving_leaves(expression: Expression) -> Iterator[SetLeaf]:
@@ -250,14 +243,10 @@ class _GoalExpansion:
     A predicate that occurs again during its own expansion is on a cycle, and so becomes an intermediate set too.
     """
 
-    def __init__(self, plan: Plan, target: RelationTarget, overlay: Overlay) -> None:
+    def __init__(self, plan: Plan, target: RelationTarget) -> None:
         self._schema: CompiledSchema = plan.schema
         self._target = target
-        self._predicates: Set[Predicate] = plan.predicates_for(target, fits_schema=overlay.fits_schema).keys()
-        self._contextual: dict[Predicate, set[RelationTarget]] = {}
-        for held, subjects in overlay.subjects.items():
-            targets = self._contextual.setdefault((held.entity_type, held.relation), set())
-            targets.update(RelationTarget(found.type, found.relation) for found in subjects)
+        self._predicates: Set[Predicate] = plan.predicates_for(target).keys()
         self._intermediate: set[Predicate] = set()
         self._open: list[Predicate] = []
         self._expanded: dict[Predicate, Expression] = {}
@@ -328,16 +317,14 @@ class _GoalExpansion:
 
     def _relation(self, kind: str, name: str) -> Expression:
         declared = self._schema.entities[kind].relations[name]
-        given = self._contextual.get((kind, name), set())
         edges = []
-        for target in sorted({*declared, *given}):
-            is_stored = target in declared
+        for target in sorted(set(declared)):
             if target == self._target:
-                edges.append(TupleEdge(kind, name, target, None, is_stored))
+                edges.append(TupleEdge(kind, name, target, None))
             if target.relation and target in self._predicates:
-                edges.append(self._edge(kind, name, target, source=target, is_stored=is_stored))
+                edges.append(self._edge(kind, name, target, source=target))
         if not self._target.relation and self._target.type in self._schema.entities[kind].wildcards.get(name, ()):
-            edges.append(TupleEdge(kind, name, self._target, None, is_stored=True, is_wildcard=True))
+            edges.append(TupleEdge(kind, name, self._target, None, is_wildcard=True))
         return ThroughTuples(tuple(edges))
 
     def _tuple_to_userset(self, kind: str, relation: str, name: str) -> Expression:
@@ -346,20 +333,17 @@ class _GoalExpansion:
         An arrow leads to the entity that a tuple points at, and ignores the subject relation of the tuple.
         """
         declared = self._schema.entities[kind].relations[relation]
-        given = self._contextual.get((kind, relation), set())
         return ThroughTuples(
             tuple(
-                self._edge(kind, relation, target, source=(target.type, name), is_stored=target in declared)
-                for target in sorted({*declared, *given})
+                self._edge(kind, relation, target, source=(target.type, name))
+                for target in sorted(set(declared))
                 if (target.type, name) in self._predicates
             )
         )
 
-    def _edge(
-        self, kind: str, relation: str, target: RelationTarget, *, source: Predicate, is_stored: bool
-    ) -> TupleEdge:
+    def _edge(self, kind: str, relation: str, target: RelationTarget, *, source: Predicate) -> TupleEdge:
         self._intermediate.add((source[0], source[1]))
-        return TupleEdge(kind, relation, target, (source[0], source[1]), is_stored)
+        return TupleEdge(kind, relation, target, (source[0], source[1]))
 
 
 def _intermediate_in(expression: Expression) -> Iterator[Predicate]:

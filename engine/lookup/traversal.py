@@ -54,7 +54,7 @@ class LookupDependencies:
         """Add all that a check of the request's subject can read, starting at any entity of a type."""
         subject = request.subject
         self.aspects.update(plan.arrow_relations, [f"{subject.type}:{subject.id}"])
-        waiting = {entity_type, subject.type, *(row.subject_type for row in request.context.tuples)}
+        waiting = {entity_type, subject.type}
         reached = set(waiting)
         while waiting:
             if definition := plan.schema.entities.get(waiting.pop()):

@@ -11,7 +11,6 @@ import pytest
 from structlog.testing import capture_logs
 
 from ringward.engine.lookup.reverse_expand import reverse_expand
-from ringward.engine.overlay import NO_OVERLAY
 from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import ENTRY_BYTES, SchemaCatalog, WantedVersion
 from ringward.insight.replay.masked_rules import masked_plan
@@ -128,7 +127,7 @@ async def test_a_prefetch_skips_bad_versions_and_trusts_none_of_another_incarnat
     "derive",
     [
         lambda plan: plan.unions_for(ANN),
-        lambda plan: reverse_expand(plan, ("doc", "view"), ANN, NO_OVERLAY),
+        lambda plan: reverse_expand(plan, ("doc", "view"), ANN),
         lambda plan: masked_plan(plan, ["limit"]).unions_for(ANN),
         lambda plan: plan.reverse,
     ],

@@ -16,13 +16,24 @@ from hypothesis import strategies as st
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.check import Context, Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
-from ringward.schema.compiled import RelationTarget
+from ringward.schema.compiled import CompiledSchema, RelationTarget
 
 RELATIONS = ("owner", "member", "parent")
 PERMISSIONS = ("view", "edit", "admin")
 TYPES = ("group", "doc")
 IDS = ("a", "b")
 SUBJECT_IDS = (*IDS, *IDS, "*")
+
+ATTRIBUTES = tuple(
+    Attribute(kind, entity_id, name, AttributeValue(value_kind, value))
+    for kind in TYPES
+    for entity_id in IDS
+    for name, value_kind, values in (
+        ("flag", AttributeKind.BOOLEAN, (False, True)),
+        ("level", AttributeKind.INTEGER, (0, 1, 2)),
+    )
+    for value in values
+)
 
 USER = """entity user {
   relation parent @group
@@ -129,15 +140,27 @@ def schemas(draw: st.DrawFn) -> tuple[str, Targets]:
 
 @st.composite
 def cases(draw: st.DrawFn) -> Case:
-    """A schema, data that fits it but for some subjects beside a wildcard, context that may not, and five questions."""
+    """A schema, data that fits it but for some subjects beside a wildcard, a context, and five questions."""
     schema, targets = draw(schemas())
     return Case(
         schema=schema,
         tuples=tuple(draw(st.lists(_stored_tuples(targets), max_size=20, unique=True))),
         attributes=tuple(draw(st.lists(_attributes(), max_size=4, unique_by=lambda attribute: attribute.key))),
-        context=draw(_contexts()),
+        context=draw(_contexts(targets)),
         questions=tuple(draw(st.lists(_questions(), min_size=5, max_size=5))),
     )
+
+
+def fitting_tuples(schema: CompiledSchema) -> list[RelationTuple]:
+    """All tuples the schema lets be stored, over two ids of each type and ``*``."""
+    return [
+        RelationTuple(kind, entity_id, relation, target.type.removesuffix(":*"), subject_id, target.relation)
+        for kind, entity in schema.entities.items()
+        for relation in entity.relations
+        for target in sorted(entity.targets_with_wildcards(relation))
+        for entity_id in IDS
+        for subject_id in (("*",) if target.type.endswith(":*") else IDS)
+    ]
 
 
 def _target_text(target: RelationTarget) -> str:
@@ -165,31 +188,19 @@ def _attributes() -> st.SearchStrategy[Attribute]:
     )
 
 
-@cache
-def _contexts() -> st.SearchStrategy[Context]:
-    """Contextual tuples of any shape, attributes of any kind, and data that may lack what a rule reads."""
-    names = st.sampled_from([*RELATIONS, "view", "nothing"])
-    subjects = st.builds(
-        SubjectRef,
-        st.sampled_from(["user", *TYPES, "ghost"]),
-        st.sampled_from(IDS),
-        st.sampled_from(["", "", "member", "view", "nothing"]),
-    ) | st.builds(SubjectRef, st.just("user"), st.sampled_from(["*", "*", "a"]))
-    tuples = st.builds(
-        lambda kind, entity_id, name, subject: RelationTuple(kind, entity_id, name, *subject),
-        st.sampled_from(TYPES),
-        st.sampled_from(IDS),
-        names,
-        subjects,
-    )
-    odd = st.builds(Attribute, st.just("doc"), st.just("a"), st.just("flag"), st.just(_A_WORD))
-    attributes = st.lists(st.one_of(_attributes(), _attributes(), odd), max_size=2)
+def _contexts(targets: Targets) -> st.SearchStrategy[Context]:
+    """Contextual rows that a node accepts, and data that may lack what a rule reads."""
+
+    def is_accepted(row: RelationTuple) -> bool:
+        subject_type = f"{row.subject_type}:*" if row.subject_id == "*" else row.subject_type
+        is_declared = (subject_type, row.subject_relation) in targets[row.entity_type, row.relation]
+        return is_declared and row.subject != row.entity_relation
+
+    tuples = st.lists(_stored_tuples(targets), max_size=4).map(lambda rows: tuple(filter(is_accepted, rows)))
+    attributes = st.lists(_attributes(), max_size=2)
     data = st.sampled_from([{"limit": 2.0}, {"limit": 2.0}, {}])
-    some = st.builds(Context, st.lists(tuples, max_size=3).map(tuple), attributes.map(tuple), data)
+    some = st.builds(Context, tuples, attributes.map(tuple), data)
     return st.one_of(st.just(Context(data={"limit": 1.0})), some)
-
-
-_A_WORD = AttributeValue(AttributeKind.STRING, "yes")
 
 
 @cache

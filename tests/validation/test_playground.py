@@ -6,7 +6,6 @@ import asyncio
 import json
 
 import pytest
-from structlog.testing import capture_logs
 
 from ringward.api.rpc import playground as service_module
 from ringward.api.rpc.playground import PlaygroundService
@@ -166,7 +165,7 @@ async def test_a_file_that_needs_too_much_time_or_memory_ends_only_its_process(s
     assert len((await service.validate(REQUEST)).assertions) == 4
 
 
-async def test_contextual_facts_outside_the_schema_give_warnings_and_one_line_in_the_log():
+async def test_contextual_facts_outside_the_schema_fail_their_assertions():
     file = """
 schema: "entity user { relation banned @user }"
 scenarios:
@@ -174,10 +173,10 @@ scenarios:
     - {entity: "user:a", subject: "user:a", context: {tuples: ["user:a#baned@user:a"]}, assertions: &no {banned: false}}
     - {entity: "user:a", subject: "user:a", context: {attributes: ["user:a$locked|boolean:true"]}, assertions: *no}
 """
-    with capture_logs() as logs:
-        warnings = (await run_file(PlaygroundRequest(file=file))).warnings
-    assert [each.message.split()[-1] for each in warnings] == ["user#baned", "user$locked"]
-    assert [each["reason"] for each in logs if "context" in each["event"]] == [warnings[0].message]
+    first, second = (await run_file(PlaygroundRequest(file=file))).assertions
+    assert (first.passed, second.passed) == (False, False)
+    assert "user:a#baned@user:a does not fit the schema" in first.actual
+    assert "user:a$locked does not fit the schema" in second.actual
 
 
 LINK = "album:a#link@link:x"

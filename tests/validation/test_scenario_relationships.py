@@ -78,8 +78,13 @@ async def test_an_invalid_relationship_is_reported_with_its_line(row, message):
 
 
 async def test_an_undeclared_wildcard_causes_a_warning():
-    (warning,) = (await results(f"{START}  - relationships: ['doc:a#banned@user:*']\n")).warnings
-    assert (warning.line, "doc:a#banned@user:*" in warning.message) == (7, True)
+    (warning,) = (await results(f"{START}  - relationships: ['doc:a#viewer@user:*']\n")).warnings
+    assert (warning.line, "doc:a#viewer@user:*" in warning.message) == (7, True)
+
+
+async def test_a_ban_that_bans_nobody_is_a_problem():
+    (problem,) = (await results(f"{START}  - relationships: ['doc:a#banned@user:*']\n")).problems
+    assert (problem.line, "would ban nobody" in problem.message) == (7, True)
 
 
 def test_they_count_for_the_coverage():

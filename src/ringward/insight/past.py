@@ -17,7 +17,6 @@ from ringward.api.rpc.reads import ReadHandler
 from ringward.api.rpc.relationships import RelationshipService, snap_token_of
 from ringward.api.validation import check_fields
 from ringward.cluster.invoker.invoker import Invoker, checks_of_all
-from ringward.cluster.invoker.renamed_requests import in_own_names
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.convert import (
     RESULTS,
@@ -134,13 +133,13 @@ class PastService:
     async def _permissions(
         self, request: base.PermissionSubjectPermissionRequest, _moment: Moment, at: ResolvedRequest
     ) -> base.PermissionSubjectPermissionResponse:
-        checks = checks_of_all(permissions_request_of(request), at.plan)
+        checks = checks_of_all(permissions_request_of(request), at)
         answers = zip(checks.questions, await self._answers(checks, at), strict=True)
         results = {question.permission: RESULTS[answer.verdict()] for question, answer in answers}
         return base.PermissionSubjectPermissionResponse(results=results)
 
     async def _answers(self, request: CheckRequest, at: ResolvedRequest) -> Sequence[CheckAnswer]:
-        request = in_own_names(request, at)
+        request = await self._invoker.fitter.fit(request, at)
         memory = self._invoker.lookups.memory(at, request)
         return await check(memory.reader, at.plan, at.snapshot, request, memory=memory)
 

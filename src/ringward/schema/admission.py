@@ -10,11 +10,15 @@ such rows too, but restores and copies keep them, so they have functions of thei
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
+from typing import NamedTuple
 
 from ringward.model.attributes import Attribute, AttributeKind
-from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
+from ringward.model.check import Context
+from ringward.model.errors import ErrorCode, InvalidRequest, LimitExceeded, NotFound
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
+from ringward.schema.compiler import compile_schema
 from ringward.schema.restrictions import Restrictions
 from ringward.schema.source import did_you_mean
 from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
@@ -62,6 +66,14 @@ def admit_attribute(schema: CompiledSchema, attribute: Attribute) -> None:
         raise NotFound(message, ErrorCode.ATTRIBUTE_TYPE_MISMATCH)
 
 
+def admit_row(schema: CompiledSchema, row: RelationTuple | Attribute) -> None:
+    """Do as ``admit_tuple`` or ``admit_attribute`` does."""
+    if isinstance(row, Attribute):
+        admit_attribute(schema, row)
+    else:
+        admit_tuple(schema, row)
+
+
 def ensure_effective(schema: CompiledSchema, restrictions: Restrictions, row: RelationTuple | Attribute) -> None:
     """Raise InvalidRequest (VALIDATION) for a value with NaN, and for a ban of ``type:*`` that is no wildcard.
 
@@ -76,12 +88,17 @@ def ensure_effective(schema: CompiledSchema, restrictions: Restrictions, row: Re
             raise InvalidRequest(f"this ban would ban nobody: {plain_id_warning(row)}", ErrorCode.VALIDATION)
 
 
-def ensure_not_nan(attribute: Attribute) -> None:
-    """Raise InvalidRequest (VALIDATION) if a value is NaN, or is a list that has it."""
+def has_nan(attribute: Attribute) -> bool:
+    """Return whether a value is NaN, or is a list that has it."""
     kind, value = attribute.value
     if kind.element is not AttributeKind.DOUBLE:
-        return
-    if any(math.isnan(float(item)) for item in (value if isinstance(value, tuple) else (value,))):
+        return False
+    return any(math.isnan(float(item)) for item in (value if isinstance(value, tuple) else (value,)))
+
+
+def ensure_not_nan(attribute: Attribute) -> None:
+    """Raise InvalidRequest (VALIDATION) if ``has_nan``."""
+    if has_nan(attribute):
         message = f"attribute {attribute.key} has NaN, with which every comparison in a rule is false; write a number"
         raise InvalidRequest(message, ErrorCode.VALIDATION)
 
@@ -100,16 +117,54 @@ def ensure_effective_in_latest(
     if not (pinned.may_be_ban(row) or restrictions.may_be_ban(row)):
         return
     try:
-        if isinstance(row, Attribute):
-            admit_attribute(latest, row)
-        else:
-            admit_tuple(latest, row)
+        admit_row(latest, row)
     except NotFound as error:
         key = row.key if isinstance(row, Attribute) else row
         message = f"{key} would ban nobody, since the latest schema version does not admit it: {error}"
         code = ErrorCode.ENTITY_DEFINITION_NOT_FOUND if error.code is ErrorCode.SCHEMA_NOT_FOUND else error.code
         raise NotFound(message, code) from error
     ensure_effective(latest, restrictions, row)
+
+
+class Misfit(NamedTuple):
+    """A contextual row that a version does not admit, and the error that says why."""
+
+    row: RelationTuple | Attribute
+    error: NotFound
+
+
+def contextual_misfits(schema: CompiledSchema, restrictions: Restrictions, context: Context) -> list[Misfit]:
+    """Return the rows of a context that the schema does not admit, and by whose names it restricts nothing.
+
+    For any other row that could not be written, this raises what a write would raise, and names the row.
+    """
+    misfits = []
+    for row in (*context.tuples, *context.attributes):
+        try:
+            admit_row(schema, row)
+            ensure_effective(schema, restrictions, row)
+        except (InvalidRequest, NotFound) as error:
+            key = row.key if isinstance(row, Attribute) else row
+            named = type(error)(f"the contextual row {key} does not fit the schema: {error}", error.code)
+            if isinstance(named, InvalidRequest) or restrictions.may_be_ban(key):
+                raise named from error
+            misfits.append(Misfit(row, named))
+    return misfits
+
+
+def is_only_a_grant(row: RelationTuple | Attribute, texts: Iterable[str]) -> bool:
+    """Return whether some of these stored schemas admit a row, and it may be a ban under none of those."""
+    is_admitted = False
+    for text in texts:
+        try:
+            schema = compile_schema(text)
+            admit_row(schema, row)
+        except (InvalidRequest, LimitExceeded, NotFound):
+            continue
+        if Restrictions(schema).may_be_ban(row.key if isinstance(row, Attribute) else row):
+            return False
+        is_admitted = True
+    return is_admitted
 
 
 def _definition(schema: CompiledSchema, entity_type: str) -> EntityDefinition:

@@ -4,46 +4,44 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest, NotFound
-from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.admission import admit_row, ensure_effective
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
-from ringward.schema.warnings import context_warnings, is_undeclared_wildcard, plain_id_warning, schema_warnings
+from ringward.schema.restrictions import Restrictions
+from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning, schema_warnings
 from ringward.text.documents import UnusableFile
 from ringward.validation.file import SubjectFilterCase, ValidationFile
 
 
 def admit_data(file: ValidationFile) -> CompiledSchema:
-    """Return the compiled schema if it admits every relationship and attribute of the file.
+    """Return the compiled schema if a node would write every relationship and attribute of the file.
 
-    Raises UnusableFile with a line for each that it does not, InvalidSchema for a faulty schema.
+    Raises UnusableFile with a line for each that it would not, InvalidSchema for a faulty schema.
     """
     schema = file.composed.compile() if file.composed else compile_schema(file.schema)
+    restrictions = Restrictions(schema)
     problems = []
-    for relationship in dict.fromkeys(key for key, _ in file.all_relationships):
+    for row in (*dict.fromkeys(key for key, _ in file.all_relationships), *file.attributes):
         try:
-            admit_tuple(schema, relationship)
+            admit_row(schema, row)
+            ensure_effective(schema, restrictions, row)
         except (InvalidRequest, NotFound) as error:
-            problems.append(f"{file.places[relationship]}: relationship {relationship}: {error}")
-    for attribute in file.attributes:
-        try:
-            admit_attribute(schema, attribute)
-        except (InvalidRequest, NotFound) as error:
-            problems.append(f"{file.places[attribute]}: attribute {attribute}: {error}")
+            kind = "attribute" if isinstance(row, Attribute) else "relationship"
+            problems.append(f"{file.places[row]}: {kind} {row}: {error}")
     if problems:
         raise UnusableFile(*problems)
     return schema
 
 
 def file_warnings(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
-    """Yield warnings about the schema, unknown subject types, ignored context, and each ``*`` that is a plain id."""
+    """Yield warnings about the schema, unknown subject types, and each ``*`` that is a plain id."""
     yield from map(str, file.composed.warnings(schema)) if file.composed else schema_warnings(schema)
     cases = [case for scenario in file.scenarios for case in scenario.cases]
     subjects = (case.subject_reference if isinstance(case, SubjectFilterCase) else case.subject for case in cases)
     for kind in sorted({subject.type for subject in subjects} - schema.entities.keys()):
         yield f"an assertion has a subject of the type {kind!r}, which is not in the schema"
-    # Several cases may share a context, so report each warning only once.
-    yield from dict.fromkeys(warning for case in cases for warning in context_warnings(schema, case.context))
     contextual = (row for case in cases for row in case.context.tuples)
     for row in dict.fromkeys((*(key for key, _ in file.all_relationships), *contextual)):
         if is_undeclared_wildcard(schema, row):

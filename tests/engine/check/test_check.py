@@ -111,15 +111,15 @@ class TestVerdicts:
 
     async def test_stored_data_the_schema_disallows_is_ignored_with_any_context(self) -> None:
         """It may be there from an older schema."""
-        beyond_schema = Context(tuples=_rows("doc:x#owner@group:x#member"))
+        context = Context(tuples=_rows("doc:x#viewer@group:x#member"))
         for question in ("doc:a#owner@group:g#member", "doc:a#view@group:g#member", "doc:a#view@robot:r"):
             rows = ("doc:a#owner@group:g#member", "doc:a#owner@robot:r")
-            assert await _verdict(question, *rows, context=beyond_schema) is DENIED
+            assert await _verdict(question, *rows, context=context) is DENIED
             assert await _verdict(question, *rows) is DENIED
 
-    async def test_contextual_tuples_match_whether_the_schema_admits_them_or_not(self) -> None:
-        context = Context(tuples=_rows("doc:a#owner@group:x#member", "group:x#member@robot:r"))
-        assert await _verdict("doc:a#view@robot:r", context=context) is ALLOWED
+    async def test_contextual_tuples_lead_to_each_other(self) -> None:
+        context = Context(tuples=_rows("doc:a#viewer@group:x#member", "group:x#member@user:u"))
+        assert await _verdict("doc:a#view@user:u", context=context) is ALLOWED
 
     async def test_an_entity_without_the_predicate_an_arrow_names_contributes_nothing(self) -> None:
         schema = """
@@ -128,10 +128,9 @@ class TestVerdicts:
             entity team { relation view @user }
             entity doc { relation parent @org @team permission view = parent.view }
         """
-        rows = ["doc:a#parent@org:o", "org:o#admin@user:u"]
-        ghost = Context(tuples=_rows("doc:a#parent@ghost:g"))
-        assert await _verdict("doc:a#view@user:u", *rows, schema=schema, context=ghost) is ALLOWED
-        assert await _verdict("doc:a#view@user:v", *rows, schema=schema, context=ghost) is DENIED
+        rows = ["doc:a#parent@org:o", "org:o#admin@user:u", "doc:a#parent@ghost:g"]
+        assert await _verdict("doc:a#view@user:u", *rows, schema=schema) is ALLOWED
+        assert await _verdict("doc:a#view@user:v", *rows, schema=schema) is DENIED
 
     async def test_a_self_reference_grants_nothing_extra(self) -> None:
         assert await _verdict("doc:a#loop@user:u", "doc:a#owner@user:u") is ALLOWED

@@ -205,19 +205,19 @@ class TestWhatIsFound:
         assert await found(reader, "member", kind="group", subject="group:g#member") == "g outer"
         assert await found(reader, "edit", subject="doc:x#edit") == "x"
 
-    async def test_contextual_tuples_apply_even_if_the_schema_disallows_them(self) -> None:
+    async def test_contextual_tuples_apply(self) -> None:
         reader = store("doc:a#parent@folder:f")
         fitting = Context(tuples=(RelationTuple.parse("folder:f#viewer@user:u"),))
         assert await found(reader, "view", context=fitting) == "a"
-        rows = ("doc:b#viewer@folder:f#view", "folder:f#viewer@user:u")
-        beyond_schema = Context(tuples=tuple(map(RelationTuple.parse, rows)))
-        assert await found(reader, "view", context=beyond_schema) == "a b"
+        rows = ("doc:b#parent@folder:f", "folder:f#viewer@user:u")
+        context = Context(tuples=tuple(map(RelationTuple.parse, rows)))
+        assert await found(reader, "view", context=context) == "a b"
 
     async def test_stored_data_the_schema_disallows_is_ignored_with_any_context(self) -> None:
         reader = store("doc:a#owner@group:g#member", "doc:b#owner@robot:r")
-        beyond_schema = Context(tuples=(RelationTuple.parse("doc:x#owner@group:x#member"),))
-        assert await found(reader, "view", subject="group:g#member", context=beyond_schema) == ""
-        assert await found(reader, "view", subject="robot:r", context=beyond_schema) == ""
+        context = Context(tuples=(RelationTuple.parse("doc:x#viewer@group:x#member"),))
+        assert await found(reader, "view", subject="group:g#member", context=context) == ""
+        assert await found(reader, "view", subject="robot:r", context=context) == ""
 
     async def test_an_unknown_subject_type_finds_nothing_without_reading(self) -> None:
         reader = store("doc:a#owner@user:u")

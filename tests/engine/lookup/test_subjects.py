@@ -144,7 +144,7 @@ class TestWhoIsFound:
         rows = (
             "doc:a#viewer@group:g#member",
             "group:g#member@user:u",
-            "doc:a#viewer@folder:f#view",
+            "doc:a#parent@folder:f",
             "folder:f#viewer@user:w",
         )
         context = Context(tuples=tuple(map(RelationTuple.parse, rows)))

@@ -274,7 +274,8 @@ def test_sentences_match_the_stored_data(question, data, sentence):
 
 def test_a_contextual_tuple_may_use_a_permission_as_userset():
     context = Context(tuples=[RelationTuple.parse("ward:1#nurse@team:a#staff")])
-    explanation = explained("user:ann care ward:1", "team:a#lead@user:ann", context=context, schema=WARDS)
+    schema = WARDS.replace("@team#members", "@team#staff")
+    explanation = explained("user:ann care ward:1", "team:a#lead@user:ann", context=context, schema=schema)
     assert explanation.sentence == "ann is lead of team a, and whoever has staff on it is nurse of ward 1"
 
 

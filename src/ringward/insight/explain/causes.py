@@ -137,14 +137,11 @@ def missing_facts(members: Members, place: Place) -> set[Fact]:
 
 
 def is_in_reach(members: Members, entity_type: str, name: str) -> bool:
-    """Return whether a relation or permission can allow any subject of the question's type.
-
-    If the context has tuples that the schema does not admit, any member can.
-    """
+    """Return whether a relation or permission can allow any subject of the question's type."""
     evaluation = members.evaluation
     reach = evaluation.plan.schema.reach.get((entity_type, name))
     target = RelationTarget(evaluation.subject.type, evaluation.subject.relation)
-    return not evaluation.overlay.fits_schema or (reach is not None and (reach.anyone or target in reach.targets))
+    return reach is not None and (reach.anyone or target in reach.targets)
 
 
 def _visit(causes: Causes, members: Members, place: Place) -> list[tuple[EntityRef, Formula]]:

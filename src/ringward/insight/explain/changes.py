@@ -239,7 +239,7 @@ def _only_add(evaluation: ExplainEvaluation, place: Place, changes: Sequence[Fac
     Such changes cannot take access away, so no check is needed to confirm them.
     """
     excluding = cached_exclusions(evaluation.plan, (place[0].type, place[1])).members
-    return evaluation.overlay.fits_schema and all(
+    return all(
         one.adds and isinstance(one.fact, RelationTuple) and (one.fact.entity_type, one.fact.relation) not in excluding
         for one in changes
     )

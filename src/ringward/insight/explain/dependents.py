@@ -63,8 +63,7 @@ async def influences_of(
     found: dict[Influence, None] = {}
     places: set[Place] = set()
     counts: Counter[MemberKind] = Counter()
-    # The graph has no edges for contextual tuples that the schema does not admit.
-    is_complete = evaluation.overlay.fits_schema
+    is_complete = True
     frontier = [one for change in changes for one in _direct_influences(change, evaluation)]
     while frontier:
         # Edges to other entities need the store, so they are collected and followed in one batch for each level.

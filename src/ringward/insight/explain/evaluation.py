@@ -13,7 +13,7 @@ from ringward.engine.check.pruning import Pruner
 from ringward.engine.check.reads import NO_FACTS, FactBatcher, Place, Tally
 from ringward.engine.check.walk import Walk, walk_question
 from ringward.engine.decisions import ALLOWED, DENIED, Outcome
-from ringward.engine.overlay import Overlay, RuleRuns, overlay_of
+from ringward.engine.overlay import Overlay, RuleRuns, is_admitted, overlay_of
 from ringward.engine.plan import Plan
 from ringward.engine.records import contextual_records
 from ringward.engine.rewrites import RuleLeaf
@@ -78,7 +78,7 @@ class ExplainEvaluation:
 
         This uses the walk, so that the outcomes of the members nearest to the question are recorded too.
         """
-        await self.plan.prepare([self._target], fits_schema=self.overlay.fits_schema)
+        await self.plan.prepare([self._target])
         (question,) = self.request.questions
         return answer_of(
             await walk_question(self._facts, question, self.request.depth, pruner=self._pruner, decided=self._decided)
@@ -111,8 +111,6 @@ class ExplainEvaluation:
 
         The others stay denied whichever facts are left out.
         """
-        if not self.overlay.fits_schema:
-            return members
         denied, _ = await self._pruner.prune(self.subject, [(*entity, name) for entity, name in members])
         return [member for member, is_denied in zip(members, denied, strict=True) if not is_denied]
 
@@ -126,8 +124,8 @@ class ExplainEvaluation:
 
         These are the same reads that a check makes, so after a check they are cached.
         """
-        await self.plan.prepare([self._target], fits_schema=self.overlay.fits_schema)
-        plans = self.plan.predicates_for(self._target, fits_schema=self.overlay.fits_schema)
+        await self.plan.prepare([self._target])
+        plans = self.plan.predicates_for(self._target)
         found = [plans.get((entity.type, name)) for entity, name in members]
         facts = iter(
             await self._read([(one[0], plan.wanted) for one, plan in zip(members, found, strict=True) if plan])
@@ -139,7 +137,7 @@ class ExplainEvaluation:
 
         They may not, since a plan leaves out operands that cannot allow the subject.
         """
-        plans = self.plan.predicates_for(self._target, fits_schema=self.overlay.fits_schema)
+        plans = self.plan.predicates_for(self._target)
         plan = plans.get((member[0].type, member[1]))
         return (member[0].type, name) not in plans or (plan is not None and name in plan.covers)
 
@@ -157,23 +155,11 @@ class ExplainEvaluation:
         """Return an evaluation of the same question as if the changes were stored."""
         added = [change.fact for change in changes if change.adds]
         removed = {_key_of(change.fact) for change in changes if not change.adds}
-        context = self.request.context
-        new_context = Context(
-            tuples=(*context.tuples, *(fact for fact in added if isinstance(fact, RelationTuple))),
-            attributes=(*(fact for fact in added if isinstance(fact, Attribute)), *context.attributes),
-            data=context.data,
-        )
-        return self._other(new_context, self._reader.without(removed))
+        return self._other(self._context_with(added), self._reader.without(removed))
 
     def reduced_to(self, facts: Collection[Fact]) -> ExplainEvaluation:
         """Return an evaluation of the same question as if only these facts were stored."""
-        context = self.request.context
-        new_context = Context(
-            tuples=(*context.tuples, *(fact for fact in facts if isinstance(fact, RelationTuple))),
-            attributes=(*(fact for fact in facts if isinstance(fact, Attribute)), *context.attributes),
-            data=context.data,
-        )
-        return self._other(new_context, _NothingStored())
+        return self._other(self._context_with(facts), _NothingStored())
 
     def assuming(self, results: Mapping[CallKey, bool]) -> ExplainEvaluation:
         """Return an evaluation of the same question as if these rule calls had these results.
@@ -181,6 +167,13 @@ class ExplainEvaluation:
         Only its ``outcomes`` assume them, and those of the evaluations made from it. ``answer_about`` does not.
         """
         return self._other(self.request.context, self._reader, results)
+
+    def _context_with(self, facts: Collection[Fact]) -> Context:
+        """Return the request's context with facts that count as stored ones do: only if the schema admits them."""
+        context = self.request.context
+        tuples = (fact for fact in facts if isinstance(fact, RelationTuple) and is_admitted(self.plan.schema, fact))
+        attributes = (fact for fact in facts if isinstance(fact, Attribute))
+        return Context((*context.tuples, *tuples), (*attributes, *context.attributes), context.data)
 
     def _other(
         self, context: Context, reader: GraphReader, assumed: Mapping[CallKey, bool] | None = None

@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 from ringward.api.headers import note_state
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.renamed_requests import in_own_names
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.engine.plan import Plan
@@ -97,7 +96,8 @@ class Explainer:
             return await self._moments.answer(check.tenant, as_of, work, scope=scope, schema_version=version)
         now = self._now()
         wanted = StateRequest(check.tenant, "", check.schema_version, bound, use=TokenUse.PAST)
-        explanation = await self._invoker.resolver.answer(wanted, partial(self._explain, request, None))
+        arrived = await self._invoker.require_own_answer(check, wanted.bound)
+        explanation = await self._invoker.resolver.answer(wanted, partial(self._explain, request, None), arrived)
         return replace(explanation, at=now)
 
     async def explain_at(self, request: ExplainRequest, moment: Moment, resolved: ResolvedRequest) -> Explanation:
@@ -112,7 +112,7 @@ class Explainer:
 
     async def _explain(self, request: ExplainRequest, past: datetime | None, resolved: ResolvedRequest) -> Explanation:
         without = [*map(resolved.translation().relation_tuple, request.without)]
-        request = replace(request, check=in_own_names(request.check, resolved), without=without)
+        request = replace(request, check=await self._invoker.fitter.fit(request.check, resolved), without=without)
         history = TenantHistory(self._store.history, request.check.tenant, resolved.renames)
         state = _ExplainedState(resolved.snapshot, resolved.plan, past, history)
         await self._ensure_stored(request, state)

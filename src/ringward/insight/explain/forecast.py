@@ -16,7 +16,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import Event, EventKind, ExplainRequest, Forecast
@@ -147,11 +146,10 @@ class _Timeline:
         self._work = 0
         question = request.question
         self._excluding = cached_exclusions(plan, (question.entity.type, question.permission)).members
-        self._fits_schema = overlay_of(request.check.context, plan.schema).fits_schema
 
     def only_grants(self, row: RelationTuple) -> bool:
         """Return whether the schema shows that a relationship cannot count against the check."""
-        return self._fits_schema and (row.entity_type, row.relation) not in self._excluding
+        return (row.entity_type, row.relation) not in self._excluding
 
     async def evaluate(
         self, time: int, inverted: Collection[RelationTuple] = ()

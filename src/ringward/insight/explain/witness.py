@@ -186,7 +186,7 @@ async def _read_everything(members: Members, place: Place) -> None:
 async def _is_enough(members: Members, place: Place, facts: FactSet) -> bool:
     """Return whether the facts allow the place when nothing else is stored."""
     evaluation = members.evaluation
-    if evaluation.overlay.fits_schema and cached_exclusions(evaluation.plan, (place[0].type, place[1])).are_plain:
+    if cached_exclusions(evaluation.plan, (place[0].type, place[1])).are_plain:
         # No check is needed: what was denied behind a plain ``not`` stays denied when less is stored.
         return True
     answer = await evaluation.reduced_to(_facts(facts)).answer_about(place)

@@ -9,7 +9,6 @@ from functools import partial
 from typing import NamedTuple
 
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.renamed_requests import in_own_names
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import Known, State, StateRequest, TokenUse, choose_state
 from ringward.cluster.task_group import all_results
@@ -71,7 +70,7 @@ class ReplayedCheck(NamedTuple):
 class Replayer:
     """Replays recorded checks on this node.
 
-    The tenant index keeps older row versions, so most checks need no read of the store.
+    A check needs no read of the store if the tenant index has its snapshot, as it has most of those since its load.
     """
 
     def __init__(self, invoker: Invoker, *, mark: int) -> None:
@@ -153,8 +152,10 @@ class Replayer:
         self, tenant: str, one: RecordedCheck, at: ResolvedRequest, *, drafted: DraftRenames | None, explains: bool
     ) -> ReplayedCheck:
         try:
-            request = in_own_names(CheckRequest(tenant, (one.question,), one.depth, context=one.context), at)
-        except NotFound as error:
+            request = await self._invoker.fitter.fit(
+                CheckRequest(tenant, (one.question,), one.depth, context=one.context), at
+            )
+        except (InvalidRequest, NotFound) as error:
             return ReplayedCheck(error.copy(), is_at_present=False)
         plan = masked_plan(at.plan, one.masks)
         has_masked_rules = plan is not at.plan
