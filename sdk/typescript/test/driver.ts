@@ -98,7 +98,8 @@ const operations: Record<string, (request: Json) => unknown> = {
       pending: commit.pending.map(plainFact),
     };
   },
-  write_schema: ({ schema, reason }) => client.writeSchema(schema, { reason }),
+  write_schema: ({ schema, reason, lift_bans, revive_grants }) =>
+    client.writeSchema(schema, { reason, liftBans: lift_bans, reviveGrants: revive_grants }),
   read_schema: (r) => client.readSchema(r.version),
   create_tenant: (r) => client.createTenant(r.tenant, r.name).then(() => null),
   delete_tenant: (r) => client.deleteTenant(r.tenant),

@@ -124,7 +124,7 @@ def test_without_the_clause_the_warning_names_the_bans_and_the_clause(cli):
     }
     assert "copied" not in report
     clause = "renamed from blocked"
-    assert cli("schema", "write", "-", stdin=NEW).stderr.splitlines()[:3] == [
+    assert cli("schema", "write", "-", "--lift-bans", stdin=NEW).stderr.splitlines()[:3] == [
         "warning: orphaned: 2 stored relationships doc#blocked, such as doc:1#blocked@user:eve",
         "warning: bans: the rows of doc#blocked are bans: without them, subjects that they deny can gain access",
         f"warning: hint: to rename doc#blocked and keep its rows, end the line of the new name with `{clause}`",

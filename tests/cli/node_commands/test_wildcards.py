@@ -16,7 +16,7 @@ entity user { attribute admin boolean  permission is_admin = admin }
 entity doc { relation viewer @user @user:*  relation banned @user  relation owner @user
   permission view = viewer not banned  permission manage = owner.is_admin }
 """
-PLAIN_BAN = "doc:1#banned@user:* names one user with the id *, not every user"
+PLAIN_ID = "doc:1#owner@user:* names one user with the id *, not every user"
 
 
 @pytest.fixture
@@ -47,15 +47,16 @@ def test_schema_commands_keep_and_compare_wildcards(public):
 
 
 def test_writes_warn_about_a_star_that_is_or_was_a_plain_id(public):
-    assert PLAIN_BAN in public("data", "write", "doc:1#banned@user:*").stderr
-    assert PLAIN_BAN in public("data", "apply", "--write", "doc:1#banned@user:*").stderr
-    warnings = public("schema", "write", "-", stdin=TRAP).stderr
-    assert PLAIN_BAN in warnings
-    assert "doc#manage: owner.is_admin allows any subject" in warnings
-    public("check", "doc:1#view@user:ann")
-    declared = public("schema", "write", "-", stdin=SCHEMA.replace("banned @user", "banned @user:*"))
-    assert "such as doc:1#banned@user:* stand for every user" in declared.stderr
-    public("check", "doc:1#view@user:ann", code=1)
+    assert "would ban nobody" in public("data", "write", "doc:1#banned@user:*", code=2).stderr
+    assert "doc#manage: owner.is_admin allows any subject" in public("schema", "write", "-", stdin=TRAP).stderr
+    assert PLAIN_ID in public("data", "write", "doc:1#owner@user:*").stderr
+    assert PLAIN_ID in public("data", "apply", "--write", "doc:1#owner@user:*").stderr
+    assert PLAIN_ID in public("schema", "write", "-", stdin=TRAP).stderr
+    public("check", "doc:1#owner@user:ann", code=1)
+    wider = SCHEMA.replace("  permission", "  relation owner @user:*\n  permission")
+    declared = public("schema", "write", "-", "--revive-grants", stdin=wider)
+    assert "such as doc:1#owner@user:* stand for every user" in declared.stderr
+    public("check", "doc:1#owner@user:ann")
 
 
 def test_a_backup_keeps_wildcards(public, run, address, tmp_path):
@@ -69,7 +70,7 @@ def test_validate_asserts_exceptions_and_warns(run, tmp_path):
     def validate(expected):
         (tmp_path / "test.yaml").write_text(f"""
 schema: {TRAP.replace(chr(10), " ")!r}
-relationships: ["doc:1#viewer@user:*", "doc:1#banned@user:eve", "doc:1#banned@user:*"]
+relationships: ["doc:1#viewer@user:*", "doc:1#banned@user:eve", "doc:1#owner@user:*"]
 scenarios:
   - subject_filters: [{{entity: "doc:1", subject_reference: user, assertions: {{view: {expected}}}}}]
 """)
@@ -77,7 +78,7 @@ scenarios:
 
     passed = validate("{everyone_except: [eve]}")
     assert passed.exit_code == 0, passed.output
-    assert f"test.yaml:3: {PLAIN_BAN}" in passed.stderr
+    assert f"test.yaml:3: {PLAIN_ID}" in passed.stderr
     assert "owner.is_admin allows any subject" in passed.stderr
     failed = validate("{everyone_except: []}")
     assert (failed.exit_code, "actual:   everyone except [eve]" in failed.output) == (1, True)

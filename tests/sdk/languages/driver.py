@@ -152,8 +152,8 @@ class Driver:
         facts = {name: plain_facts(getattr(commit, name)) for name in ("written", "deleted", "pending")}
         return {"snap_token": commit.snap_token, "schema_version": commit.schema_version, **facts}
 
-    def write_schema(self, schema, reason=""):
-        return self.client.write_schema(schema, reason=reason)
+    def write_schema(self, schema, **options):
+        return self.client.write_schema(schema, **options)
 
     def read_schema(self, version=""):
         return self.client.read_schema(version)

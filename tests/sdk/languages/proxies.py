@@ -32,7 +32,13 @@ from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest
 
 _BUSY = rich_status(LimitExceeded("too many calls", retry_after_s=0.001))
-_HEADERS = {"authorization", "ringward-background", "ringward-change-reason", "ringward-max-staleness"}
+_HEADERS = {
+    "authorization",
+    "ringward-allow",
+    "ringward-background",
+    "ringward-change-reason",
+    "ringward-max-staleness",
+}
 _LATER_FIELDS = ("entity_id_prefix", "relations", "send_start", "entity_types", "with_schemas")
 _FEED = "/ringward.v1.Feed/Watch"
 _EXTENDED = {_FEED: FeedRequest, "/ringward.v1.Relationships/Read": ReadRelationshipsRequest}

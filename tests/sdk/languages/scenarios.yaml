@@ -73,8 +73,9 @@ scenarios:
     - {write: {facts: [*ann_owns]}, save: $granted}
     - {delete: {selections: [*ann_owns]}, gives: {deleted: 1}}
     - {check: *ann, gives: false}
-    - {check: {<<: *ann, snap_token: $granted}, gives: true}
-    - {lookup_entities: {<<: *documents, snap_token: $granted}, gives: [plan]}
+    - {check: {<<: *ann, snap_token: $granted}, gives: false}
+    - {lookup_entities: {<<: *documents, snap_token: $granted}, gives: []}
+    - {lookup_entities: {<<: *documents, snap_token: nonsense}, fails: {kind: CallFailed, code: INVALID_ARGUMENT}}
     - {check: {<<: *ann, snap_token: nonsense}, fails: {kind: CallFailed, code: INVALID_ARGUMENT}}
 
   a mistyped permission is not a wrong tenant:
@@ -409,6 +410,19 @@ scenarios:
     - {check: {<<: *ann, schema_version: $version}, gives: false}
     - delete_tenant: {tenant: "$tenant.a+b@c"}
     - {read_schema: {}, fails: {code: NOT_FOUND}}
+
+  a schema lifts bans and revives grants only if asked:
+    - write: {facts: [*ann_owns, *bob_owns, {entity: "document:plan", relation: blocked, subject: "user:ann"}]}
+    - write_schema:
+        schema: &locked "entity user {} entity document { relation viewer @user relation locked @user permission view = viewer not locked }"
+      fails: {code: FAILED_PRECONDITION}
+      says: lifts bans
+    - {write_schema: {schema: *locked, lift_bans: true}, sends: {ringward-allow: lifted-bans}}
+    - write_schema: {schema: &only_owners "entity user {} entity document { relation owner @user permission view = owner }"}
+      fails: {code: FAILED_PRECONDITION}
+      says: revives 2 stored rows
+    - {write_schema: {schema: *only_owners, revive_grants: true}, sends: {ringward-allow: revived-grants}}
+    - {check: *ann, gives: true}
 
   keys:
     - connect: {token: ""}

@@ -43,6 +43,8 @@ type request struct {
 
 	BelongsTo        []string `json:"belongs_to"`
 	LiftRestrictions bool     `json:"lift_restrictions"`
+	LiftBans         bool     `json:"lift_bans"`
+	ReviveGrants     bool     `json:"revive_grants"`
 }
 
 type driver struct {
@@ -210,7 +212,14 @@ func manage(ctx context.Context, c *ringward.Client, r request) (any, error) {
 			Delete: mapped(r.Delete, item.selection), Write: mapped(r.Write, item.fact), Reason: r.Reason,
 		}))
 	case "write_schema":
-		return writer.WriteSchema(ctx, r.Schema)
+		var effects []ringward.SchemaEffect
+		if r.LiftBans {
+			effects = append(effects, ringward.LiftBans)
+		}
+		if r.ReviveGrants {
+			effects = append(effects, ringward.ReviveGrants)
+		}
+		return writer.WriteSchema(ctx, r.Schema, effects...)
 	case "read_schema":
 		return c.ReadSchema(ctx, r.Version)
 	case "create_tenant":
