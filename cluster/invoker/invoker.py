@@ -6,6 +6,7 @@
 
 If the owner gives no answer, this node does. So a failed owner, or nodes that disagree about the owner, cost cache hits
 but never an answer. A forwarded check also enters ``submit`` on its owner, on an invoker without a router.
+A node that has lost the writer takes these steps only if no peer answers exactly (routing/connected_peers.py).
 
 A batch reads the head once for the calls that have arrived, and then calls ``submit`` for each. Every step returns its
 results at once if it needs no I/O, so that most checks need no task. Otherwise it returns a ``PendingResult``.
@@ -22,9 +23,9 @@ from typing import TypeVar
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key, scope_of
 from ringward.cluster.invoker.evaluator import Evaluator, results_of
+from ringward.cluster.invoker.fitted_requests import RequestFitter
 from ringward.cluster.invoker.lookups import Lookups
 from ringward.cluster.invoker.own_writes import OwnWrites
-from ringward.cluster.invoker.renamed_requests import in_own_names
 from ringward.cluster.invoker.results import (
     Checked,
     CheckResults,
@@ -33,16 +34,15 @@ from ringward.cluster.invoker.results import (
     completed,
 )
 from ringward.cluster.invoker.routing.route import Route, forward
-from ringward.cluster.invoker.routing.router import Router
+from ringward.cluster.invoker.routing.router import RoutedRequest, Router
 from ringward.cluster.invoker.single_flight import SingleFlight
-from ringward.cluster.invoker.state.offers import Offer
+from ringward.cluster.invoker.state.offers import Offer, exact_offer
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, SnapshotResolver
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.engine.decisions import Decision
-from ringward.engine.plan import Plan
 from ringward.model.check import NO_CONTEXT, CheckRequest, PermissionsRequest, Question
 from ringward.model.current_call import EXACT, StalenessBound, current_call
-from ringward.model.errors import REQUEST_ERRORS
+from ringward.model.errors import REQUEST_ERRORS, Unavailable
 from ringward.model.turns import as_check, give_way
 from ringward.telemetry.spans import current_span, set_attribute
 
@@ -75,6 +75,7 @@ class Invoker:
         bound: See ``OwnWrites``.
 
     Attributes:
+        fitter: Fits a request to its schema version.
         lookups: Answers the requests that are not checks.
     """
 
@@ -91,7 +92,8 @@ class Invoker:
         self.resolver = resolver
         self.tenants = resolver.tenants
         self.router = router
-        self.lookups = Lookups(self.tenants, evaluator, cache, router)
+        self.fitter = RequestFitter(self.tenants)
+        self.lookups = Lookups(self.tenants, evaluator, cache, router, self.fitter)
         self.writes = OwnWrites(self.tenants, router, bound)
         self._cache = cache
         self._flights = flights
@@ -105,6 +107,7 @@ class Invoker:
         arrived: float | None,
         bound: StalenessBound = EXACT,
         terms: PeerTerms | None = None,
+        has_asked_peers: bool = False,
     ) -> Checked:
         """Return one answer per question, in order, all at one state.
 
@@ -115,12 +118,17 @@ class Invoker:
                 read so far counts as fresh.
             bound: How stale an answer the call accepts.
             terms: What the called node has decided, if the request was forwarded.
+            has_asked_peers: Whether ``exact_answer`` has returned None for the request.
         """
+        if self.router and self.tenants.is_writer_lost and not has_asked_peers and self.router.connected.candidates():
+            otherwise = partial(self.submit, request, arrived, bound, has_asked_peers=True)
+            return PendingResult(partial(self._ask_peers_first, request, bound, otherwise))
         use = TokenUse.AT_LEAST if request.snap_token and self.resolver.advances(terms) else TokenUse.QUESTION
         wanted = StateRequest(request.tenant, request.snap_token, request.schema_version, bound, terms, use)
         at = self.resolver.resolve_now(wanted, arrived)
         if at is None:
-            return PendingResult(partial(self.rerouting, bound, partial(self._resolve_later, request, wanted, arrived)))
+            later = partial(self._resolve_later, request, wanted, arrived, has_asked_peers=has_asked_peers)
+            return PendingResult(partial(self.rerouting, bound, later))
         results = self._route(request, wanted, at) if self.router else self._answer(request, at)
         if isinstance(results, CheckResults):
             return results
@@ -145,8 +153,10 @@ class Invoker:
 
     def _answer(self, request: CheckRequest, at: ResolvedRequest, max_steps: int | None = None) -> Checked:
         """Answer on this node: take what the cache has, evaluate the rest, and cache that."""
-        if at.renames.steps:  # tested here too, to save each check a call
-            request = in_own_names(request, at)
+        if at.renames.steps or request.context is not NO_CONTEXT:  # tested here too, to save each check a call
+            if (fitted := self.fitter.fit_now(request, at)) is None:
+                return PendingResult(partial(self._fit_later, request, at))
+            request = fitted
         cache = self._cache
         scope = scope_of(request.tenant, at, "" if request.context is NO_CONTEXT else at.plan.context_digest(request))
         cached: list[Decision | None] = []
@@ -188,18 +198,37 @@ class Invoker:
 
     # --- checks that must wait: for their state, a peer or the store ---
 
-    def _resolve_later(
-        self, request: CheckRequest, wanted: StateRequest, arrived: float | None
-    ) -> PendingResult[CheckResults]:
-        """Return the pending result of a check whose state cannot be resolved without a read."""
+    async def _ask_peers_first(
+        self, request: CheckRequest, bound: StalenessBound, otherwise: Callable[[], Checked]
+    ) -> CheckResults:
+        """Return the exact results of a peer, or else those that a node without the writer can give."""
+        if exact := await self._exact_results(request, bound):
+            return exact
+        return await completed(otherwise())
+
+    async def _exact_results(self, request: CheckRequest, bound: StalenessBound) -> CheckResults | None:
+        if (router := self.router) is None:
+            return None
+        return await self.exact_answer(request, bound, lambda peer, offer: router.peers.check(peer, request, offer))
+
+    async def _fit_later(self, request: CheckRequest, at: ResolvedRequest) -> CheckResults:
+        return await completed(self._answer(await self.fitter.fit(request, at), at))
+
+    async def _resolve_later(
+        self, request: CheckRequest, wanted: StateRequest, arrived: float | None, *, has_asked_peers: bool
+    ) -> CheckResults:
+        """Answer a check whose state cannot be resolved without a read."""
+        if self.router and not has_asked_peers:
+            arrived = await self.read_head(request.tenant, wanted.bound, arrived)
+            if exact := await self._exact_results(request, wanted.bound):
+                return exact
         if self.router is None or not self.tenants.is_writer_lost:
-            return PendingResult(partial(self._retrying, wanted, arrived, partial(self._route, request, wanted)))
-        # This node has lost the writer, but the owner may still reach it. So forward without a state, and resolve one
-        # here only if the owner gives no answer.
+            return await self._retrying(wanted, arrived, partial(self._route, request, wanted))
+        # A peer may have a stale answer. So forward without a state, and resolve one here only if none has.
         here = PendingResult(partial(self._retrying, wanted, arrived, partial(self._answer, request)))
         route = self.router.route(request, wanted.bound)
         self.router.record_check(route)
-        return self._forward(route, request, wanted, None, lambda: here) if route.peers else here
+        return await (self._forward(route, request, wanted, None, lambda: here) if route.peers else here)
 
     def _resume(
         self,
@@ -211,7 +240,7 @@ class Invoker:
     ) -> Awaitable[CheckResults]:
         """Continue the attempt that ``submit`` began.
 
-        A retry has another state, so it is routed again.
+        A retry has another state, so it is routed again. The writer may have been lost meanwhile.
 
         Args:
             first: The state of the attempt that was begun.
@@ -219,7 +248,10 @@ class Invoker:
         """
 
         def attempt(at: ResolvedRequest) -> Checked:
-            return PendingResult(rest) if at is first else self._route(request, wanted, at)
+            if at is first:
+                return PendingResult(rest)
+            routed = partial(self._route, request, wanted, at)
+            return PendingResult(partial(self._ask_peers_first, request, wanted.bound, routed))
 
         return self._retrying(wanted, arrived, attempt, first)
 
@@ -312,16 +344,21 @@ class Invoker:
         Returns:
             The request that was built, with its questions in order of declaration, and its results.
         """
-        together = checks_of_all(request, at.plan)
+        together = checks_of_all(request, at)
         here = partial(self._answer, together, at)
         router = self.router
         if router is None or not together.questions:
             return together, await completed(here())
+        sent = partial(replace, together, snap_token=request.snap_token, schema_version=request.schema_version)
+        # A peer of an earlier release answers for a node that has lost the writer only in this form.
+        if self.tenants.is_writer_lost and (exact := await self._exact_results(sent(), wanted.bound)):
+            if exact.state.schema_version != at.state.schema_version:
+                raise Unavailable("this node cannot reach the writer, and lacks the tenant's latest schema")
+            return together, exact
         route = router.route(request, wanted.bound)
         if route.peers:
             router.record_check(route)
-            sent = replace(together, snap_token=request.snap_token, schema_version=request.schema_version)
-            results = await self._forward(route, sent, wanted, at.state, here)
+            results = await self._forward(route, sent(), wanted, at.state, here)
             # In an outage the holder may use another schema version than the one that the questions came from.
             if results.state.schema_version == at.state.schema_version:
                 return together, results
@@ -330,21 +367,64 @@ class Invoker:
         router.placement.count_unrouted(request.tenant)
         return together, await completed(here())
 
+    # --- a node that has lost the writer ---
+
+    async def read_head(self, tenant: str, bound: StalenessBound, arrived: float | None = None) -> float:
+        """In a ring, read the head that a call needs, so that it is known whether the writer is lost.
+
+        Returns when the call arrived, which is now unless it is given.
+        """
+        arrived = self.tenants.now() if arrived is None else arrived
+        known = self.tenants.head(tenant)
+        if self.router and not (known and known.reading.read_at > arrived):
+            await self.resolver.refresh([tenant], bound)
+        return arrived
+
+    async def exact_answer(
+        self, request: RoutedRequest, bound: StalenessBound, call: Callable[[str, Offer], PeerCall[T]]
+    ) -> T | None:
+        """Return a peer's exact answer if this node has lost the writer; None if it has not, or no peer gives one.
+
+        Raises the error that a peer has found in the request.
+
+        Args:
+            call: Creates the call to the peer at an address.
+        """
+        router = self.router
+        if router is None or not (peers := router.exact_peers(request, bound)):
+            return None
+        offer = exact_offer(self.tenants, advances_tokens=self.resolver.advances())
+        answer = await router.connected.first_answer(peers, lambda peer: call(peer, offer))
+        if answer is not None:
+            record = router.record_check if isinstance(request, CheckRequest) else router.record
+            record(Route("exact_peer", peers))
+        return answer
+
+    async def require_own_answer(self, request: RoutedRequest, bound: StalenessBound) -> float:
+        """Do as ``read_head`` does, for a call that is never forwarded.
+
+        Raises Unavailable if this node has lost the writer, and a peer could answer exactly.
+        """
+        arrived = await self.read_head(request.tenant, bound)
+        router = self.router
+        if router and router.exact_peers(request, bound) and (peer := await router.connected.find()):
+            raise Unavailable(f"this node cannot reach the writer, but {peer} can; send the call to that node")
+        return arrived
+
     def rerouting(self, bound: StalenessBound, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Run work that routes and answers a call, and run it again if only peers may be able to answer by now."""
         return self.tenants.retry_on_outage(work) if self.router and bound.outage_s else work()
 
 
-def checks_of_all(request: PermissionsRequest, plan: Plan) -> CheckRequest:
+def checks_of_all(request: PermissionsRequest, at: ResolvedRequest) -> CheckRequest:
     """Return the checks that ``Invoker.permissions`` makes, or raise NotFound for an unknown type."""
-    definition = plan.schema.definition(request.entity.type)
+    definition = at.plan.schema.definition(request.entity.type)
     names = [*definition.permissions]
     if request.with_relations:
         names += definition.relations
-        # The old release of an application looks for the old names.
-        names += (
-            each.old for each in plan.schema.renames if each.entity_type == definition.name and not each.is_attribute
-        )
+        # Until a rename ends, the old release of an application looks for the old name.
+        live = (each for each in at.plan.schema.renames if each.is_among(at.renames.live))
+        names += (each.old for each in live if each.entity_type == definition.name and not each.is_attribute)
     questions = tuple(Question(request.entity, name, request.subject) for name in names)
     # In this RPC, the API's contract does not count the questions themselves as a level of depth.
     return CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator, Sequence
+from math import inf
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from ringward.cluster.invoker.state.offers import Offer
@@ -48,6 +49,17 @@ class ReadResult(NamedTuple, Generic[T]):
     state: State
 
 
+class WriterStatus(NamedTuple):
+    """Whether a peer reaches the writer, and how long ago it last read the head of this node's database.
+
+    Attributes:
+        is_connected: None if the peer runs, but does not say.
+    """
+
+    is_connected: bool | None = None
+    head_age_s: float = inf
+
+
 class PeerCall(Protocol[T_co]):
     """A call to another node.
 
@@ -66,7 +78,8 @@ class PeerCall(Protocol[T_co]):
     def result(self) -> T_co | None:
         """Return the result of a call that has ended; None if this node must answer.
 
-        Raises the ClockUncertain of a peer if this node cannot answer instead.
+        Raises the error of a peer if this node cannot answer instead: its ClockUncertain, or under ``exact_offer`` any
+        error of the request.
         """
 
     def cancel(self) -> None:
@@ -97,10 +110,14 @@ class PendingResult(Generic[T]):
         return await peer_answer(peer) or await self.here()
 
 
-async def peer_answer(call: PeerCall[T]) -> T | None:
-    """Send a call, and return its result; None if the peer gives no answer."""
+async def peer_answer(call: PeerCall[T], left_s: float | None = None) -> T | None:
+    """Send a call, and return its result; None if the peer gives no answer.
+
+    Args:
+        left_s: Replaces the time until the deadline of the client's call.
+    """
     has_ended = asyncio.Event()
-    call.send(has_ended.set, current_call().time_left_s(), None)
+    call.send(has_ended.set, current_call().time_left_s() if left_s is None else left_s, None)
     try:
         await has_ended.wait()
     except BaseException:
@@ -128,6 +145,9 @@ class PeerChecks(Protocol):
 
     def read_back(self, address: str, tenant: str, offer: Offer) -> PeerCall[State]:
         """Create a call that makes a node read a tenant's latest changes into memory, if it tracks the tenant."""
+
+    def writer_status(self, address: str, offer: Offer) -> PeerCall[WriterStatus]:
+        """Create a call that asks a node whether it can answer under an ``exact_offer``."""
 
     def is_avoided(self, address: str) -> bool:
         """Return whether a node is too slow to be asked."""

@@ -1,8 +1,8 @@
 """Forwards checks and reads to other nodes as the public messages, and reads their answers.
 
-Each call carries this node's terms (``offer_for`` in ``../invoker/state/state.py``). Only successes come back. If a
-peer gives no answer, for whatever reason, this node answers itself, and so also finds the error of a bad request.
-``api/rpc/peer_calls.py`` is the other end.
+Each call carries this node's terms (``../invoker/state/offers.py``). If a peer gives no answer, for whatever reason,
+this node answers itself, and so also finds the error of a bad request. Only a node that has lost the writer gets errors
+back, since its memory may allow what a peer has refused. ``api/rpc/peer_calls.py`` is the other end.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from typing import Any, Generic, TypeVar
 from google.protobuf.message import DecodeError, Message
 
 from ringward.cluster import tenants
-from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall, ReadResult
+from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall, ReadResult, WriterStatus
 from ringward.cluster.invoker.state.offers import Offer, state_of_answer
 from ringward.cluster.invoker.state.state import State
 from ringward.cluster.peers.peer import Peer
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.stream import Ask
-from ringward.cluster.peers.wire import encode_terms, snapshot_from_proto
+from ringward.cluster.peers.wire import encode_terms, error_from_proto, snapshot_from_proto
 from ringward.cluster.tenants import ClockUncertain
 from ringward.convert import VERDICTS, context_to_proto
-from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest
+from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest, PermissionsRequest
 from ringward.model.current_call import (
     current_call,
 )
-from ringward.model.errors import ErrorCode
+from ringward.model.errors import ErrorCode, Unavailable
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
 from ringward.model.tuples import EntityRef, SubjectRef
@@ -40,11 +40,12 @@ PATIENCE_S = 1.0
 """How long an owner may take before this node answers itself; half of the caller's time if that is less.
 
 A longer time avoids duplicate work when owners are slow under load, and a shorter one helps callers when an owner
-hangs. A lookup or an expansion may take longer, as long as its node keeps sending frames.
+hangs. A lookup or an expansion may take longer, as long as its node keeps sending frames. So may each call for an exact
+answer from a node that has lost the writer, whose own answer would be stale.
 """
 
 _OUTAGE_PATIENCE_S = 0.25
-"""The same if this node has lost the writer, and can answer from memory.
+"""The same if this node has lost the writer, and the owner's answer may be as stale as one from memory.
 
 The call may have waited a second for a silent writer already, and the owner may be about to do the same.
 """
@@ -52,9 +53,11 @@ The call may have waited a second for a silent writer already, and the owner may
 READ_BACK_S = 0.5
 """How long a write waits for a peer to read it back."""
 
+_NO_REQUEST = pb.ReadBackRequest()  # no bytes
+
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
-_LookupOrExpansion = FilterRequest | ExpandRequest | EntitiesRequest | SubjectsRequest
+_Read = FilterRequest | ExpandRequest | EntitiesRequest | SubjectsRequest | PermissionsRequest
 
 
 class Forwarder:
@@ -81,7 +84,7 @@ class Forwarder:
     def read(
         self,
         address: str,
-        request: _LookupOrExpansion,
+        request: _Read,
         offer: Offer | None,
         *,
         method: pb.Method,
@@ -109,8 +112,12 @@ class Forwarder:
         request = pb.ReadBackRequest(tenant=tenant)
         return _OutgoingCall(self, address, offer, pb.METHOD_READ_BACK, request, lambda it: it, lambda _, at: at)
 
+    def writer_status(self, address: str, offer: Offer) -> PeerCall[WriterStatus]:
+        """See ``PeerChecks``."""
+        return _StatusCall(self, address, offer, pb.METHOD_WRITER_STATUS, _NO_REQUEST, lambda it: it, _writer_status)
 
-def common_fields(request: CheckRequest | _LookupOrExpansion) -> dict[str, Any]:
+
+def common_fields(request: CheckRequest | _Read) -> dict[str, Any]:
     """Return the fields that the messages of all requests have.
 
     Raises ValueError for a context that cannot be converted to a message.
@@ -141,7 +148,7 @@ class _OutgoingCall(Ask, Generic[T]):
         address: str,
         offer: Offer | None,
         method: pb.Method,
-        request: CheckRequest | _LookupOrExpansion | pb.ReadBackRequest,
+        request: CheckRequest | _Read | pb.ReadBackRequest,
         message_of: Callable[[Any], Message],
         parse: Callable[[_OutgoingCall[T], State], T],
     ) -> None:
@@ -156,7 +163,7 @@ class _OutgoingCall(Ask, Generic[T]):
 
     def send(self, on_end: Callable[[], object], left_s: float | None, message: bytes | None) -> None:
         is_read_back = self._method == pb.METHOD_READ_BACK
-        is_patient = not (self.questions or is_read_back)
+        is_patient = not (self.questions or is_read_back) or bool(self._offer and self._offer.terms.is_cut_off)
         is_optional = self._offer is not None and self._offer.has_fallback
         timeout_s = READ_BACK_S if is_read_back else _patience_s(self._offer)
         if left_s is not None:
@@ -224,6 +231,15 @@ class _OutgoingCall(Ask, Generic[T]):
         if self.details and self.details.is_clock_uncertain and offer and not (offer.state or offer.has_fallback):
             # This node has neither the writer nor the tenant, and other holders are as uncertain.
             raise ClockUncertain(self.failure, ErrorCode.EXECUTION)
+        if self.details and offer and offer.terms.is_cut_off:
+            if self.details.HasField("error"):
+                raise error_from_proto(self.details.error)
+            if self.cause == pb.AnswerDetails.CAUSE_REQUEST:
+                # Releases up to 0.9.0 send only a text, which may quote values that the decision log must mask.
+                raise Unavailable(
+                    f"this node cannot reach the writer, and {self._address} refuses the request; "
+                    "send it to that node to learn why"
+                )
         return result
 
     def _answered_at(self) -> State:
@@ -244,12 +260,32 @@ class _OutgoingCall(Ask, Generic[T]):
         return state
 
 
+class _StatusCall(_OutgoingCall[WriterStatus]):
+    """A poll of ``ConnectedPeers``."""
+
+    __slots__ = ()
+
+    def result(self) -> WriterStatus | None:
+        # A peer that refuses the poll, as one of an earlier release does, may still answer calls.
+        return super().result() or (WriterStatus() if self.details else None)
+
+
+def _writer_status(call: _OutgoingCall[WriterStatus], _state: State) -> WriterStatus:
+    status = pb.WriterStatus.FromString(call.response)
+    return WriterStatus(status.is_connected, status.head_age_s)
+
+
 def _check_results(call: _OutgoingCall[CheckResults], state: State) -> CheckResults:
     answers = _single_answer(call.response) if call.questions == 1 else _bulk_answers(call.response)
     if len(answers) != call.questions:
         raise LookupError(f"{len(answers)} answers to {call.questions} questions")
     if call.details is None:
         return CheckResults(answers, state)
+    if errors := call.details.question_errors:
+        answers = [
+            CheckAnswer(error_from_proto(errors[number]), each.check_count) if number in errors else each
+            for number, each in enumerate(answers)
+        ]
     reasons = call.details.reasons
     return CheckResults(answers, state, [tuple(each.facts) for each in reasons], [each.is_cached for each in reasons])
 
@@ -259,7 +295,7 @@ def _nothing() -> None:
 
 
 def _patience_s(offer: Offer | None) -> float:
-    if offer is None or offer.state is not None:
+    if offer is None or offer.state is not None or offer.terms.is_cut_off:
         return PATIENCE_S
     if offer.has_fallback:
         return _OUTAGE_PATIENCE_S

@@ -12,8 +12,12 @@ from ringward.model.errors import (
     ErrorCode,
     FailedPrecondition,
     InvalidRequest,
+    LimitExceeded,
     NotFound,
+    OutsideSchema,
+    RuleFailed,
     StorageFailed,
+    TokenFault,
     Unavailable,
 )
 from ringward.model.snapshot import DatabaseId, Snapshot
@@ -23,10 +27,12 @@ from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 _KINDS: dict[str, type[AuthzError]] = {
     "FailedPrecondition": FailedPrecondition,
     "InvalidRequest": InvalidRequest,
+    "LimitExceeded": LimitExceeded,
     "NotFound": NotFound,
     "StorageFailed": StorageFailed,
 }
 _CODES = {code.value: code for code in ErrorCode}
+_TOKEN_FAULTS = {fault.value: fault for fault in TokenFault}
 _CACHED_TERMS = 1_000  # the calls of one tenant at one head share theirs
 
 
@@ -41,6 +47,7 @@ def encode_terms(terms: PeerTerms) -> bytes:
         max_outage_staleness_s=terms.bound.outage_s,
         advances_tokens=terms.advances_tokens,
         accepts_lease=terms.accepts_lease,
+        last_head=snapshot_to_proto(terms.last_head) if terms.last_head else None,
     ).SerializeToString()
 
 
@@ -55,6 +62,7 @@ def decode_terms(raw: bytes) -> PeerTerms:
         StalenessBound(terms.max_staleness_s, terms.max_outage_staleness_s),
         terms.advances_tokens,
         terms.accepts_lease,
+        snapshot_from_proto(terms.last_head) if terms.HasField("last_head") else None,
     )
 
 
@@ -110,9 +118,25 @@ def question_from_proto(question: pb.Question) -> Question:
 def error_to_proto(error: AuthzError) -> pb.Error:
     """Convert an error to a message, replacing characters that are not valid Unicode."""
     kind = next((name for name, known in _KINDS.items() if isinstance(error, known)), "Unavailable")
-    return pb.Error(kind=kind, message=str(error).encode(errors="replace").decode(), code=error.code or 0)
+    fault = error.token_fault if isinstance(error, InvalidRequest) else None
+    return pb.Error(
+        kind=kind,
+        message=str(error).encode(errors="replace").decode(),
+        code=error.code or 0,
+        is_outside_schema=isinstance(error, OutsideSchema),
+        is_rule_failure=isinstance(error, RuleFailed),
+        token_fault=fault.value if fault else "",
+    )
 
 
 def error_from_proto(message: pb.Error) -> AuthzError:
     """Convert a message to an error; an unknown kind becomes Unavailable."""
-    return _KINDS.get(message.kind, Unavailable)(message.message, _CODES.get(message.code))
+    kind = _KINDS.get(message.kind, Unavailable)
+    if message.is_outside_schema:
+        kind = OutsideSchema
+    elif message.is_rule_failure:
+        kind = RuleFailed
+    error = kind(message.message, _CODES.get(message.code))
+    if isinstance(error, InvalidRequest):
+        error.token_fault = _TOKEN_FAULTS.get(message.token_fault)
+    return error

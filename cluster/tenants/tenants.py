@@ -29,7 +29,7 @@ from ringward.model.pacer import Pacer
 from ringward.model.renames.log import RenameLog
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.base import ScheduleStore
-from ringward.storage.versions import IndexedStore
+from ringward.storage.versions import IndexedStore, StoreHead
 
 T = TypeVar("T")
 
@@ -94,6 +94,11 @@ class Tenants:
         """When the last successful head read began."""
         return self._heads.read_at
 
+    @property
+    def last_head(self) -> StoreHead | None:
+        """The head of that read; None before the first."""
+        return self._heads.last_head
+
     def head(self, name: str) -> TenantHead | None:
         """Return a tenant however old its head is; None if no call may use it."""
         return self._heads.known(name)
@@ -145,6 +150,10 @@ class Tenants:
     def is_writer_silent(self) -> bool:
         """Whether the writer has been lost for so long that no call waits for it."""
         return self._heads.outage.is_silent
+
+    def wait_for_outage(self) -> Awaitable[None]:
+        """Return once the writer is lost."""
+        return self._heads.outage.wait_until_lost()
 
     def retry_on_outage(self, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """See ``WriterOutage.retry_on_outage``."""

@@ -14,10 +14,11 @@ from math import inf
 from typing import Literal, NamedTuple, Protocol, TypeVar
 
 from ringward.cluster.invoker.results import PeerCall, PendingResult, peer_answer
+from ringward.cluster.invoker.routing.connected_peers import MAX_LAG_S
 from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
 from ringward.cluster.invoker.state.state import State, StateRequest
-from ringward.cluster.tenants import Tenants
+from ringward.cluster.tenants import Residency, Tenants
 
 RouteReason = Literal[
     "owner",
@@ -31,11 +32,10 @@ RouteReason = Literal[
     "replayed",
     "large_context",
     "uncertain_time",
+    "exact_peer",
     "outage",
 ]
 """Why a call takes its route. Metrics and spans show these values, and docs/reference/scaling.md lists them."""
-
-_MAX_LAG_S = 2.0  # of a holder that follows the database, behind this node's last head read
 
 
 class Route(NamedTuple):
@@ -78,21 +78,24 @@ def forward(
     if route.reason != "outage":
         return PendingResult(here, call(route.peers[0], resolver.offer(wanted, state)))
     calls = (call(peer, resolver.offer(wanted, None)) for peer in route.peers)
-    return PendingResult(partial(_newest_answer, calls, resolver.tenants, here=here))
+    return PendingResult(partial(_newest_answer, calls, resolver.tenants, tenant=wanted.tenant, here=here))
 
 
-async def _newest_answer(calls: Iterable[PeerCall[T]], tenants: Tenants, *, here: Callable[[], Awaitable[T]]) -> T:
-    """Send one call after another until an answer is recent, and return the newest."""
+async def _newest_answer(
+    calls: Iterable[PeerCall[T]], tenants: Tenants, *, tenant: str, here: Callable[[], Awaitable[T]]
+) -> T:
+    """Send one call after another until an answer is recent, and return the newest, which may be this node's."""
     newest = None
-    newest_at = -inf
+    own = tenants.head(tenant) if tenants.residency(tenant) is Residency.CURRENT else None
+    newest_at = own.reading.read_at if own else -inf
     for call in calls:
         answer = await peer_answer(call)
         if answer is None:
             continue
         read_at = tenants.now() - (answer.state.age_s or 0.0)
-        if read_at >= tenants.read_at - _MAX_LAG_S:
-            return answer
         if read_at > newest_at:
+            if read_at >= tenants.read_at - MAX_LAG_S:
+                return answer
             newest = answer
             newest_at = read_at
     return newest or await here()

@@ -2,21 +2,26 @@
 
 Each question has an owner (``placement.py``), whose cache has the answer if it was asked before. While an owner loads a
 tenant, a node that holds it stands in (``handover.py``). Hot and cheap questions are answered where they arrive.
-Without the writer no tenant can be loaded, so a node that lacks one tries each peer that it is placed on.
+
+A node that has lost the writer first asks the peers that may still reach it (``exact_peers``). If none answers, the
+call takes a route as usual. It prefers the peers that lost the writer later. And since no tenant can be loaded now, a
+node that lacks one tries each peer that it is placed on.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
 from ringward.cluster.invoker.results import PeerChecks
+from ringward.cluster.invoker.routing.connected_peers import ConnectedPeers
 from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.invoker.routing.placement import Placement
 from ringward.cluster.invoker.routing.recent_counts import RecentCounts
 from ringward.cluster.invoker.routing.route import Route, RouteReason
+from ringward.cluster.invoker.state.offers import has_unread_write
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.tenants import Residency, Tenants
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, PermissionsRequest
@@ -77,6 +82,7 @@ class Router:
 
     Args:
         me: The address of this node.
+        other_nodes: See ``ConnectedPeers``. By default, the other members of the ring.
 
     Attributes:
         reasons: The number of calls, by where they were tried first ("here" or "peer"), and why.
@@ -92,10 +98,12 @@ class Router:
         peers: PeerChecks,
         tenants: Tenants,
         forwarding: Forwarding,
+        other_nodes: Callable[[], Sequence[str]] | None = None,
     ) -> None:
         self.placement = placement
         self.handover = handover
         self.peers = peers
+        self.connected = ConnectedPeers(other_nodes or self.other_members, peers, tenants)
         self.counts = RoutingCounts()
         self.reasons: defaultdict[tuple[str, RouteReason], int] = defaultdict(int)
         self.unanswered_rushed = 0
@@ -112,6 +120,9 @@ class Router:
         Args:
             at: The state of a check, unless this node cannot resolve it. Other reads are routed before they have one.
         """
+        is_writer_lost = self._tenants.is_writer_lost if at is None else at.state.is_writer_lost
+        if is_writer_lost and bound != EXACT and (ahead := self.connected.ahead()):
+            return Route("outage", [*dict.fromkeys([*ahead, *self.other_holders(request.tenant)])])
         if request.context is not NO_CONTEXT and _is_large(request.context):
             return Route("large_context")
 
@@ -123,15 +134,15 @@ class Router:
             return Route("holder")
         else:
             self._tenants.want(request.tenant)
-            about = request.subject if isinstance(request, EntitiesRequest | PermissionsRequest) else request.entity
+            about = _about(request)
             owner = self.placement.holder(request.tenant, about, me=self._me) or self._me
             reason = "holder"
 
         node = self.handover.node_for(owner, request.tenant, about)
         if node != owner:
             reason = "loading_owner"
-        if self._depends_on_peers(request.tenant, at):
-            return Route("outage", self._peers_in_outage(node, request, bound))
+        if is_writer_lost and (at is None or self.other_holders(request.tenant)):
+            return Route("outage", self._peers_in_outage(node, request.tenant, bound))
         if node == self._me:
             return Route(reason)
         if self._avoids(node):
@@ -145,6 +156,24 @@ class Router:
         if len(request.questions) == 1 and self._is_hot(request):
             return Route("hot")
         return Route(reason, (node,), self._tries_cheaply_first(request.tenant))
+
+    def exact_peers(self, request: RoutedRequest, bound: StalenessBound) -> Sequence[str]:
+        """Return the peers to ask for an exact answer, in order; none unless this node has lost the writer."""
+        tenants = self._tenants
+        name = request.tenant
+        if not (tenants.is_writer_lost and (peers := self.connected.candidates())) or has_unread_write(name, tenants):
+            return ()
+        own = tenants.head(name)
+        # Such a call would get the same answer from a node that reaches the writer.
+        accepts_own = own and not request.snap_token and own.is_within(bound.usual_s, tenants.now())
+        if accepts_own and tenants.residency(name) is Residency.CURRENT:
+            return ()
+        owner = self.placement.place(name, request.questions[0])[0] if isinstance(request, CheckRequest) else None
+        holders = self.placement.usual_holders(name)
+        about = _about(request)
+        # The hash spreads this node's own share over its peers, and keeps each subject with one of them.
+        peers.sort(key=lambda one: (self.peers.is_avoided(one), one != owner, one not in holders, hash((one, about))))
+        return peers
 
     def record(self, route: Route) -> None:
         """Count the route of a call, and add its reason to the call's span."""
@@ -182,20 +211,11 @@ class Router:
             return ()
         return [each for each in self.placement.usual_holders(tenant) if each != self._me]
 
-    def _depends_on_peers(self, tenant: str, at: ResolvedRequest | None) -> bool:
-        """Return whether this node has lost the writer, and has no state for a call or lacks its tenant."""
-        if at is None:
-            return self._tenants.is_writer_lost
-        return at.state.is_writer_lost and bool(self.other_holders(tenant))
-
-    def _peers_in_outage(self, owner: str, request: RoutedRequest, bound: StalenessBound) -> Sequence[str]:
-        """Return the owner, if that is a peer, and then the tenant's other holders."""
-        owners = [] if owner == self._me else [owner]
-        peers = owners + [each for each in self.other_holders(request.tenant) if each != owner]
-        if bound != EXACT:
-            return peers
-        # An exact answer needs the writer. One peer may still reach it, but asking all would delay each failure.
-        return owners if isinstance(request, CheckRequest) else peers[:1]
+    def _peers_in_outage(self, owner: str, tenant: str, bound: StalenessBound) -> Sequence[str]:
+        """Return the peers that may have a stale answer: the owner, and then the tenant's other holders."""
+        if bound == EXACT:
+            return ()
+        return [*dict.fromkeys(each for each in (owner, *self.other_holders(tenant)) if each != self._me)]
 
     def _tries_cheaply_first(self, tenant: str) -> bool:
         if self._forwarding is Forwarding.COSTLY:
@@ -216,6 +236,13 @@ class Router:
         # Two questions with one hash count as one, which at worst caches them here needlessly.
         hashed = hash((request.tenant, question.entity, question.permission, question.subject))
         return self._passed_on_recently.count(hashed) > _HOT_AT
+
+
+def _about(request: RoutedRequest) -> SubjectRef | EntityRef:
+    """Return what a request is placed by."""
+    if isinstance(request, CheckRequest):
+        return request.questions[0].subject
+    return request.subject if isinstance(request, EntitiesRequest | PermissionsRequest) else request.entity
 
 
 def _is_large(context: Context) -> bool:

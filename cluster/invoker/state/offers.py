@@ -21,7 +21,7 @@ class Offer(NamedTuple):
         max_age_s: The greatest age that this node accepts for a state that the owner chooses.
         same_as: An older state is accepted too if it covers this one, with the same schema version. It then shows all
             that this node knows of the tenant.
-        has_fallback: Whether this node has lost the writer but can answer from memory, and need not wait long.
+        has_fallback: Whether this node has lost the writer, and has another source if this peer gives no answer.
     """
 
     terms: PeerTerms
@@ -47,9 +47,7 @@ def offer_for(wanted: StateRequest, state: State | None, tenants: Tenants) -> Of
         return Offer(PeerTerms(state.database, head, state.schema_version, bound, accepts_lease=state.is_leased), state)
     tenant = tenants.head(wanted.tenant)
     written_at = tenants.written_at(wanted.tenant)
-    # This node has acknowledged a write since its last head read. That write may have gone to a promoted standby,
-    # which the owner doesn't use yet.
-    if written_at >= tenants.read_at:
+    if has_unread_write(wanted.tenant, tenants):
         return None
     # The owner's state must be no older than one that this node can answer at from memory. Without such a state, it
     # must at least show this node's last write.
@@ -68,6 +66,21 @@ def offer_for(wanted: StateRequest, state: State | None, tenants: Tenants) -> Of
     if tenant and tenant.reading.read_at >= written_at and not tenant.has_times:
         same_as = State(tenant.database, tenant.changed_at, wanted.schema_version or tenant.schema_version)
     return Offer(terms, None, tenants.now() - written_at, same_as)
+
+
+def exact_offer(tenants: Tenants, *, advances_tokens: bool = False) -> Offer:
+    """Return the terms on which a node that has lost the writer asks a peer for an exact answer."""
+    head = tenants.last_head
+    terms = PeerTerms(tenants.database, None, "", EXACT, advances_tokens, last_head=head.snapshot if head else None)
+    return Offer(terms, None, has_fallback=True)
+
+
+def has_unread_write(tenant: str, tenants: Tenants) -> bool:
+    """Return whether this node has acknowledged a write since its last head read, so that no peer may choose a state.
+
+    That write may have gone to a promoted standby, which the peer doesn't use yet.
+    """
+    return tenants.written_at(tenant) >= tenants.read_at
 
 
 def state_of_answer(offer: Offer, reported: State | None) -> State | None:

@@ -26,6 +26,7 @@ from ringward.model.errors import (
     Unavailable,
 )
 from ringward.model.snapshot import LOST, DatabaseId, Snapshot, is_of_permify, is_of_store, parse_snap_token
+from ringward.storage.versions import StoreHead
 
 _MAX_TIMED_AGE_S = 1.0  # with an older head, a new read is quicker than waiting out the uncertainty of the time
 _MAX_OWNER_WAIT_S = 0.2  # after a longer wait, the called node may take its owner for stalled
@@ -69,6 +70,7 @@ class PeerTerms(NamedTuple):
             ``bound`` and ``advances_tokens`` (docs/adr/0025).
         advances_tokens: Whether the request's snap token means "at least as new".
         accepts_lease: Whether the owner may use a leased head of its own that is earlier than ``head``.
+        last_head: The called node's last head, if it has lost the writer and asks for an exact answer.
     """
 
     database: DatabaseId
@@ -77,6 +79,20 @@ class PeerTerms(NamedTuple):
     bound: StalenessBound = EXACT
     advances_tokens: bool = False
     accepts_lease: bool = False
+    last_head: Snapshot | None = None
+
+    @property
+    def is_cut_off(self) -> bool:
+        """Whether the called node has lost the writer, and asks for an exact answer or the request's error."""
+        return self.last_head is not None
+
+    def accepts(self, database: DatabaseId, head: StoreHead | None) -> bool:
+        """Return whether an owner may answer from a database, of which it has read this head."""
+        if database == self.database:
+            return True
+        # A node that is cut off misses a restart or a failover. The new timeline must have all that it has seen.
+        seen = self.last_head
+        return seen is not None and head is not None and database.mark == self.database.mark and head.includes(seen)
 
 
 @value_class
@@ -197,7 +213,7 @@ def choose_state(wanted: StateRequest, known: Known) -> State | Missing:
     """
     if (terms := wanted.terms) is not None:
         database = known.tenant.database if known.tenant else known.database
-        if database != terms.database:
+        if database != terms.database and not (known.tenant and terms.accepts(database, known.tenant.reading.head)):
             # Refuse only after a fresh read: the called node may have noticed a failover before this one.
             if known.is_fresh:
                 raise Unavailable(f"it uses {database}, and the called node {terms.database}")

@@ -142,6 +142,11 @@ class HeadTracker:
         return self._reading.read_at if self._reading else -inf
 
     @property
+    def last_head(self) -> StoreHead | None:
+        """The head of the last successful read; None before the first."""
+        return self._reading.head if self._reading else None
+
+    @property
     def clock_skew_s(self) -> float | None:
         """The result of ``skew_of`` for the last read; None before the first."""
         return skew_of(self._reading, now=self.now(), wall_time=time.time()) if self._reading else None

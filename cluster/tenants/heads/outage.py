@@ -52,7 +52,7 @@ class WriterOutage:
         self._now = clock
         self._replied_at = clock()
         self._slowness_s = 0.0  # added to timeouts, in proportion to the last successful read
-        self._lost = asyncio.Event()  # wakes ``probe``
+        self._lost = asyncio.Event()  # set while ``is_lost``
         self._in_progress: dict[asyncio.Timeout, asyncio.Task[object] | None] = {}  # what an outage interrupts
 
     @property
@@ -96,6 +96,10 @@ class WriterOutage:
         finally:
             # See ``retry_on_outage`` for why the local is deleted.
             del self._in_progress[scope], scope
+
+    async def wait_until_lost(self) -> None:
+        """Return once the writer is lost."""
+        await self._lost.wait()
 
     async def probe(
         self, read: Callable[[], Awaitable[object]], refresh_replica: Callable[[], Awaitable[None]] | None

@@ -53,7 +53,7 @@ class Asks(_message.Message):
     def __init__(self, first_id: _Optional[int] = ..., requests: _Optional[_Iterable[bytes]] = ..., options: _Optional[_Iterable[_Union[AskOptions, _Mapping[str, object]]]] = ..., cancellations: _Optional[_Iterable[int]] = ..., farewell: _Optional[bool] = ..., terms: _Optional[_Iterable[bytes]] = ..., terms_of_requests: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Terms(_message.Message):
-    __slots__ = ("database", "head", "schema_version", "max_staleness_s", "max_outage_staleness_s", "advances_tokens", "accepts_lease", "is_cut_off")
+    __slots__ = ("database", "head", "schema_version", "max_staleness_s", "max_outage_staleness_s", "advances_tokens", "accepts_lease", "last_head")
     DATABASE_FIELD_NUMBER: _ClassVar[int]
     HEAD_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -61,7 +61,7 @@ class Terms(_message.Message):
     MAX_OUTAGE_STALENESS_S_FIELD_NUMBER: _ClassVar[int]
     ADVANCES_TOKENS_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_LEASE_FIELD_NUMBER: _ClassVar[int]
-    IS_CUT_OFF_FIELD_NUMBER: _ClassVar[int]
+    LAST_HEAD_FIELD_NUMBER: _ClassVar[int]
     database: Database
     head: Snapshot
     schema_version: str
@@ -69,8 +69,8 @@ class Terms(_message.Message):
     max_outage_staleness_s: float
     advances_tokens: bool
     accepts_lease: bool
-    is_cut_off: bool
-    def __init__(self, database: _Optional[_Union[Database, _Mapping[str, object]]] = ..., head: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., advances_tokens: _Optional[bool] = ..., accepts_lease: _Optional[bool] = ..., is_cut_off: _Optional[bool] = ...) -> None: ...
+    last_head: Snapshot
+    def __init__(self, database: _Optional[_Union[Database, _Mapping[str, object]]] = ..., head: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., max_staleness_s: _Optional[float] = ..., max_outage_staleness_s: _Optional[float] = ..., advances_tokens: _Optional[bool] = ..., accepts_lease: _Optional[bool] = ..., last_head: _Optional[_Union[Snapshot, _Mapping[str, object]]] = ...) -> None: ...
 
 class Database(_message.Message):
     __slots__ = ("mark", "timeline")
@@ -216,18 +216,20 @@ class Question(_message.Message):
     def __init__(self, entity_type: _Optional[str] = ..., entity_id: _Optional[str] = ..., permission: _Optional[str] = ..., subject_type: _Optional[str] = ..., subject_id: _Optional[str] = ..., subject_relation: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Error(_message.Message):
-    __slots__ = ("kind", "message", "code", "is_outside_schema", "token_fault")
+    __slots__ = ("kind", "message", "code", "is_outside_schema", "token_fault", "is_rule_failure")
     KIND_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     IS_OUTSIDE_SCHEMA_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FAULT_FIELD_NUMBER: _ClassVar[int]
+    IS_RULE_FAILURE_FIELD_NUMBER: _ClassVar[int]
     kind: str
     message: str
     code: int
     is_outside_schema: bool
     token_fault: str
-    def __init__(self, kind: _Optional[str] = ..., message: _Optional[str] = ..., code: _Optional[int] = ..., is_outside_schema: _Optional[bool] = ..., token_fault: _Optional[str] = ...) -> None: ...
+    is_rule_failure: bool
+    def __init__(self, kind: _Optional[str] = ..., message: _Optional[str] = ..., code: _Optional[int] = ..., is_outside_schema: _Optional[bool] = ..., token_fault: _Optional[str] = ..., is_rule_failure: _Optional[bool] = ...) -> None: ...
 
 class CardRequest(_message.Message):
     __slots__ = ()

@@ -150,10 +150,17 @@ class Cluster:
             peers=self.forwarder,
             tenants=check_stack.tenants,
             forwarding=settings.forwarding,
+            other_nodes=self._other_nodes,
         )
         # This invoker has no router, so a forwarded check is never forwarded again.
         local = check_stack.invoker()
-        calls = PeerCalls(local, me=me.address, count_received=view.placement.count_received, tracer=tracer)
+        calls = PeerCalls(
+            local,
+            me=me.address,
+            count_received=view.placement.count_received,
+            on_write=self.router.connected.record_peer_write,
+            tracer=tracer,
+        )
         self.admin = NodeClusterAdmin(
             info=self._current_info,
             counts=self.counts,
@@ -204,6 +211,7 @@ class Cluster:
                 kept_running(
                     self.member_tracker.run,
                     self._follow_ring,
+                    self._poll_in_outages,
                     self._track_own_share,
                     partial(self.router.handover.run, self._peer_client.fetch_holdings),
                 ),
@@ -319,8 +327,20 @@ class Cluster:
         ring = self.member_tracker.ring
         while True:
             ring = await self.member_tracker.changed(ring)
-            self.peers.keep_only({member.address for member in self.member_tracker.members})
+            self.peers.keep_only(self._other_nodes())
             self._preloader.review()
+
+    async def _poll_in_outages(self) -> None:
+        """Whenever the writer is lost, track which peers still reach it."""
+        while True:
+            await self.router.connected.poll_during_outage()
+            self.peers.keep_only(self._other_nodes())
+
+    def _other_nodes(self) -> list[str]:
+        """Return the addresses of the nodes that this one may send calls to, in all zones."""
+        others = [member.address for member in self.member_tracker.members if member.address != self.address]
+        # Without the writer, this node misses a restart or a failover, and keeps out the nodes that have followed it.
+        return others + self.member_tracker.on_other_databases if self._heads.outage.is_lost else others
 
     async def _track_own_share(self) -> None:
         """Update ``own_share_ratio`` whenever the ring changes."""

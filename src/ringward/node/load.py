@@ -142,6 +142,7 @@ class LoadReporter:
             warning=self._health.warning,
             unacknowledged_commits=self._unacknowledged_commits(),
             lease=self._lease(),
+            max_outage_staleness_s=self._checks.staleness.outage_s,
             own_findings=pb.OwnFindings(findings=findings),
         )
 

@@ -2,52 +2,29 @@
 
 import asyncio
 import time
-from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import pytest
 
 from ringward.cluster.invoker.results import completed
-from ringward.cluster.invoker.state.state import PeerTerms, StateRequest
+from ringward.cluster.invoker.state.state import PeerTerms
 from ringward.cluster.peers.breaker import BreakerSettings
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants import Residency
 from ringward.cluster.tenants.heads import outage
-from ringward.model.check import PermissionsRequest, Verdict
+from ringward.model.check import Verdict
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import OutcomeUnknown, Unavailable
-from ringward.model.expand import ExpandRequest
-from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
 from ringward.model.periods import Period
 from ringward.model.snapshot import Snapshot, encode_snap_token
-from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
-from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
+from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
-from tests.support.current_call import in_call
+from tests.api.rpc.forwarded_methods import GRANT, IN_OUTAGE, METHODS, SCHEMA, failures, load_tenant, views
 from tests.support.patience import NEVER_S
 from tests.support.pipeline import Pipeline, request, write
 from tests.support.two_stacks import ME, PEER, TwoStacks
 from tests.support.writes import write_to
-
-SCHEMA = "entity user {} entity doc { relation viewer @user  relation editor @user  permission view = viewer }"
-GRANT, ANN, DOC = "doc:1#viewer@user:ann", SubjectRef("user", "ann"), EntityRef("doc", "1")
-IN_OUTAGE = StalenessBound(outage_s=300)
-ENTITIES, SUBJECTS = EntitiesRequest("t1", "doc", "view", ANN, 20), SubjectsRequest("t1", DOC, "view", "user")
-METHODS = {
-    "check": (request("ann"), lambda it: it.can == CHECK_RESULT_ALLOWED),
-    "bulk_check": (request("ann", "bob"), lambda it: it.results[0].can == CHECK_RESULT_ALLOWED),
-    "subject_permission": (
-        PermissionsRequest("t1", DOC, ANN, 20, with_relations=False),
-        lambda it: it.results["view"] == CHECK_RESULT_ALLOWED,
-    ),
-    "expand": (ExpandRequest("t1", DOC, "viewer"), lambda it: it.tree.leaf.subjects.subjects),
-    "lookup_entity": (ENTITIES, lambda it: it.entity_ids),
-    "entity_stream_part": (ENTITIES, lambda it: it.responses),
-    "lookup_subject": (SUBJECTS, lambda it: it.subject_ids),
-    "subjects": (SUBJECTS, lambda it: it.subject_ids),
-    "filter": (FilterRequest("t1", "doc", "view", ANN, 20), lambda it: it.condition.values),
-}
 
 
 async def filled_store():
@@ -75,20 +52,6 @@ async def node(storage):
 @pytest.fixture(params=METHODS)
 def method(request):
     return request.param
-
-
-async def views(node, method, bound=EXACT, **changes):
-    template, allows = METHODS[method]
-    handler, asked = (
-        getattr(node.permission, method, None) or getattr(node.lookup, method),
-        replace(template, **changes),
-    )
-    with in_call(bound=bound):
-        return bool(allows(await handler(PageOf(asked, 5) if template in (ENTITIES, SUBJECTS) else asked)))
-
-
-def failures(node):
-    return [ask.failure for ask, _ in node.sent]
 
 
 async def test_an_owner_on_a_copy_of_the_database_refuses(storage, other_storage, node, method):
@@ -287,12 +250,6 @@ async def test_a_holder_that_is_far_behind_answers_only_if_none_is_current(stora
         await current.peer.heads.read_unless_lost([])
         await lose_writer(lacking)
         assert await views(lacking, method, IN_OUTAGE) is not is_other_current
-
-
-async def load_tenant(stack):
-    stack.indexes.want((await stack.resolver.resolve(StateRequest("t1"))).tenant)
-    async with kept_running(stack.indexes.run):
-        await stack.indexes.settled()
 
 
 async def test_in_an_outage_a_node_that_lacks_a_type_asks_the_other_holders(storage, method):

@@ -8,7 +8,18 @@ from ringward.cluster.member import Member
 from ringward.cluster.peers.node_info import NodeInfo, NodeState, Protocols, node_info_from_proto, node_info_to_proto
 from ringward.cluster.peers.wire import error_from_proto, error_to_proto, question_from_proto, question_to_proto
 from ringward.model.check import Question
-from ringward.model.errors import ErrorCode, InvalidRequest, LimitExceeded, NotFound, RuleFailed, Unavailable
+from ringward.model.errors import (
+    Conflict,
+    ErrorCode,
+    InvalidRequest,
+    LimitExceeded,
+    NotFound,
+    OutsideSchema,
+    RuleFailed,
+    SnapshotExpired,
+    TokenFault,
+    Unavailable,
+)
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 
@@ -28,11 +39,25 @@ def test_questions_arrive_unchanged(question):
 
 
 @pytest.mark.parametrize(
-    ("sent", "kind"), [(NotFound, NotFound), (RuleFailed, InvalidRequest), (LimitExceeded, Unavailable)]
+    ("sent", "kind"),
+    [
+        (NotFound, NotFound),
+        (OutsideSchema, OutsideSchema),
+        (RuleFailed, RuleFailed),
+        (SnapshotExpired, InvalidRequest),
+        (LimitExceeded, LimitExceeded),
+        (Conflict, Unavailable),
+    ],
 )
 def test_errors_keep_their_kind_code_and_text(sent, kind):
     arrived = error_from_proto(error_to_proto(sent("bad \udc00 id", ErrorCode.VALIDATION)))
     assert (type(arrived), arrived.code, str(arrived)) == (kind, ErrorCode.VALIDATION, "bad ? id")
+
+
+def test_an_error_keeps_the_fault_of_its_token():
+    assert (
+        error_from_proto(error_to_proto(InvalidRequest("", token_fault=TokenFault.LOST))).token_fault is TokenFault.LOST
+    )
 
 
 @pytest.mark.parametrize("state", NodeState)

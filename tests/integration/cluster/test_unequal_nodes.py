@@ -6,8 +6,8 @@ tells which generation it saw. The ring has more than three nodes, so that looku
 
 import asyncio
 from collections import Counter
-from contextlib import AsyncExitStack, suppress
-from dataclasses import dataclass, field
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
 from itertools import count
 from math import inf
 from time import monotonic
@@ -18,11 +18,12 @@ import pytest
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import changes_pb2, inspect_pb2, lookup_pb2
+from tests.integration.cluster.database_links import Link
 from tests.support.client import tuple_message
 from tests.support.cluster_load import client_of
 from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, fleet_of
-from tests.support.loopback import connection, serving
+from tests.support.loopback import serving
 from tests.support.postgres import postgres_server, replica_of
 from tests.support.seeds import seeded
 
@@ -45,36 +46,6 @@ class Generation:
     writer: str
     token: str = ""
     acknowledged_at: float = inf
-
-
-@dataclass
-class Link:
-    """A node's way to its database. target: a port; None refuses connections."""
-
-    target: int | None
-    open: set = field(default_factory=set)
-
-    def lead_to(self, target):
-        self.target = target
-        for writer in self.open:
-            writer.transport.abort()
-
-    async def connect(self, reader, writer):
-        async def pass_on(source, sink):
-            with suppress(OSError):
-                while chunk := await source.read(65_536):
-                    sink.write(chunk)
-            sink.close()
-
-        if not self.target:
-            return
-        self.open.add(writer)
-        try:
-            async with connection("127.0.0.1", self.target) as (there_reader, there), asyncio.TaskGroup() as group:
-                group.create_task(pass_on(reader, there))
-                group.create_task(pass_on(there_reader, writer))
-        finally:
-            self.open.remove(writer)
 
 
 class History:

@@ -140,6 +140,14 @@ def test_problems_of_the_read_lease_give_their_findings(nodes, state, kinds):
     assert judged(*nodes) == (state, kinds)
 
 
+def test_unequal_outage_bounds_are_reported_with_their_nodes():
+    bounded = [node(name, max_outage_staleness_s=120) for name in "ab"]
+    assert judged(*bounded, node("of an earlier release")) == ("healthy", [])
+    [finding] = verdict_of([*bounded, node("c", max_outage_staleness_s=0)], with_causes=True).findings
+    assert (finding.severity, finding.kind, sorted(finding.nodes)) == ("degraded", "outage_bounds_differ", [*"abc"])
+    assert finding.text.endswith("service.max_outage_staleness: 0 s on c; 120 s on a, b.")
+
+
 @pytest.mark.parametrize(("needed_ms", "advice"), [(1000, "ringward lease set 1000ms"), (2000, "No lease up to")])
 def test_the_farthest_node_decides_which_lease_would_do(needed_ms, advice):
     nodes = [leased(), leased("b", needed_ms=100, now=WAITING), leased("c", needed_ms=needed_ms, now=WAITING)]

@@ -7,6 +7,9 @@ the other end.
 The called node also chooses the snapshot and the schema version (``PeerTerms``). A call is answered on those terms, or
 refused; no setting of this node applies. A check waits for a head read only if this node does not know its tenant at
 the given snapshot yet.
+
+A called node that is *cut off* has lost the writer, and asks for an exact answer. It also gets the errors of a request,
+or it would answer from its memory instead.
 """
 
 from __future__ import annotations
@@ -31,8 +34,9 @@ from ringward.cluster.invoker.results import CheckResults
 from ringward.cluster.invoker.state.state import State, has_reached
 from ringward.cluster.peers.forwarding import READ_BACK_S
 from ringward.cluster.peers.request_handler import Reply
-from ringward.cluster.peers.wire import decode_terms, snapshot_to_proto
-from ringward.cluster.tenants import ClockUncertain
+from ringward.cluster.peers.wire import decode_terms, error_to_proto, snapshot_to_proto
+from ringward.cluster.tenants import ClockUncertain, HeadNeed
+from ringward.model.check import CheckAnswer, Verdict
 from ringward.model.current_call import (
     EXACT,
     CurrentCall,
@@ -59,6 +63,8 @@ Otherwise the called node would stop waiting and evaluate them itself, and each 
 # Shorter than the called node's timeout, or a large change would count against this node's breaker.
 _READ_BACK_S = 0.8 * READ_BACK_S
 
+_UNDECIDED = CheckAnswer(Verdict.DENIED, 0)  # in a response, for a question whose error is in the details
+
 
 class PeerCalls:
     """The handlers and caches that all forwarded calls share.
@@ -67,6 +73,7 @@ class PeerCalls:
         invoker: Answers on this node.
         me: This node's address.
         count_received: See ``Placement``.
+        on_write: Called when a peer is about to acknowledge a write.
         tracer: Continues the traces of peers.
     """
 
@@ -76,6 +83,7 @@ class PeerCalls:
         *,
         me: str,
         count_received: Callable[[str], None],
+        on_write: Callable[[], None] = lambda: None,
         tracer: Tracer | None = None,
     ) -> None:
         permission = PermissionService(invoker)
@@ -88,11 +96,13 @@ class PeerCalls:
             pb.METHOD_LOOKUP_ENTITY: (public.PermissionLookupEntityRequest, permission.lookup_entity),
             pb.METHOD_LOOKUP_ENTITY_STREAM: (public.PermissionLookupEntityRequest, permission.entity_stream_part),
             pb.METHOD_LOOKUP_SUBJECT: (public.PermissionLookupSubjectRequest, permission.lookup_subject),
+            pb.METHOD_SUBJECT_PERMISSION: (public.PermissionSubjectPermissionRequest, permission.all_permissions),
             pb.METHOD_SUBJECTS: (public.PermissionLookupSubjectRequest, lookup.subjects),
             pb.METHOD_FILTER: (lookup_pb2.FilterRequest, lookup.filter),
         }
         self.tenants = invoker.tenants
         self.count_received = count_received
+        self.on_write = on_write
         self.new_call = partial(_IncomingCall, self)
         self._me = me
         self._tracer = tracer
@@ -155,7 +165,11 @@ class _IncomingCall(BatchedCall):
             self._call.wants_reasons = options.wants_reasons
             self._span = calls.span_of(options)
             set_span(self._span)
+            if method == pb.METHOD_WRITER_STATUS:
+                self._task = asyncio.get_running_loop().create_task(self._report_writer(raw_terms))
+                return
             if method == pb.METHOD_READ_BACK:
+                calls.on_write()
                 self._task = asyncio.get_running_loop().create_task(self._read_back(raw))
                 return
         try:
@@ -215,14 +229,44 @@ class _IncomingCall(BatchedCall):
         finally:
             self._task = None
 
+    async def _report_writer(self, raw_terms: bytes) -> None:
+        tenants = self._calls.tenants
+        try:
+            terms = decode_terms(raw_terms)
+            # The last head read may be a second old, and the writer may hang by now.
+            await tenants.refresh([], HeadNeed.FRESH_OR_PEERS)
+            status = pb.WriterStatus(head_age_s=inf)
+            if terms.accepts(tenants.database, tenants.last_head):
+                status.is_connected = not tenants.is_writer_lost
+                status.head_age_s = tenants.now() - tenants.read_at
+            self._end(status.SerializeToString(), pb.AnswerDetails())
+        except (AuthzError, DecodeError):
+            self._end(b"", pb.AnswerDetails(refusal="it could not read the head"))
+        finally:
+            self._task = None
+
     def _reply(self, results: CheckResults, _arrived: float | None) -> None:
-        for answer in results.answers:
-            # Raise an item's error, which refuses the whole call: a bulk response has no field for it.
-            answer.verdict()
+        errors = {}
+        for number, answer in enumerate(results.answers):
+            if isinstance(error := answer.outcome, AuthzError):
+                if not self._sends_back(error):
+                    # Raise an item's error, which refuses the whole call: a bulk response has no field for it.
+                    answer.verdict()
+                errors[number] = error_to_proto(error)
+        if errors:
+            answers = [_UNDECIDED if number in errors else each for number, each in enumerate(results.answers)]
+            results = results._replace(answers=answers)
         if (details := self._details_of(results.state, has_reasons=bool(results.reasons))) is not None:
+            for number, message in errors.items():
+                details.question_errors[number].CopyFrom(message)
             for number, reason in enumerate(results.reasons):
                 details.reasons.add(facts=reason, is_cached=bool(results.cached and results.cached[number]))
         self._end(self._handler.encode(results), details)
+
+    def _sends_back(self, error: AuthzError) -> bool:
+        """Return whether an error is the answer for a node that is cut off: no retry and no other node would help."""
+        is_final = isinstance(error, REQUEST_ERRORS) or (isinstance(error, LimitExceeded) and not error.retry_after_s)
+        return is_final and self._terms is not None and self._terms.is_cut_off
 
     def _details_of(self, state: State, *, has_reasons: bool = False) -> pb.AnswerDetails | None:
         """Return the details of an answer's state, or None if the called node does not need them.
@@ -252,6 +296,8 @@ class _IncomingCall(BatchedCall):
         is_common_outage = isinstance(error, Unavailable) and self._terms is not None and not self._terms.schema_version
         if not (isinstance(error, LimitExceeded | ClockUncertain) or is_common_outage):
             details.cause = details.CAUSE_REQUEST if isinstance(error, REQUEST_ERRORS) else details.CAUSE_FAILURE
+        if isinstance(error, AuthzError) and self._sends_back(error):
+            details.error.CopyFrom(error_to_proto(error))
         drop_tracebacks(error)
         self._end(b"", details)
 

@@ -19,12 +19,13 @@ from ringward.api.rpc.pages import MAX_ITEMS, MAX_RESPONSE_BYTES, cursor_of, pag
 from ringward.api.rpc.reads import ReadHandler, state_request
 from ringward.api.services import parsed_off_loop, takes
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.results import CheckResults
+from ringward.cluster.invoker.results import CheckResults, ReadResult
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.cluster.peers.forwarding import Forwarder
 from ringward.convert import (
     RESULTS,
+    VERDICTS,
     arguments_from_proto,
     context_from_proto,
     entity_from_proto,
@@ -32,9 +33,9 @@ from ringward.convert import (
     subject_from_proto,
 )
 from ringward.engine.lookup.filters import ADVICE
-from ringward.model.check import NO_CONTEXT, CheckRequest, PermissionsRequest, Question
+from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest, PermissionsRequest, Question
 from ringward.model.conditions import Condition
-from ringward.model.current_call import current_call
+from ringward.model.current_call import EXACT, current_call
 from ringward.model.decision_log import AskedChecks
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded
 from ringward.model.expand import ExpandRequest
@@ -61,6 +62,7 @@ from ringward.telemetry.call_metrics import BulkCounts
 if TYPE_CHECKING:
     from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
 
+_Stream = tuple[tuple[str, str] | None, AsyncGenerator[tuple[str, str]]]  # the first id and token, and the others
 AnsweredChecks = tuple[CheckRequest, CheckResults]
 """Checks, and their results."""
 DEFAULT_PAGE_SIZE = 1000  # of lookups
@@ -220,6 +222,12 @@ class PermissionService:
         self.entity_stream_part = read(
             dispatch.METHOD_LOOKUP_ENTITY_STREAM, _entities_request, self._stream_part, dispatch.EntityStream
         )
+        self.all_permissions = read(
+            dispatch.METHOD_SUBJECT_PERMISSION,
+            permissions_request_of,
+            self._all_permissions,
+            PermissionSubjectPermissionResponse,
+        )
         self.lookup_subject = read(
             dispatch.METHOD_LOOKUP_SUBJECT, _subjects_request, self._subjects, PermissionLookupSubjectResponse
         )
@@ -230,12 +238,7 @@ class PermissionService:
 
         The whole call fails if one of them cannot be decided.
         """
-        checks, answered = await self._recorded_permissions(request)
-        results = {
-            question.permission: RESULTS[answer.verdict()]
-            for question, answer in zip(checks.questions, answered.answers, strict=True)
-        }
-        return PermissionSubjectPermissionResponse(results=results)
+        return _permissions_response(*await self._recorded_permissions(request))
 
     async def lookup_entity_stream(
         self, request: PermissionLookupEntityRequest
@@ -245,9 +248,11 @@ class PermissionService:
         The last one has no token.
         """
         wanted, size = await parsed_off_loop(request, _entities_request, request.ByteSize())
-        # While a peer has the tenant's data and this node does not, fetch the stream from that peer in parts.
-        while route := self.entity_stream_part.route(wanted):
-            part = await self.entity_stream_part.ask(route, PageOf(wanted, min(size, MAX_ITEMS)))
+        # While a peer has the tenant's data or the writer, and this node does not, fetch the stream from it in parts.
+        begin = partial(self._invoker.rerouting, current_call().bound)
+        while isinstance(answer := await begin(partial(self._begin_stream, wanted, size)), ReadResult):
+            note_state(answer.state)
+            part = answer.response
             for response in part.responses:
                 yield response
             size -= len(part.responses)
@@ -258,23 +263,31 @@ class PermissionService:
                 return
             wanted = replace(wanted, **cursor_of(token, request.metadata)._asdict())
 
-        async def begin(at: ResolvedRequest) -> tuple[tuple[str, str] | None, AsyncGenerator[tuple[str, str]]]:
-            await give_way()
-            if wanted.scope:
-                _warn_of_scope(wanted, at)
-            found = tokens_of(self._invoker.lookups.entities(wanted, at, about=size + 1), size)
-            first = await anext(found, None)
-            note_state(at.state)
-            return first, found
-
-        resolver = self._invoker.resolver
-        state = state_request(wanted, current_call().bound, advances=resolver.advances())
-        first, rest = await resolver.answer_lookup(state, begin)
+        first, rest = answer
         async with aclosing(rest):
             if first is not None:
                 yield PermissionLookupEntityStreamResponse(entity_id=first[0], continuous_token=first[1])
             async for entity_id, token in rest:
                 yield PermissionLookupEntityStreamResponse(entity_id=entity_id, continuous_token=token)
+
+    async def _begin_stream(self, wanted: EntitiesRequest, size: int) -> ReadResult[dispatch.EntityStream] | _Stream:
+        """Return the next part of a stream from a peer, or else begin the rest of it on this node."""
+        bound = current_call().bound
+        arrived = await self._invoker.read_head(wanted.tenant, bound)
+        if part := await self.entity_stream_part.ask_peers(PageOf(wanted, min(size, MAX_ITEMS)), arrived):
+            return part
+
+        async def begin(at: ResolvedRequest) -> _Stream:
+            await give_way()
+            if wanted.scope:
+                _warn_of_scope(wanted, at)
+            found = tokens_of(await self._invoker.lookups.entities(wanted, at, about=size + 1), size)
+            first = await anext(found, None)
+            note_state(at.state)
+            return first, found
+
+        resolver = self._invoker.resolver
+        return await resolver.answer_lookup(state_request(wanted, bound, advances=resolver.advances()), begin, arrived)
 
     async def _expand(self, request: ExpandRequest, at: ResolvedRequest) -> PermissionExpandResponse:
         """Return the tree that shows how a permission is derived."""
@@ -285,7 +298,7 @@ class PermissionService:
         if request.of.scope:
             _warn_of_scope(request.of, at)
         size = min(request.size, MAX_ITEMS)
-        page = await page_of(self._invoker.lookups.entities(request.of, at, about=size + 1), size)
+        page = await page_of(await self._invoker.lookups.entities(request.of, at, about=size + 1), size)
         return PermissionLookupEntityResponse(entity_ids=page.ids, continuous_token=page.next_token)
 
     async def _stream_part(self, request: PageOf[EntitiesRequest], at: ResolvedRequest) -> dispatch.EntityStream:
@@ -294,18 +307,28 @@ class PermissionService:
         wanted, size = request
         if wanted.scope:
             _warn_of_scope(wanted, at)
-        async for entity_id, token in tokens_of(self._invoker.lookups.entities(wanted, at, about=size + 1), size):
+        async for entity_id, token in tokens_of(await self._invoker.lookups.entities(wanted, at, about=size + 1), size):
             part.responses.add(entity_id=entity_id, continuous_token=token)
         return part
 
     async def _subjects(self, request: PageOf[SubjectsRequest], at: ResolvedRequest) -> PermissionLookupSubjectResponse:
         """Return a page of the subjects who may act on the entity."""
         size = min(request.size, MAX_ITEMS)
-        page = await page_of(self._invoker.lookups.subjects(request.of, at, about=size + 1), size)
+        page = await page_of(await self._invoker.lookups.subjects(request.of, at, about=size + 1), size)
         return PermissionLookupSubjectResponse(subject_ids=page.ids, continuous_token=page.next_token)
+
+    async def _all_permissions(
+        self, request: PermissionsRequest, at: ResolvedRequest
+    ) -> PermissionSubjectPermissionResponse:
+        """Answer for a peer that has lost the writer, and so may not know which permissions there are."""
+        return _permissions_response(*await self._invoker.permissions(request, state_request(request, EXACT), at))
 
     async def _permissions(self, request: PermissionsRequest) -> AnsweredChecks:
         wanted = state_request(request, current_call().bound, advances=self._invoker.resolver.advances())
+        arrived = await self._invoker.read_head(request.tenant, wanted.bound)
+        if exact := await self.all_permissions.exact_answer(request):
+            note_state(exact.state)
+            return _answered_checks(request, exact)
 
         async def decided(at: ResolvedRequest) -> AnsweredChecks:
             checks, results = await self._invoker.permissions(request, wanted, at)
@@ -316,7 +339,7 @@ class PermissionService:
             return checks, results
 
         with as_check(request.tenant):
-            return await self._invoker.resolver.answer_lookup(wanted, decided)
+            return await self._invoker.resolver.answer_lookup(wanted, decided, arrived)
 
     async def _recorded_permissions(self, request: PermissionsRequest) -> AnsweredChecks:
         """Run ``_permissions``, and write the outcome to the decision log if there is one."""
@@ -411,6 +434,21 @@ def _request_of(
     return CheckRequest(
         request.tenant_id, questions, metadata.depth, metadata.snap_token, metadata.schema_version, context
     )
+
+
+def _permissions_response(checks: CheckRequest, answered: CheckResults) -> PermissionSubjectPermissionResponse:
+    """Return the response of SubjectPermission, or raise the error of a permission that could not be decided."""
+    pairs = zip(checks.questions, answered.answers, strict=True)
+    return PermissionSubjectPermissionResponse(results={each.permission: RESULTS[it.verdict()] for each, it in pairs})
+
+
+def _answered_checks(
+    request: PermissionsRequest, result: ReadResult[PermissionSubjectPermissionResponse]
+) -> AnsweredChecks:
+    """Return the checks that a peer has made for its response, with their results."""
+    named = sorted(result.response.results.items())
+    checks = _check_of_all(request).with_questions(*(Question(request.entity, it, request.subject) for it, _ in named))
+    return checks, CheckResults([CheckAnswer(VERDICTS[can], 0) for _, can in named], result.state)
 
 
 def _check_of_all(request: PermissionsRequest) -> CheckRequest:

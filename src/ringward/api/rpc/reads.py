@@ -13,13 +13,14 @@ from ringward.api.headers import note_state
 from ringward.api.rpc.pages import PageCursor
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import PeerCall, ReadResult
-from ringward.cluster.invoker.routing.route import Route, forward
+from ringward.cluster.invoker.routing.route import forward
 from ringward.cluster.invoker.routing.router import RoutedRequest
 from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.cluster.peers.forwarding import Forwarder, common_fields, fields_of
 from ringward.cluster.tenants import TenantHead
+from ringward.model.check import PermissionsRequest
 from ringward.model.current_call import StalenessBound, current_call
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
@@ -30,7 +31,7 @@ from ringward.proto.base.v1 import service_pb2 as public
 from ringward.proto.dispatch.v1 import dispatch_pb2 as dispatch
 from ringward.proto.ringward.v1 import lookup_pb2
 
-Read = FilterRequest | ExpandRequest | PageOf[EntitiesRequest] | PageOf[SubjectsRequest]
+Read = FilterRequest | ExpandRequest | PermissionsRequest | PageOf[EntitiesRequest] | PageOf[SubjectsRequest]
 
 T = TypeVar("T")
 R = TypeVar("R", bound=Read)
@@ -58,52 +59,59 @@ class ReadHandler(Generic[R, M]):
 
         Raises AuthzError.
         """
-        return await self.invoker.rerouting(current_call().bound, lambda: self.ask(self.route(request), request))
-
-    def route(self, request: R) -> Route | None:
-        """Choose and record the route of a call; return None if this node answers it."""
-        router = self.invoker.router
-        if router is None:
-            return None
-        route = router.route(request.of if isinstance(request, PageOf) else request, current_call().bound)
-        router.record(route)
-        return route if route.peers else None
-
-    async def ask(self, route: Route | None, request: R) -> M:
-        """Answer the call of a client through the peers of a route, if one is given."""
-        if route is None or self.forwarder is None:
-            response, state = await self.answer(request, current_call().bound)
-        else:
-            response, state = await self._forward(self.forwarder, route, request, current_call().bound)
+        response, state = await self.invoker.rerouting(current_call().bound, partial(self._answer_client, request))
         note_state(state)
         return response
 
-    async def answer(self, request: R, bound: StalenessBound, terms: PeerTerms | None = None) -> ReadResult[M]:
+    async def ask_peers(self, request: R, arrived: float) -> ReadResult[M] | None:
+        """Answer the call of a client through peers; return None if its route has none.
+
+        Args:
+            arrived: The result of ``Invoker.read_head``.
+        """
+        router = self.invoker.router
+        if router is None or self.forwarder is None:
+            return None
+        if exact := await self.exact_answer(request):
+            return exact
+        bound = current_call().bound
+        route = router.route(_asked_in(request), bound)
+        router.record(route)
+        if not route.peers:
+            return None
+        resolver = self.invoker.resolver
+        wanted = state_request(request, bound, advances=resolver.advances())
+        send = partial(forward, route, resolver, wanted=wanted, call=partial(self._call, request))
+        if route.reason == "outage":
+            return await send(state=None, here=partial(self.answer, request, bound))
+        return await resolver.answer_lookup(
+            wanted, lambda at: send(state=at.state, here=partial(self._work, request, at)), arrived=arrived
+        )
+
+    async def exact_answer(self, request: R) -> ReadResult[M] | None:
+        """See ``Invoker.exact_answer``."""
+        if self.forwarder is None or not self.invoker.tenants.is_writer_lost:
+            return None
+        return await self.invoker.exact_answer(_asked_in(request), current_call().bound, partial(self._call, request))
+
+    async def answer(
+        self, request: R, bound: StalenessBound, terms: PeerTerms | None = None, *, arrived: float | None = None
+    ) -> ReadResult[M]:
         """Answer on this node."""
         resolver = self.invoker.resolver
         wanted = state_request(request, bound, terms, advances=resolver.advances(terms))
-        return await resolver.answer_lookup(wanted, partial(self._work, request))
+        return await resolver.answer_lookup(wanted, partial(self._work, request), arrived)
 
-    async def _forward(self, forwarder: Forwarder, route: Route, request: R, bound: StalenessBound) -> ReadResult[M]:
-        resolver = self.invoker.resolver
-        wanted = state_request(request, bound, advances=resolver.advances())
-        arrived = self.invoker.tenants.now()
-        asked = request.of if isinstance(request, PageOf) else request
+    async def _answer_client(self, request: R) -> ReadResult[M]:
+        bound = current_call().bound
+        arrived = await self.invoker.read_head(_asked_in(request).tenant, bound)
+        return await self.ask_peers(request, arrived) or await self.answer(request, bound, arrived=arrived)
+
+    def _call(self, request: R, peer: str, offer: Offer | None) -> PeerCall[ReadResult[M]]:
+        assert self.forwarder is not None, "only a node in a ring has peers"
         message = partial(_message_of, request)
-
-        def call(peer: str, offer: Offer | None) -> PeerCall[ReadResult[M]]:
-            response_type = self.response_type
-            return forwarder.read(peer, asked, offer, method=self.method, message=message, response_type=response_type)
-
-        send = partial(forward, resolver=resolver, wanted=wanted, call=call)
-        await resolver.refresh([wanted.tenant], bound)
-        if resolver.tenants.is_writer_lost != (route.reason == "outage"):
-            # That read has found the writer lost, or back, so the route is outdated.
-            route = self.route(request) or route._replace(peers=())
-        if route.reason == "outage":
-            return await send(route, state=None, here=partial(self.answer, request, bound))
-        return await resolver.answer_lookup(
-            wanted, lambda at: send(route, state=at.state, here=partial(self._work, request, at)), arrived=arrived
+        return self.forwarder.read(
+            peer, _asked_in(request), offer, method=self.method, message=message, response_type=self.response_type
         )
 
     async def _work(self, request: R, at: ResolvedRequest) -> ReadResult[M]:
@@ -163,13 +171,22 @@ async def read_rows(
     return await invoker.resolver.run(StateRequest(tenant, snap_token, bound=current_call().bound, use=use), noted)
 
 
+def _asked_in(request: Read) -> ExpandRequest | PermissionsRequest | EntitiesRequest | SubjectsRequest:
+    """Return a request without its page size."""
+    return request.of if isinstance(request, PageOf) else request
+
+
 def _message_of(request: Read) -> Message:
     """Convert a request back to its public message, for a peer.
 
     Raises ValueError.
     """
-    wanted = request.of if isinstance(request, PageOf) else request
+    wanted = _asked_in(request)
     fields = common_fields(wanted)
+    if isinstance(wanted, PermissionsRequest):
+        fields["metadata"] |= {"depth": wanted.depth, "only_permission": not wanted.with_relations}
+        fields |= {"entity": fields_of(wanted.entity), "subject": fields_of(wanted.subject)}
+        return public.PermissionSubjectPermissionRequest(**fields)
     fields["permission"] = wanted.permission
     if isinstance(wanted, ExpandRequest):
         return public.PermissionExpandRequest(**fields, entity=fields_of(wanted.entity))

@@ -78,6 +78,7 @@ FINDING_KINDS: Mapping[str, tuple[str, ...]] = {
     "replica_lagging": _DEGRADED,
     "watch_lagging": _DEGRADED,
     "not_ready_for_outage": _DEGRADED,
+    "outage_bounds_differ": _DEGRADED,
     "garbage_collection_failing": _DEGRADED,
     "retention_failing": _DEGRADED,
     # What a node does not report

@@ -41,6 +41,7 @@ def verdict_of(nodes: Sequence[ClusterNode], *, with_causes: bool) -> ClusterVer
         *_reported_by(reporting),
         *call_findings(nodes),
         *lease_findings(reporting),
+        *_of_outage_bounds(reporting),
         *_of_load(reporting),
         *_of_unknowns(reporting),
     ]
@@ -98,6 +99,22 @@ def _of_commits(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
             cause=HANGING_COMMITS,
             advice="If a synchronous standby is missing, bring it back or remove it from synchronous_standby_names.",
             nodes=addresses,
+        )
+
+
+def _of_outage_bounds(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
+    by_bound: dict[float, list[str]] = {}
+    for node in nodes:
+        if node.load.HasField("max_outage_staleness_s"):
+            by_bound.setdefault(node.load.max_outage_staleness_s, []).append(node.address)
+    if len(by_bound) > 1:
+        bounds = "; ".join(f"{bound_s:g} s on {names_of(by_bound[bound_s])}" for bound_s in sorted(by_bound))
+        yield ClusterFinding(
+            severity="degraded",
+            kind="outage_bounds_differ",
+            text=f"The nodes differ in service.max_outage_staleness: {bounds}.",
+            advice="Give all nodes the same value. In an outage, nodes can miss the last writes of one that has 0.",
+            nodes=[address for addresses in by_bound.values() for address in addresses],
         )
 
 

@@ -181,7 +181,7 @@ async def test_a_node_that_cannot_read_the_head_asks_the_owner(
 
 @pytest.mark.usefixtures("version")
 async def test_own_checks_fail_until_the_head_can_be_read_again(node: TwoStacks) -> None:
-    node.store.trouble = "refuses"
+    node.store.trouble = node.peer_store.trouble = "refuses"
     with pytest.raises(Unavailable):
         await may_view(node, node.user_of(ME))
     node.store.trouble = ""
@@ -237,7 +237,8 @@ async def test_an_owner_with_an_older_head_never_undoes_an_acknowledged_revocati
     node.store.trouble, node.peer_store.trouble = own_trouble, "refuses"
     with in_call(bound=bound):
         assert await may_view(node, user) == [False]
-    assert (len(node.sent), node.routed.counts.unanswered) == (2, 1)
+    asks_for_exact_answer = bool(own_trouble and bound.outage_s)
+    assert (len(node.sent), node.routed.counts.unanswered) == (2 + asks_for_exact_answer, 1)
 
 
 @pytest.mark.usefixtures("version")
@@ -264,7 +265,7 @@ async def test_token_expiry_found_by_the_owner_reaches_the_client(storage: Sqlit
     await storage.tenants.delete("t1")
     await storage.schemas.write("t1", SCHEMA)
     node.store.trouble = "refuses"
-    with in_call() as call:
+    with in_call(asks_for_snapshot=True) as call:
         assert await may_view(node, user, token=token) == [False]
     assert call.response_headers == ((SNAP_TOKEN, "replaced"),)
 
