@@ -64,10 +64,6 @@ class LogEraser(Protocol):
         """
 
 
-class _ChoiceMissing(FailedPrecondition):
-    """The subject has bans, and the caller has asked neither to keep nor to lift them."""
-
-
 class _SubjectFacts(NamedTuple):
     """What a tenant has of a subject.
 
@@ -216,7 +212,8 @@ class ErasureService:
                     commit = await self._storage.delete_found(
                         tenant, partial(find, plan, head), schema=schema, author=author
                     )
-            except _ChoiceMissing:
+            except FailedPrecondition:
+                # It has found a ban after all, and has deleted nothing.
                 await self._storage.history.cancel_erasure(tenant, mentions.subject)
                 raise
             except NotFound:
@@ -261,7 +258,7 @@ async def _find(
     facts = await reader.facts_of(mentions.subject)
     bans = await bans_of_subject(reader, plan, mentions.subject, facts) if plan else []
     if bans and not (request.keep_bans or request.lift_bans or request.dry_run):
-        raise _ChoiceMissing(
+        raise FailedPrecondition(
             f"the subject has bans, {len(bans)} in all: {_text_of(bans[0].fact, mentions)} restricts {bans[0].denies}."
             " Nothing was erased; set keep_bans (--keep-bans) to keep them with the id, or lift_bans (--lift-bans) to"
             " erase them too"

@@ -132,12 +132,13 @@ async def test_old_token_is_never_evaluated_without_the_erased_rows(any_store, i
         where = base.TupleFilter(entity={"type": "doc", "ids": ["1"]}, relation="viewer")
         await first.call("Data.Delete", pb.DataDeleteRequest(tenant_id=TENANT, tuple_filter=where, attribute_filter={}))
         for client, _ in nodes * 3:
-            assert [await client.can(f"doc:{id_}#view@user:{ZOE}", snap_token=token) for id_ in "12"] == [False, True]
-        await erase(first)
+            past = client.at_snapshot()
+            assert [await past.can(f"doc:{id_}#view@user:{ZOE}", snap_token=token) for id_ in "12"] == [False, True]
+        await erase(first, lift_bans=True)
         for client, _ in nodes:
             for id_ in "12":
                 request = check_request(f"doc:{id_}#view@user:{ZOE}", snap_token=token)
-                response, headers = await client.with_headers("Permission.Check", request)
+                response, headers = await client.at_snapshot().with_headers("Permission.Check", request)
                 assert (response.can, headers["ringward-snap-token"]) == (base.CHECK_RESULT_DENIED, "replaced")
             read = pb.RelationshipReadRequest(tenant_id=TENANT, metadata={"snap_token": token}, filter=where)
             with pytest.raises(grpc.aio.AioRpcError, match="erased"):
@@ -227,7 +228,8 @@ async def test_another_node_does_not_serve_the_id_from_its_cached_pages(database
         assert (await reader.call("Permission.LookupSubject", request)).subject_ids == [ZOE]
         await erase(eraser)
         with pytest.raises(grpc.aio.AioRpcError, match="erased"):
-            await reader.call("Permission.LookupSubject", request)
+            await reader.at_snapshot().call("Permission.LookupSubject", request)
+        assert (await reader.call("Permission.LookupSubject", request)).subject_ids == []
 
 
 async def test_an_erasure_that_finds_nothing_leaves_the_past(any_store):
@@ -302,7 +304,7 @@ async def test_a_dry_run_predicts_the_erasure_and_changes_nothing(any_store, tmp
         await leave_traces(client)
         await client.write(f"doc:1#blocked@user:{ZOE}", f"doc:1#viewer@user:{ZOE}.au")
         predicted = await erase(client, dry_run=True)
-        erased = await erase(client)
+        erased = await erase(client, lift_bans=True)
     erased.ClearField("snap_token")
     erased.erased_at[:] = predicted.erased_at
     assert predicted == erased

@@ -6,6 +6,7 @@ import grpc
 import pytest
 
 from ringward.node_access.connection import CallFailed, NodeClient
+from tests.support.renamed_schemas import OLD
 
 
 @pytest.mark.slow
@@ -23,7 +24,8 @@ def test_erase_reports_counts_and_exits_with_1_while_something_remains(ringward)
 
 @pytest.mark.slow
 def test_a_subject_with_bans_is_erased_only_with_a_choice(ringward):
-    ban = "document:plan#blocked@user:zoe"
+    ringward("schema", "write", "-", stdin=OLD)
+    ban = "doc:plan#blocked@user:zoe"
     ringward("data", "write", ban)
     refusal = ringward("erase", "user:zoe", "--yes", code=2).stderr
     assert all(text in refusal for text in (ban, "--keep-bans", "--lift-bans"))
