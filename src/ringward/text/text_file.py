@@ -71,11 +71,12 @@ class TextFile:
     @contextmanager
     def reading_ahead(self) -> Iterator[None]:
         """Spool what the block reads of a stream, so that it can be read again."""
+        was_reading_ahead = self._is_reading_ahead  # ``head`` may be called inside such a block
         self._is_reading_ahead = True
         try:
             yield
         finally:
-            self._is_reading_ahead = False
+            self._is_reading_ahead = was_reading_ahead
 
     def head(self) -> str:
         """Return the first characters, without consuming a stream.
