@@ -134,7 +134,8 @@ def _expanded(change: AtomicChange, schema: RequiredSchema | None, log: RenameLo
     if schema is not None:
         if error := log.retirement(schema.names, schema.era):
             raise error
-        log.ensure_not_detached(schema.names, names_in_change(change))
+        if not schema.allows_detached:
+            log.ensure_not_detached(schema.names, names_in_change(change))
     # Preconditions stay as they are, since a row exists exactly if its twins do.
     deletes = [form for where in change.deletes for form in _filter_forms(where, log)]
     return AtomicChange(change.preconditions, deletes, [with_twins(changes, log) for changes in change.writes])

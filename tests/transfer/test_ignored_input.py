@@ -49,7 +49,7 @@ def test_an_option_without_an_effect_gives_a_warning(docs, text, options, warnin
 
 def test_options_with_an_effect_give_no_warning(docs):
     file("1;ann;01/02/2099;x\n", "rows.csv")
-    options = "--columns id,who,leaves,note --delimiter ; --row doc:{1}#owner@user:{who} --ignore-column Note --strict"
+    options = "--columns id,who,leaves,note --delimiter ; --row doc:{1}#owner@user:{who} --ignore-column Note"
     times = "--end-column leaves --end-inclusive --date-format %d/%m/%Y --time-zone UTC"
     assert "warning" not in docs("import", "rows.csv", *options.split(), *times.split()).stderr
 

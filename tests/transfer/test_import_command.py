@@ -36,7 +36,7 @@ def table(tmp_path: Path) -> Path:
 
 def test_rows_are_imported_and_those_that_do_not_fit_are_named(ringward: Run, table: Path) -> None:
     for _ in range(2):  # the second time changes nothing
-        result = ringward("import", str(table), code=1)
+        result = ringward("import", str(table), "--allow-rejected-bans", code=1)
         assert "written: 3" in result.stderr
         assert ringward("data", "read").output.splitlines() == STORED
     with table.with_name("table.rejected.csv").open(newline="") as file:
@@ -46,7 +46,7 @@ def test_rows_are_imported_and_those_that_do_not_fit_are_named(ringward: Run, ta
 
 
 def test_a_dry_run_writes_nothing_but_the_rejected_rows(ringward: Run, table: Path) -> None:
-    assert "would be written: 3" in ringward("import", str(table), "--dry-run", code=1).stderr
+    assert "would be written: 3" in ringward("import", str(table), "--dry-run", "--allow-rejected-bans", code=1).stderr
     assert ringward("data", "read").output == ""
     assert table.with_name("table.rejected.csv").exists()
 
@@ -61,7 +61,7 @@ def test_an_export_can_be_imported_into_another_tenant(
     ringward("export", str(file))
     other = ("--address", address, "--tenant", f"copy-{file.name}")
     assert run("import", str(file), *other).exit_code == 0
-    assert run("data", "read", *other).output.splitlines() == texts
+    assert sorted(run("data", "read", *other).output.splitlines()) == sorted(texts)
     assert run("schema", "read", *other).output == ringward("schema", "read").output
 
 

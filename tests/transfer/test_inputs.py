@@ -20,6 +20,7 @@ ANN = "doc:1#viewer@user:ann"
 BANNED = "doc:1#banned@user:ann"
 HEADER = "entity,relation,subject"
 TUPLE = {"user": "user:ann", "relation": "viewer", "object": "doc:1"}
+ALLOW = "--allow-rejected-bans"
 KETO = (
     "--row={namespace}:{object}#{relation}@user:{subject_id}",
     "--row={namespace}:{object}#{relation}@{subject_set_namespace}:{subject_set_object}#{subject_set_relation}",
@@ -48,7 +49,6 @@ def reasons(name: str) -> str:
         (["list.json"], [ANN]),
         (["relationships-alone.yaml", "--schema=keep"], [ANN]),
         (["expired.csv", "--ignore-column=expiration"], [ANN]),
-        (["wildcard.csv", "--literal-ids"], ["doc:1#banned@user:*", ANN]),
         (["stores/tuple_files.yaml", "--schema=keep"], [BANNED, ANN]),
     ],
 )
@@ -68,7 +68,7 @@ def test_files_import_without_warnings(tenant: Run, words: list[str], expected: 
 )
 def test_restricted_rows_stay_rejected(tenant: Run, name: str, reason: str, expected: list[str]) -> None:
     for each in (name, str(Path(name).with_suffix(".rejected.csv"))):
-        assert "may allow too much" in tenant("import", each, code=1).stderr
+        tenant("import", each, ALLOW, code=1)
         assert reason in reasons(each)
         assert stored(tenant) == expected
 
@@ -76,31 +76,51 @@ def test_restricted_rows_stay_rejected(tenant: Run, name: str, reason: str, expe
 @pytest.mark.parametrize(
     ("content", "reason"),
     [
-        (f"{HEADER},Is Active\ndoc:1,viewer,user:ann,FALSE\n", "is not granted"),
-        (f"{HEADER},deleted_at\ndoc:1,viewer,user:ann,2020-01-01\n", "is revoked"),
         (f"{HEADER},relation\ndoc:1,viewer,user:ann,banned\n", "two different values"),
         (f"{HEADER},\ndoc:1,viewer,user:cn=ann,ou=sales\n", "more cells"),
         (f"{HEADER},subject_relation\ndoc:1,viewer,team:a#member,lead\n", "second relation"),
         (f"doc:1,banned,user:ann\n{HEADER}\n", "above the header"),
         (f"{HEADER}\ndoc:1.2E+11,viewer,user:ann\n", "shortened"),
         ("entity;attribute;value\ndoc:1;price;1,234\n", "kind double"),
+        ("entity,attribute,value\ndoc:1,price,NaN\n", "has NaN"),
         ("entity;attribute;value\ndoc:1;tags;{a,NULL}\n", "without NULL"),
         ('{"user":"user:ann","relation":"banned","relation":"viewer","object":"doc:1"}', "two different values"),
-        (json.dumps(TUPLE | {"user": {"type": "user", "id": "ann", "expiresAt": 1}}), "time limit"),
-        (json.dumps(TUPLE | {"user": "team:a", "userRelation": "member"}), "subject relation"),
         (json.dumps({"tuples": [{"key": TUPLE | {"condition": {"name": "x"}}}]}), "condition"),
         (yaml.dump({"tuples": [TUPLE | {"expires": "soon"}]}), "time limit"),
         (f"relationships:\n- {ANN}[on_duty][expiration:2020-01-01T00:00:00Z]\n", "has a condition"),
     ],
 )
 def test_no_restriction_is_dropped(tenant: Run, content: str, reason: str) -> None:
-    tenant("import", file(content), code=1)
+    tenant("import", file(content), ALLOW, code=1)
     assert reason in reasons("rows")
     assert stored(tenant) == []
 
 
+@pytest.mark.parametrize(
+    ("row", "column"),
+    [
+        (TUPLE | {"user": {"type": "user", "id": "ann", "expiresAt": 1}}, "user_expiresAt"),
+        (TUPLE | {"user": "team:a", "userRelation": "member"}, "userRelation"),
+    ],
+)
+def test_an_unknown_key_stops_the_import(tenant: Run, row: dict[str, object], column: str) -> None:
+    assert f"unused column {column!r}" in tenant("import", file(json.dumps(row)), code=2).stderr
+
+
+def test_a_row_is_rejected_if_an_empty_cell_would_lose_another(tenant: Run) -> None:
+    templates = ("--row=doc:1#viewer@user:{a}", "--row=doc:1#banned@{b}:{c}")
+    assert "column 'c' would be lost" in tenant("import", file("a,b,c\nann,,bob\n"), *templates, code=2).stderr
+    assert stored(tenant) == []
+
+
+def test_literal_ids_keep_a_star_except_in_a_ban(tenant: Run) -> None:
+    tenant("import", file("doc:1#viewer@user:*"), "--literal-ids")
+    assert "would ban nobody" in tenant("import", "wildcard.csv", "--literal-ids", code=2).stderr
+    assert stored(tenant) == ["doc:1#viewer@user:*"]
+
+
 def test_unmatched_rows_are_rejected_or_skipped_on_request(tenant: Run) -> None:
-    assert "2 read, 1 written, 1 rejected, 0 skipped" in tenant("import", "keto.jsonl", KETO[0], code=1).stderr
+    assert "2 read, 1 written, 1 rejected, 0 skipped" in tenant("import", "keto.jsonl", KETO[0], ALLOW, code=1).stderr
     assert "0 rejected, 1 skipped" in tenant("import", "keto.jsonl", KETO[0], "--skip-unmatched").stderr
 
 
@@ -112,11 +132,8 @@ def test_unmatched_rows_are_rejected_or_skipped_on_request(tenant: Run) -> None:
         ("[]", [], "is empty"),
         (f"{HEADER}\n", [], "is empty"),
         (f"{HEADER}\ndoc:1,viewer,user:NaN\n", [], "missing value"),
-        ("entity,attribute,value\ndoc:1,price,NaN\n", ["--dry-run"], "NaN"),
-        (f"{HEADER},scope\ndoc:1,viewer,user:ann,eu\n", [], "column 'scope' is not imported"),
         ("id,price\n1,2\nTotal,2\n", ["--row=doc:{id}$price|{price}"], "looks like a total"),
         ("1,ann\n2,bob\n", ["--row=doc:{1}#viewer@user:{2}"], "taken as the header"),
-        ("a,b,c\nann,,bob\n", ["--row=doc:1#viewer@user:{a}", "--row=doc:1#banned@{b}:{c}"], "column 'c'"),
         (json.dumps({"tuples": [TUPLE], "continuation_token": "x"}, indent=1), [], "next page"),
         (yaml.dump({"tuples": [TUPLE], "bans": ["x"]}), [], "bans: unknown key"),
     ],
@@ -187,7 +204,7 @@ def test_a_pipe_for_rejected_rows_stays_a_pipe(tenant: Run) -> None:
     ],
 )
 def test_corrected_rows_are_imported(tenant: Run, content: str, words: list[str]) -> None:
-    tenant("import", file(content.replace("viewer", "viewr")), *words, code=1)
+    tenant("import", file(content.replace("viewer", "viewr")), *words, code=2)
     corrected = Path("rows.rejected.csv").read_text().replace("viewr", "viewer")
     assert "warning" not in tenant("import", file(corrected, "rows.rejected.csv"), *words).stderr
     assert stored(tenant) == [ANN]
@@ -227,9 +244,9 @@ def test_modules_and_tuple_files_are_followed(empty: Run) -> None:
     file("module core\ntype user\ntype doc\n relations\n  define banned: [user]", "stores/core.fga")
     file("module doc-view\nextend type doc\n relations\n  define viewer: [user] but not banned", "stores/view.fga")
     store = file("model_file: stores/fga.mod\ntuple_files: [list.json, stores/bans.yaml, extra-cell.csv, expired.csv]")
-    assert "4 read, 2 written, 2 rejected" in empty("import", store, code=1).stderr
+    assert "4 read, 2 written, 2 rejected" in empty("import", store, ALLOW, code=1).stderr
     assert "2 of expired.csv" in Path("rows.rejected.csv").read_text()
-    assert "2 read, 0 written" in empty("import", "rows.rejected.csv", code=1).stderr
+    assert "2 read, 0 written" in empty("import", "rows.rejected.csv", ALLOW, code=1).stderr
     assert stored(empty) == [BANNED, "doc:1#viewer_direct@user:ann"]
 
 

@@ -130,5 +130,5 @@ def test_a_row_that_the_import_would_not_shorten_stops_the_script_until_its_time
 def test_a_userset_that_the_schema_admits_under_one_name_only_stops_the_script(cli, merge):
     bans = BOTH["bans"].replace(" @group#member", "")
     cli("schema", "write", "-", stdin=SCHEMA.format(**BOTH | {"bans": bans}))
-    assert merge(RENAMES[0]).returncode == 1
+    assert merge(RENAMES[0]).returncode == 2
     assert_denied(cli)

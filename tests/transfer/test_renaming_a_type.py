@@ -144,8 +144,8 @@ def test_a_ban_that_the_new_schema_does_not_admit_stops_the_copy(shell, tmp_path
     schema = OLD.replace("blocked @user @group#member", "blocked @user")
     (tmp_path / "new.perm").write_text(schema.replace("group", "team"))
     done = shell(COPY)
-    assert done.returncode == 1
-    assert "2 rejected" in done.stdout + done.stderr
+    assert done.returncode == 2
+    assert "rejected: 2 of" in done.stdout + done.stderr
 
 
 def test_the_guide_has_this_script():

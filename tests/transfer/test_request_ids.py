@@ -47,7 +47,7 @@ def test_the_printed_command_undoes_a_resumed_import_and_leaves_earlier_rows(run
 def test_an_import_that_writes_nothing_prints_no_id(ringward, table):
     assert "to undo" not in ringward("import", table, "--dry-run").stderr
     Path(table).write_text("entity,relation,subject\ndocument:1,ownr,user:ann\n")
-    assert "to undo" not in ringward("import", table, code=1).stderr
+    assert "to undo" not in ringward("import", table, code=2).stderr
 
 
 @pytest.mark.parametrize("writes", [1, 2])

@@ -71,7 +71,7 @@ def test_the_warnings_of_a_schema_are_shown(empty: Run) -> None:
     ],
 )
 def test_the_tuples_of_a_write_call_are_imported(docs: Run, body: object, indent: int | None) -> None:
-    docs("import", file(json.dumps(body, indent=indent)), "--strict")
+    docs("import", file(json.dumps(body, indent=indent)))
     assert stored(docs) == ["doc:1#owner@user:ann", "doc:1#owner@user:ben"]
 
 

@@ -119,7 +119,7 @@ def test_a_ban_that_has_ended_is_not_missing(ringward, begin, monkeypatch):
 
 
 def test_the_rows_of_a_release_without_a_journal_are_verified(ringward, begin):
-    resume = begin(BAN)
+    resume = begin(BAN, "doc:3#viewer@user:cy")  # the saved position advances only with the grants
     [journal] = Path.home().rglob("*.batches")
     journal.unlink()
     delete(ringward, BAN)

@@ -9,10 +9,10 @@ import click
 
 from ringward.cli.ignored_options import is_given
 from ringward.cli.terminal import say, warn
-from ringward.schema.compiled import CompiledSchema, text_of
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile, is_stream
 from ringward.transfer.backup.export_file import ExportFile
+from ringward.transfer.bans_first import StagedImport
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.files.reading import FileOptions, InputShape
 from ringward.transfer.import_log import ImportLog
@@ -76,23 +76,27 @@ def warn_of_other_tenant(named: str, tenant: str) -> None:
         warn(f"the file names the tenant {named!r}, but the command uses {tenant!r}; --tenant chooses the tenant")
 
 
-def report_rows(log: ImportLog, schema: CompiledSchema | None, *, done: str) -> None:
-    """Print the outcome of a finished import.
-
-    Args:
-        schema: The tenant's schema; None if it is unknown.
-        done: ``written`` or ``would be written``.
-    """
+def report_rows(log: ImportLog, stages: StagedImport, *, is_dry_run: bool) -> None:
+    """Print the outcome of a finished import."""
+    done = "would be written" if is_dry_run else "written"
     read = log.progress.read
     rejected = log.progress.rejected
     skipped = log.progress.skipped
     say(f"rows: {read} read, {read - rejected - skipped} {done}, {rejected} rejected, {skipped} skipped", is_error=True)
-    if not rejected:
-        return
-    say(f"rejected: {rejected} rows, see {log.rejected_file}", style="yellow", is_error=True)
-    if schema is None or schema.rules or _has_exclusions(schema):
-        warn("the schema has exclusions or rules: until the rejected rows are imported, checks may allow too much")
+    if rejected:
+        say(f"rejected: {rejected} rows, see {log.rejected_file}", style="yellow", is_error=True)
+    if stages.rejected_bans:
+        warn(f"{stages.rejected_bans} of them may be bans: until those are imported, checks may allow too much")
 
 
-def _has_exclusions(schema: CompiledSchema) -> bool:
-    return any(" not " in text_of(each) for entity in schema.entities.values() for each in entity.permissions.values())
+def held_back_problems(log: ImportLog, stages: StagedImport, *, is_dry_run: bool) -> Sequence[str]:
+    """Return the errors of an import that has stopped before its grants."""
+    rejected = (
+        f"rejected: {log.progress.rejected} of {log.progress.read} rows, see {log.rejected_file}."
+        f" {stages.rejected_bans} of them may be bans, such as {stages.first_rejected_ban}"
+    )
+    advice = (
+        f"the grants {'would not be' if is_dry_run else 'were not'} written. Correct those rows and import the whole"
+        " input again, or pass --allow-rejected-bans to write the grants without them"
+    )
+    return rejected, advice

@@ -82,11 +82,19 @@ class Restrictions:
         """
         return kind not in self._only_denying
 
+    def stored_bans(self) -> set[MemberKind]:
+        """Return the relations and attributes that ``may_deny``, under both names if the version renames them."""
+        entities = self._schema.entities.values()
+        stored = ((each.name, name) for each in entities for name in (*each.relations, *each.attributes))
+        found = set(filter(self.may_deny, stored))
+        return found | {old for old, new in self._new_names.names.items() if (old[0], new) in found}
+
     def only_denies(self, kind: MemberKind) -> bool:
         """Return whether the rows of a member may be bans, and are safe to write before all other rows.
 
         They may satisfy a permission such as ``blocked`` in ``viewer not blocked``, if nothing can deny that one.
         """
+        kind = kind[0], self._new_names.name(*kind)
         return self.may_deny(kind) and (kind, True) not in self._allowing
 
     @cached_property

@@ -10,6 +10,7 @@ is the reason why an item cannot be stored, and a *place* is a file name or addr
     import       source.py defines rows, importing.py checks them, batch_queue.py batches them, writing.py sends them,
                  import_log.py saves progress, journal.py the written batches, and resuming.py goes on from both,
                  unless skipped_bans.py finds that a ban of an earlier run is gone; state_files.py keeps their files
+    order        write_order.py puts bans before grants, and bans_first.py reads a source once for each stage
     failovers    ledger.py verifies that the database has kept what was written
     files        opening.py detects the format, files/ reads CSV and JSON, foreign/ translates SpiceDB and OpenFGA;
                  file_source.py checks their rows, and unused_options.py warns of options without effect

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 import unicodedata
 from collections.abc import Iterable, Iterator, Sequence
@@ -10,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from ringward.model.attributes import MISTYPED_LIST, Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import ALWAYS, Relationship
-from ringward.model.tuples import RelationTuple
+from ringward.node_access.data_text import DataItem
 from ringward.schema.compiled import CompiledSchema
 from ringward.transfer.files.condition_cells import VALUES_ADVICE
 from ringward.transfer.files.reading import FileReader, ReadContext
@@ -130,14 +129,19 @@ class FileSource(FileReader):
                     return self._change(self._grants, Conditional(item), line)
                 if item.period is not ALWAYS and has_ended(item):
                     self.warnings.add(_ENDED, line, str(item))
-                return self._check_ids(key, line) or item
+                return self._check_ids(item, line) or item
             if isinstance(item, Conditional):
                 key, period = item.relationship
                 key = self._names.relationship(key) if self._names else key
                 renamed = item._replace(relationship=Relationship(key, period))
-                return self._change(self._grants, renamed, line) if self._grants else Rejected(item.reason)
+                return (
+                    self._change(self._grants, renamed, line)
+                    if self._grants
+                    else Rejected(item.reason, [renamed.relationship])
+                )
         except InvalidRequest as error:
-            return Rejected(str(error))
+            meant = item.relationship if isinstance(item, Conditional) else item
+            return Rejected(str(error), [meant] if isinstance(meant, Relationship) else ())
         return self._checked_attribute(item, line) if isinstance(item, Attribute) else item
 
     def _change(self, grants: Grants, item: Conditional, line: int | str) -> RowItem:
@@ -151,32 +155,32 @@ class FileSource(FileReader):
             return change
         if item.may_lack_values:
             self.warnings.add(_NO_VALUES.format(item.condition), line, str(item.relationship))
-        rejections = (self._check_ids(each.key, line) for each in change.write if isinstance(each, Relationship))
-        return next(filter(None, rejections), change)
+        rejections = (self._check_ids(each, line) for each in change.write if isinstance(each, Relationship))
+        return next((Rejected(each.reason, change.write[:1]) for each in rejections if each), change)
 
     def _checked_attribute(self, item: Attribute, line: int | str) -> Attribute | Rejected:
         value = item.value.value
-        has_nan = any(map(_is_nan, value)) if isinstance(value, tuple) else _is_nan(value)
-        if has_nan:
-            self.warnings.add("a value is NaN, which often stands for a missing value", line, str(item))
+        if not {"NaN", "nan"}.isdisjoint(value if isinstance(value, tuple) else (value,)):
+            self.warnings.add("a value is the text NaN, which often stands for a missing value", line, str(item))
         # The reader of a validation file has already warned of mistyped lists.
         shown = None if self._is_native else item.value.mistyped_list()
         if shown:
             self.warnings.add(f"{item.entity_type}${item.name}: {MISTYPED_LIST}", f"{line}: read as {shown}")
-        return self._check_id(item.entity_id, line) or item
+        return self._check_id(item.entity_id, item, line) or item
 
-    def _check_ids(self, item: RelationTuple, line: int | str) -> Rejected | None:
-        entity_id = item.entity_id
-        subject_id = item.subject_id
+    def _check_ids(self, item: Relationship, line: int | str) -> Rejected | None:
+        key = item.key
+        entity_id = key.entity_id
+        subject_id = key.subject_id
         if entity_id.isascii() and subject_id.isascii() and not (_SUSPECT_ID(entity_id) or _SUSPECT_ID(subject_id)):
             return None
-        entity = self._schema.entities.get(item.entity_type) if self._schema else None
-        if entity and entity.is_wildcard(item.relation, item.subject):
+        entity = self._schema.entities.get(key.entity_type) if self._schema else None
+        if entity and entity.is_wildcard(key.relation, key.subject):
             # The subject is a wildcard that the relation declares, so only the entity's id can be suspect.
-            return self._check_id(item.entity_id, line)
-        return self._check_id(item.entity_id, line) or self._check_id(item.subject_id, line)
+            return self._check_id(entity_id, item, line)
+        return self._check_id(entity_id, item, line) or self._check_id(subject_id, item, line)
 
-    def _check_id(self, text: str, line: int | str) -> Rejected | None:
+    def _check_id(self, text: str, item: DataItem, line: int | str) -> Rejected | None:
         kind = _suspicion(text) if self._checks_ids else None
         if kind is None:
             return None
@@ -184,7 +188,7 @@ class FileSource(FileReader):
             if kind == "wildcard":
                 self.warnings.add("* is stored as a plain id: its relation declares no wildcard", line)
         elif kind in _REJECTIONS:
-            return Rejected(f"{text} {_REJECTIONS[kind]}; --literal-ids stores it as a plain id")
+            return Rejected(f"{text} {_REJECTIONS[kind]}; --literal-ids stores it as a plain id", [item])
         else:
             self.warnings.add(_WARNINGS[kind], line, text)
         return None
@@ -198,7 +202,3 @@ def _suspicion(text: str) -> str | None:
         if not (found or unicodedata.is_normalized("NFC", text)):
             return "decomposed"
     return found.lastgroup if found else None
-
-
-def _is_nan(value: object) -> bool:
-    return math.isnan(value) if isinstance(value, float) else value in ("NaN", "nan")

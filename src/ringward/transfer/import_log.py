@@ -65,6 +65,7 @@ class ImportLog:
         self._version = json.loads(json.dumps(version, default=str))
         self._rejected: TextIO | None = None
         self._saved_at_s = 0.0
+        self._is_saved = True
 
     def resume(self) -> bool:
         """Load the progress of an earlier run, and return whether there was one.
@@ -111,8 +112,14 @@ class ImportLog:
         """Save the progress, if possible; otherwise a later run starts from the beginning."""
         self._saved_at_s = time.monotonic()
         self._close_rejected()
-        self.before_save(self.progress.position)
-        save_state(self._file, {**asdict(self.progress), "version": self._version})
+        if self._is_saved:
+            self.before_save(self.progress.position)
+            save_state(self._file, {**asdict(self.progress), "version": self._version})
+
+    def stop_saving(self) -> None:
+        """Begin anew, and from now on keep the rejected rows but no position, since nothing more is written."""
+        self.begin_anew()
+        self._is_saved = False
 
     def finish(self) -> None:
         """Delete the saved progress of a finished import."""

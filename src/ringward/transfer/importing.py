@@ -25,8 +25,8 @@ from ringward.node_access.pace import JobPace
 from ringward.storage.stripes import BANDS
 from ringward.transfer.batch_queue import MIN_BACKLOG, BatchQueue, ImportBatch, RowChunk
 from ringward.transfer.import_log import ImportProgress
-from ringward.transfer.journal import BatchJournal
-from ringward.transfer.source import ImportSource, Row, RowRules, Writable, are_permanent, has_ended
+from ringward.transfer.journal import BatchJournal, EarlierRows
+from ringward.transfer.source import ALREADY_WRITTEN, ImportSource, Row, RowRules, Writable, are_permanent, has_ended
 from ringward.transfer.writing import BatchOutcome
 
 BATCH_SIZE = 1000
@@ -68,7 +68,7 @@ class ProgressLog(Protocol):
         ...
 
 
-def import_rows(  # noqa: PLR0913 - the last two are optional
+def import_rows(  # noqa: PLR0913 - the last three are optional
     source: ImportSource,
     rules: RowRules,
     writer: Writer,
@@ -77,6 +77,7 @@ def import_rows(  # noqa: PLR0913 - the last two are optional
     calls: int,
     on_progress: Callable[[], None],
     journal: BatchJournal | None = None,
+    part: str = "",
     pace: JobPace | None = None,
 ) -> None:
     """Import the rows after the log's position.
@@ -88,9 +89,10 @@ def import_rows(  # noqa: PLR0913 - the last two are optional
         calls: The number of concurrent writes.
         on_progress: Called whenever the log has advanced.
         journal: Gets each written batch. The rows that it has from earlier runs are counted, and not sent.
+        part: The journal's name for each ``RowPart`` of the source.
         pace: Limits the size and the rate of batches. The writer's client must follow the same one.
     """
-    run = _ImportRun(writer, journal, calls=calls, pace=pace or JobPace())
+    run = _ImportRun(writer, journal, part=part, calls=calls, pace=pace or JobPace())
 
     def record_written() -> None:
         while chunk := run.oldest_if_written():
@@ -107,7 +109,8 @@ def import_rows(  # noqa: PLR0913 - the last two are optional
             run.wait_for_oldest()
             record_written()
 
-    chunks = _UntilError(_chunks(source, rules, after=log.progress.position, journal=journal))
+    earlier = journal.earlier_rows(part) if journal else None
+    chunks = _UntilError(_chunks(source, rules, after=log.progress.position, earlier=earlier))
     with ThreadPoolExecutor(calls) as pool:
         try:
             for _ in range(calls):
@@ -151,8 +154,9 @@ class _UntilError:
 class _ImportRun:
     """Passes rows from the reading thread to the writing threads, and their outcomes back."""
 
-    def __init__(self, writer: Writer, journal: BatchJournal | None, *, calls: int, pace: JobPace) -> None:
+    def __init__(self, writer: Writer, journal: BatchJournal | None, *, part: str, calls: int, pace: JobPace) -> None:
         self._journal = journal
+        self._part = part
         self._writer = writer
         self._calls = calls
         # The chunks that are not yet recorded, with their characters. Only the reading thread uses these two.
@@ -218,7 +222,8 @@ class _ImportRun:
             while batch := self._next_batch():
                 refused, tokens = _write_batch(self._writer, batch)
                 if self._journal:
-                    self._journal.record([row for _, part in batch.parts for row in part.rows], tokens, refused)
+                    rows = [row for _, part in batch.parts for row in part.rows]
+                    self._journal.record(rows, tokens, refused, part=self._part)
                 self._finish(batch, refused)
         except BaseException as error:  # the reading thread raises it
             with self._changed:
@@ -291,10 +296,10 @@ def _start_of(item: Writable, now: float) -> float:
     return max(start, now) if start else now
 
 
-def _chunks(source: ImportSource, rules: RowRules, *, after: int, journal: BatchJournal | None) -> Iterator[RowChunk]:
+def _chunks(source: ImportSource, rules: RowRules, *, after: int, earlier: EarlierRows | None) -> Iterator[RowChunk]:
     chunk = RowChunk()
     fault_of = rules.fault_of
-    earlier_refusals = journal.earlier_rows().refusals if journal and journal.written else None
+    earlier_refusals = earlier.refusals if earlier and earlier.last else None
     for row in source.rows(after):
         items = row.items
         count = len(items)
@@ -305,10 +310,12 @@ def _chunks(source: ImportSource, rules: RowRules, *, after: int, journal: Batch
                 break
         else:
             refusals = earlier_refusals(row.position) if earlier_refusals else None
-            if refusals is not None:
+            if not items:
+                chunk.skipped += items is not ALREADY_WRITTEN
+            elif refusals is not None:
                 chunk.rejected += [(row, reason) for reason in refusals]
                 chunk.written_before += count - len(refusals)
-            elif not items or (has_ended(item) and all(map(has_ended, items))):
+            elif has_ended(item) and all(map(has_ended, items)):
                 chunk.skipped += 1
             else:
                 chunk.rows.append(row)

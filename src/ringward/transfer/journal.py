@@ -4,6 +4,9 @@ Only ``import_log.py`` says at which position an import goes on. But batches end
 some. The journal is a file of JSON lines that only grows. Its first line has the import's request id and the position
 at which the journal began. Each further line has a batch, a checkpoint, the tokens of lost writes, or a position up to
 which no batch is missing. That last kind reveals a run that kept no journal, such as one of 0.6.0.
+
+A batch with rows of which only a part was written (see ``bans_first.py``) has another key, and the part's name. Up to
+0.9.0 such a line is ignored, so its rows are sent again.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from typing import Any, NamedTuple
 from ringward.model.attributes import Attribute
 from ringward.text.limits import parse_json
 from ringward.transfer.ledger import WriteLedger, WriteReceipt, epoch_of
-from ringward.transfer.source import Row
+from ringward.transfer.source import Row, RowPart
 
 
 class _WrittenBatch(NamedTuple):
@@ -89,7 +92,7 @@ class BatchJournal:
         self._lock = Lock()  # keeps the file in the order of the ledger, on which checkpoints rely
         self._checkpoint = ""
         self._is_writable = True
-        self._batches: Sequence[_WrittenBatch] = ()
+        self._batches: Sequence[tuple[str, _WrittenBatch]] = ()  # each with its part; "" for whole rows
 
     @property
     def is_complete(self) -> bool:
@@ -115,11 +118,11 @@ class BatchJournal:
                 return
         self.begin(position)
 
-    def earlier_rows(self) -> EarlierRows:
-        """Return the rows of the batches that ``resume`` found, for one pass over the source."""
-        return EarlierRows(self._batches)
+    def earlier_rows(self, part: str) -> EarlierRows:
+        """Return the rows that ``resume`` found written, wholly or in this part, for one pass over the source."""
+        return EarlierRows([batch for name, batch in self._batches if name in ("", part)])
 
-    def record(self, rows: Sequence[Row], tokens: Sequence[str], refused: Mapping[Any, str]) -> None:
+    def record(self, rows: Sequence[Row], tokens: Sequence[str], refused: Mapping[Any, str], *, part: str) -> None:
         """Record a batch, with the reason for each refused item; raise as ``WriteLedger.add``."""
         with self._lock:
             self._save_checkpoint()
@@ -130,7 +133,9 @@ class BatchJournal:
                 rows = [row for row in rows if Attribute not in map(type, row.items)]
                 raise
             finally:
-                if rows:
+                if RowPart in map(type, rows):
+                    self._append({"part": part, "of_rows": _batch_of(rows, tokens, refused)})
+                elif rows:
                     self._append({"batch": _batch_of(rows, tokens, refused)})
             self._save_checkpoint()
 
@@ -155,13 +160,13 @@ class BatchJournal:
         for entry in entries:
             if "checkpoint" in entry:
                 receipts.append(WriteReceipt(entry["checkpoint"], is_checkpoint=True))
-            elif "batch" in entry:
-                batch = _WrittenBatch(*entry["batch"])
+            elif "batch" in entry or "part" in entry:
+                batch = _WrittenBatch(*entry["of_rows" if "part" in entry else "batch"])
                 if lost.isdisjoint(batch.tokens):
-                    batches.append(batch)
+                    batches.append((entry.get("part", ""), batch))
                     receipts += map(WriteReceipt, filter(epoch_of, batch.tokens))
         self.start = entries[0]["position"]
-        self.written = sum(batch.written for batch in batches)
+        self.written = sum(batch.written for _, batch in batches)
         self._batches = batches
         self._ledger.receipts = receipts
 

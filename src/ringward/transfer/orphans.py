@@ -123,7 +123,7 @@ def report_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSch
     """Warn about the rows that an imported schema orphans, revives, copies or deletes.
 
     Args:
-        may_refuse: Whether to raise UnusableFile if there are orphans.
+        may_refuse: Whether to raise UnusableFile if there are orphans, or grants that the schema revives.
     """
     problems = orphan_lines(find_orphans(node, stored, schema), "the new schema orphans")
     if problems and may_refuse:
@@ -132,7 +132,13 @@ def report_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSch
             "these rows would stop counting, bans among them, so nothing was imported; delete them, or choose"
             " --schema force and write them again under their new names",
         )
-    problems += [f"the new schema revives {found}" for found in find_revived(node, stored, schema)]
+    revived = find_revived(node, stored, schema)
+    problems += [f"the new schema revives {found}" for found in revived]
+    if may_refuse and any(found.needs for found in revived):
+        raise UnusableFile(
+            *problems,
+            "these rows would grant access again, so nothing was imported; delete them, or choose --schema force",
+        )
     problems += ended_renames(stored, schema)
     if copied := find_copied(node, stored, schema):
         problems.append(str(copied))

@@ -5,9 +5,11 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
+from functools import partial
 from itertools import islice
 from pathlib import Path
+from typing import NamedTuple
 
 import grpc
 
@@ -17,20 +19,36 @@ from ringward.node_access.pages import listed_schemas
 from ringward.schema.compiled import CompiledSchema
 from ringward.transfer.backup.catalog import parse_time
 from ringward.transfer.backup.schema_versions import VersionRules
+from ringward.transfer.bans_first import StagedImport, part_name
 from ringward.transfer.import_log import ImportLog
-from ringward.transfer.importing import import_rows
+from ringward.transfer.importing import ProgressLog, Writer, import_rows
 from ringward.transfer.journal import BatchJournal
 from ringward.transfer.ledger import WriteLedger, WritesLost, WritesUnverified, WrittenDefinitions
 from ringward.transfer.skipped_bans import SkippedBans
 from ringward.transfer.source import ImportSource, Row, RowRules
 from ringward.transfer.state_files import JOURNAL_SUFFIX, SavedRequestId, state_file
-from ringward.transfer.writing import BatchWriter
+from ringward.transfer.write_order import Stage, WriteOrder
+from ringward.transfer.writing import BatchWriter, NoWriter
 
 _log = logging.getLogger(__name__)
 
 _MAX_NAMED_ITEMS = 10
 _MIN_RENEWAL_PAUSE_S = 5.0
 _RENEWAL_SHARE_OF_TIME = 0.02
+
+
+class WriteOptions(NamedTuple):
+    """How an import writes.
+
+    Attributes:
+        calls: The number of concurrent writes.
+        allows_rejected_bans: Whether to write the grants even if a rejected row may be a ban.
+    """
+
+    calls: int
+    pace: JobPace
+    is_dry_run: bool
+    allows_rejected_bans: bool
 
 
 class ResumableImport:
@@ -44,6 +62,7 @@ class ResumableImport:
 
     Attributes:
         node: A client with the import's request id.
+        stages: Those of ``write``; None before it.
     """
 
     def __init__(
@@ -77,11 +96,19 @@ class ResumableImport:
             self._resume_journal()
         else:
             self._journal.begin(self.log.progress.position)
+        self.stages: StagedImport | None = None
         self._report_resumption()
         self._ledger.expect(node.tenant, definitions)
         # Under a schema that is lost already, the node would refuse valid rows.
         if not schema_times.keys() >= set(definitions.versions):
             self.verify()
+
+    @property
+    def written(self) -> int:
+        """The number of items that are written, or would be in a dry run."""
+        if self.stages is None:
+            return self.log.progress.written
+        return self.stages.written + (0 if self.stages.is_stopped else self.log.progress.written)
 
     def verify_skipped_bans(
         self, source: ImportSource, rules: RowRules, *, schema: CompiledSchema | None, pace: JobPace
@@ -91,7 +118,7 @@ class ResumableImport:
             return
         _log.info("verifying the skipped rows that can deny access")
         bans = SkippedBans(self.node.paced(pace), schema)
-        pace.repeat_if_expired(lambda: bans.compare(self._skipped_rows(source, rules)))
+        pace.repeat_if_expired(lambda: bans.compare(self._skipped_rows(source, rules, WriteOrder(schema))))
         if bans.changed:
             _log.warning(
                 f"items that can deny access were changed since, and stay so: {_listed(bans.changed.values())}"
@@ -106,16 +133,44 @@ class ResumableImport:
             )
 
     def write(
-        self, source: ImportSource, rules: RowRules, *, calls: int, pace: JobPace, on_progress: Callable[[], None]
-    ) -> None:
-        """Write the remaining rows as ``import_rows`` does, and then ``verify``."""
-        node = self.node.paced(pace)
-        writer = BatchWriter(node, rules.version_for) if isinstance(rules, VersionRules) else BatchWriter(node)
+        self,
+        source: ImportSource,
+        rules: RowRules,
+        options: WriteOptions,
+        *,
+        schema: CompiledSchema | None,
+        reading_ahead: Callable[[], AbstractContextManager[object]],
+        on_progress: Callable[[], None],
+    ) -> StagedImport:
+        """Write the remaining rows, bans first, and then ``verify``.
+
+        If the result ``is_stopped``, the log has all rejected rows, and a later run begins with the grants.
+
+        Args:
+            reading_ahead: Returns a context after which the source can be read again, and gives its warnings again.
+        """
+        node = self.node.paced(options.pace)
+        writer: Writer = BatchWriter(node, rules.version_for) if isinstance(rules, VersionRules) else BatchWriter(node)
+
+        def run(source: ImportSource, log: ProgressLog, part: str, *, is_dry: bool = options.is_dry_run) -> None:
+            start = partial(import_rows, calls=options.calls, on_progress=on_progress)
+            if is_dry:
+                start(source, rules, NoWriter(), log)
+            else:
+                start(source, rules, writer, log, journal=self._journal, part=part, pace=options.pace)
+
+        stages = self.stages = StagedImport(
+            WriteOrder(schema), rules, after=self._journal.start, stops_at_rejected_ban=not options.allows_rejected_bans
+        )
         with self._handling_loss():
-            import_rows(
-                source, rules, writer, self.log, calls=calls, on_progress=on_progress, journal=self._journal, pace=pace
-            )
-        self.verify()
+            with reading_ahead():
+                stages.write_bans(source, run)
+            if stages.is_stopped:
+                self.log.stop_saving()
+            stages.write_grants(source, partial(run, is_dry=options.is_dry_run or stages.is_stopped), self.log)
+        if not options.is_dry_run:
+            self.verify()
+        return stages
 
     def verify(self) -> None:
         """Raise CallFailed unless the database still has everything that was written."""
@@ -149,17 +204,20 @@ class ResumableImport:
             )
             raise CallFailed(f"{error}; {advice}", error.code) from error
 
-    def _skipped_rows(self, source: ImportSource, rules: RowRules) -> Iterator[Row]:
-        """Yield the rows that earlier runs have written."""
-        earlier = self._journal.earlier_rows()
-        last = max(earlier.last, self._journal.start)
+    def _skipped_rows(self, source: ImportSource, rules: RowRules, order: WriteOrder) -> Iterator[Row]:
+        """Yield the rows that earlier runs have written, each with only the written items."""
+        earlier = {stage: self._journal.earlier_rows(part_name(order, stage)) for stage in Stage}
+        last = max(self._journal.start, *(each.last for each in earlier.values()))
         for row in source.rows(0):
-            if row.position <= self._journal.start:
-                was_written = not any(map(rules.fault_of, row.items))
-            else:
-                refusals = earlier.refusals(row.position)
-                was_written = refusals is not None and len(refusals) < len(row.items)
-            if was_written:
+            if row.position > self._journal.start:
+                stages = [*map(order.stage_of, row.items)]
+                refusals = {stage: each.refusals(row.position) for stage, each in earlier.items()}
+                done = {
+                    stage for stage, each in refusals.items() if each is not None and len(each) < stages.count(stage)
+                }
+                if done:
+                    yield row._replace(items=[item for item in row.items if order.stage_of(item) in done])
+            elif not any(map(rules.fault_of, row.items)):
                 yield row
             if row.position >= last:
                 return

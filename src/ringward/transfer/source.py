@@ -14,8 +14,9 @@ from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem
-from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.admission import admit_attribute, admit_tuple, ensure_effective
 from ringward.schema.compiled import CompiledSchema
+from ringward.schema.restrictions import Restrictions
 
 _MAX_SHAPES = 10_000  # bounds the cache of outcomes by shape; a schema admits fewer shapes
 _SHORT_ID = MAX_ID_BYTES // 4  # so many characters are never too long
@@ -28,9 +29,14 @@ new_tuple = tuple.__new__
 
 
 class Rejected(NamedTuple):
-    """A part of a row that cannot be imported, and why."""
+    """A part of a row that cannot be imported, and why.
+
+    Attributes:
+        meant: The items that it stands for, if their names could be read.
+    """
 
     reason: str
+    meant: Sequence[DataItem] = ()
 
 
 class Conditional(NamedTuple):
@@ -39,14 +45,12 @@ class Conditional(NamedTuple):
     Attributes:
         condition: The condition's name; empty for none.
         values: The values that are stored with the relationship, as a JSON object.
-        unused: The columns of its row that are not imported, each with its cell.
         may_lack_values: Whether the row has no column for values. If the original system had any, they are lost.
     """
 
     relationship: Relationship
     condition: str = ""
     values: str = "{}"
-    unused: Sequence[tuple[str, str]] = ()
     may_lack_values: bool = False
 
     @property
@@ -67,7 +71,7 @@ class Row(NamedTuple):
 
     Attributes:
         position: Where the row ends. It grows from row to row.
-        items: Empty only if the row is skipped, on request or with a warning.
+        items: Empty only if the row is skipped, on request or with a warning, or if it is ``ALREADY_WRITTEN``.
         line: Where the row is in the file, if that differs from the position.
     """
 
@@ -75,6 +79,16 @@ class Row(NamedTuple):
     items: Sequence[RowItem]
     cells: Sequence[str]
     line: int | str = ""
+
+
+class RowPart(Row):
+    """A row with only those of its items that one stage of an import writes."""
+
+    __slots__ = ()
+
+
+ALREADY_WRITTEN: Sequence[RowItem] = []
+"""The items of a row that earlier stages have written completely; test for it with ``is``."""
 
 
 class ImportSource(Protocol):
@@ -112,6 +126,7 @@ class RowRules:
 
     def __init__(self, schema: CompiledSchema | None) -> None:
         self._schema = schema
+        self._restrictions = Restrictions(schema) if schema else None
         self._by_shape: dict[tuple[str, str, str, str, bool], str] = {}
 
     def fault_of(self, item: RowItem) -> str:
@@ -144,8 +159,9 @@ class RowRules:
         if fault := name_fault(item.entity_type) or id_fault(item.entity_id):
             return fault
         try:
-            if self._schema:
+            if self._schema and self._restrictions is not None:
                 admit_attribute(self._schema, item)
+                ensure_effective(self._schema, self._restrictions, item)
         except AuthzError as error:
             return str(error)
         return ""
@@ -155,10 +171,11 @@ class RowRules:
         for name in (item.entity_type, item.relation, item.subject_type, item.subject_relation or "_"):
             if fault := name_fault(name):
                 return fault
-        if self._schema is None:
+        if self._schema is None or self._restrictions is None:
             return ""
         try:
             admit_tuple(self._schema, with_placeholder_ids(item))
+            ensure_effective(self._schema, self._restrictions, with_placeholder_ids(item))
         except AuthzError as error:
             return str(error)
         return ""

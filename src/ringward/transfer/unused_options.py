@@ -11,7 +11,7 @@ from ringward.transfer.files.reading import FileOptions, InputShape
 def unused_options(options: FileOptions, shape: InputShape) -> Iterator[str]:
     """Yield a warning for each option that has no effect.
 
-    It skips ``--where``, which is an error if it cannot apply, and ``--strict``, which an input without columns meets.
+    It skips ``--where``, which is an error if it cannot apply.
 
     Args:
         shape: The shape of the whole input, which is known after ``check_columns``.

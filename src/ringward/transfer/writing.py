@@ -9,6 +9,7 @@ from typing import NamedTuple, TypeVar
 
 import grpc
 
+from ringward.model.allowances import Allowance
 from ringward.model.attributes import Attribute
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.node_access.change_request import ADD, APPLY, PatternChange, add_request, apply_request, write_request
@@ -121,17 +122,19 @@ class BatchWriter:
         """Delete exactly these items, in one transaction if the node accepts that many.
 
         A filter of Data.Delete that names ``group:a`` would match ``group:a#member`` as well, so this runs a bundle.
+        The node skips an item that no schema version admits and that it lacks, and the client logs its warning.
 
         Raises:
             CallFailed: A call to the node failed.
         """
         tenant = self._tenant
+        caller = RetryingCaller(copying(self._node))
         bundle = base_pb2.DataBundle(name=DELETION_BUNDLE, operations=[_deletion_of(items)])
-        self._caller.call(
+        caller.call(
             "/base.v1.Bundle/Write", pb.BundleWriteRequest(tenant_id=tenant, bundles=[bundle]), pb.BundleWriteResponse
         )
         try:
-            response = self._caller.call(
+            response = caller.call(
                 "/base.v1.Data/RunBundle",
                 pb.BundleRunRequest(tenant_id=tenant, name=DELETION_BUNDLE),
                 pb.BundleRunResponse,
@@ -181,6 +184,11 @@ class NoWriter:
 
     def stop(self) -> None:
         """Do nothing."""
+
+
+def copying(node: NodeClient) -> NodeClient:
+    """Return a client for a restore or a copy, which stores what its source stored even where that lifts a ban."""
+    return node.allowing(*Allowance)
 
 
 def write_items(

@@ -18,7 +18,7 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.feed_pb2 import FeedResponse
 from ringward.transfer.backup.catalog import read_versions, restore_versions, write_version
 from ringward.transfer.following import change_copier, schema_copier
-from ringward.transfer.writing import write_items
+from ringward.transfer.writing import copying, write_items
 from tests.support.extended import if_extended
 from tests.support.filled_nodes import NEW, OLD, command, create, delete, fill, rows_of, serving, write_bundle
 from tests.support.patience import PATIENCE_S
@@ -53,7 +53,7 @@ def test_versions_and_bundles_since_the_export_arrive_with_the_rows_that_need_th
             written.append(write_version(source, schema_with(name)).version)
             command(source, "data", "write", f"{name}:1#reader@user:ann", f"{name}:2#reader@user:ann")
         pinned = ["doc:2#banned@user:bob", "doc:3#banned@user:bob until 2099-01-01T00:00:00Z"]
-        write_items(source, "acme", [*map(parse_item, pinned)], old)
+        write_items(copying(source), "acme", [*map(parse_item, pinned)], old)
         command(source, "data", "delete", "first:1#reader@user:ann", "doc:1#banned@user:ann")
         write_bundle(source, "share", "banned")
         source.call(
@@ -130,7 +130,7 @@ def test_rows_of_an_older_version_are_not_written_one_by_one(source, target, tmp
     old = fill(source)
     since = exported(source, target, tmp_path)
     for doc in range(5):
-        write_items(source, "acme", [parse_item(f"doc:{doc}#banned@user:{user}") for user in range(64)], old)
+        write_items(copying(source), "acme", [parse_item(f"doc:{doc}#banned@user:{user}") for user in range(64)], old)
     calls = []
     monkeypatch.setattr(change_copier, "write_items", lambda *words: calls.append(write_items(*words)))
     catch_up(source, target, since, "--schemas")
@@ -152,6 +152,19 @@ def test_without_the_option_rows_that_need_a_newer_schema_are_skipped_and_report
     assert schema_versions(target) == versions
     catch_up(source, target, since, "--schemas")
     assert_equal(source, target)
+
+
+def test_a_delete_that_cannot_match_at_the_target_is_skipped_and_blocks_no_other(source, target, tmp_path):
+    fill(source)
+    exported(source, target, tmp_path)
+    write_version(source, schema_with("log"))
+    command(source, "data", "write", "log:1#reader@user:ann")
+    since = readable_snap_token(source)
+    command(source, "data", "delete", "log:1#reader@user:ann", "doc:1#viewer@user:ann")
+    errors = catch_up(source, target, since).stderr
+    assert "skipped 1 of the deletes" in errors
+    assert "log:1#reader@user:ann" in errors
+    assert rows_of(target) == rows_of(source)
 
 
 @pytest.mark.parametrize("problem", ["which the source lacks", "where the source has", "another text"])

@@ -22,7 +22,7 @@ from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleList
 from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.refusals import if_schema_exists
-from ringward.transfer.writing import write_items
+from ringward.transfer.writing import copying, write_items
 from tests.support.filled_nodes import clear, command, create, write_bundle
 
 REGISTRABLE = ("t1", "acme", "Acme", "a@b.c:d+e")
@@ -96,7 +96,7 @@ def test_export_then_import_is_the_identity(
     create(source, "empty")
     create(target, "t1", "example tenant")  # as in a new database
     for tenant, history in tenants.items():
-        client = client_for(source, tenant)
+        client = copying(client_for(source, tenant))  # the source has what 0.9.0 accepted
         if history["name"] is not None and tenant in REGISTRABLE:
             create(client, tenant, history["name"])
         for schema, rows in history["versions"]:

@@ -55,9 +55,9 @@ def run(tmp_path):
 @pytest.mark.parametrize("column", ["valid_thru", "ends_on", "End", "effective_from", "last_day", "gültig bis"])
 def test_an_unmapped_column_with_dates_stops_the_import(node, run, column):
     table = f"{HEADER},{column}\ndoc:1,viewer,user:ben,\n{ROW},2099-03-31T00:00:00Z\n"
-    assert f"line 3: column {column!r} holds dates" in run(node, "import", table, code=2)
+    assert f"unused column {column!r}" in run(node, "import", table, code=2)
     line = json.dumps({"relationship": ANN, column: "2099-03-31T00:00:00Z"})
-    assert "holds dates" in run(node, "import", line, code=2, name="rows.jsonl")
+    assert "unused column" in run(node, "import", line, code=2, name="rows.jsonl")
     assert rows_of(node) == ()
     run(node, "import", line, "--end-column", column, name="rows.jsonl")
     run(node, "import", table, "--end-column", column)
@@ -92,7 +92,7 @@ def test_unknown_columns_and_zones_are_named(node, run):
     table = f"{HEADER},last_day,created_at\n{ROW},,2021-01-01\n"
     assert "did you mean 'last_day'" in run(node, "import", table, "--end-column=lastday", code=2)
     assert "got 'Mars/Base'" in run(node, "import", table, "--time-zone=Mars/Base", code=2)
-    run(node, "import", table)
+    run(node, "import", table, "--end-column=last_day", "--ignore-column=created_at")
     assert rows_of(node) == (ANN,)
 
 

@@ -96,7 +96,8 @@ def test_plain_json_with_the_keys_of_an_export_is_imported(
     command(target, "import", saved(tmp_path, "".join([*lines[3:5], lines[6]])))
     command(target, "import", saved(tmp_path, '{"timed": "doc:3#viewer@user:cy"}'), "--row", "{timed}")
     command(target, "import", saved(tmp_path, '{"bundle": {"name": "4"}}'), "--row", "doc:{bundle_name}#viewer@user:x")
-    command(target, "import", saved(tmp_path, '"doc:5#viewer@user:x"\n{"timed": "yes"}\n{"sha256": "0"}'), code=1)
+    mixed = saved(tmp_path, '"doc:5#viewer@user:x"\n{"timed": "yes"}\n{"sha256": "0"}')
+    command(target, "import", mixed, "--allow-rejected-bans", code=1)
     assert len(rows_of(target)) == 6
 
 

@@ -47,7 +47,7 @@ def lines(*bodies):
     ],
 )
 def test_a_data_write_is_imported(docs, text):
-    assert "warning" not in docs("import", file(text), "--strict").stderr
+    assert "warning" not in docs("import", file(text)).stderr
     assert stored(docs) == STORED
 
 
@@ -99,7 +99,7 @@ def test_a_faulty_schema_write_stops_the_import(docs, text, problem):
     ],
 )
 def test_comments_are_no_reason_to_refuse_a_body(docs, text):
-    assert "warning" not in docs("import", file(text), "--strict").stderr
+    assert "warning" not in docs("import", file(text)).stderr
     assert stored(docs) == STORED[:1]
 
 
@@ -234,6 +234,8 @@ def test_a_row_with_a_corrected_key_is_imported(docs):
     assert stored(docs) == STORED[:1]
 
 
-def test_an_unknown_key_in_a_row_of_a_page_only_warns(docs):
-    assert "'subject_relaton' is not imported" in docs("import", file(json.dumps({"tuples": [MISSPELT]}))).stderr
+def test_an_unknown_key_in_a_row_of_a_page_is_a_column(docs):
+    page = file(json.dumps({"tuples": [MISSPELT]}))
+    assert "unused column 'subject_relaton'" in docs("import", page, code=2).stderr
+    docs("import", page, "--ignore-column=subject_relaton")
     assert stored(docs) == ["doc:1#owner@user:ben"]

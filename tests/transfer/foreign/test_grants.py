@@ -113,7 +113,7 @@ def test_stores_answer_their_assertions(run: Run) -> None:
     ],
 )
 def test_every_format_gives_the_same_grant(vans: Run, content: str) -> None:
-    vans("import", file(content), "--strict")
+    vans("import", file(content))
     rows = stored(vans)
     vans("import", file(LIMITED))
     assert stored(vans) == rows
@@ -156,18 +156,28 @@ def test_a_later_import_replaces_the_relationship(vans: Run) -> None:
         (HEADER + 'van:a,driver,person:kim,,"{""most"": 9}"\n', "without a name"),
         (HEADER + "van:a,driver,person:kim\n", "ends before the column"),
         (json.dumps(TUPLE | {"condition": {"name": "below", "values": {"most": 9}}}), "name and context"),
-        (json.dumps(TUPLE | {"condition": {"name": "below"}, "context": {"mots": 9}}), "condition_context"),
-        (json.dumps(TUPLE | {"condition": {"name": "below"}, "contxt": {"most": 9}}), "condition_context"),
-        (json.dumps(TUPLE | {"condition_name": "below", "condition_contxt": {"most": 9}}), "condition_context"),
-        ('object,relation,user,caveat,args\nvan:a,driver,person:kim,below,"{""most"": 9}"\n', "condition_context"),
-        ("object,relation,user,caveat,Most\nvan:a,driver,person:kim,below,9\n", "condition_context"),
         (KIM + " from 2099-01-01T00:00:00Z", "starts later"),
     ],
 )
 def test_a_wrong_grant_is_rejected_whole(vans: Run, content: str, reason: str) -> None:
-    vans("import", file(content), code=1)
+    vans("import", file(content), "--allow-rejected-bans", code=1)
     assert reason in Path("rows.rejected.csv").read_text()
-    vans("import", "rows.rejected.csv", code=1)
+    vans("import", "rows.rejected.csv", "--allow-rejected-bans", code=1)
+    assert stored(vans) == []
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        json.dumps(TUPLE | {"condition": {"name": "below"}, "context": {"mots": 9}}),
+        json.dumps(TUPLE | {"condition": {"name": "below"}, "contxt": {"most": 9}}),
+        json.dumps(TUPLE | {"condition_name": "below", "condition_contxt": {"most": 9}}),
+        'object,relation,user,caveat,args\nvan:a,driver,person:kim,below,"{""most"": 9}"\n',
+        "object,relation,user,caveat,Most\nvan:a,driver,person:kim,below,9\n",
+    ],
+)
+def test_values_in_an_unknown_column_stop_the_import(vans: Run, content: str) -> None:
+    assert "unused column" in vans("import", file(content), code=2).stderr
     assert stored(vans) == []
 
 
@@ -204,8 +214,8 @@ def test_an_export_warns_that_it_replaces_no_form(vans: Run) -> None:
     assert "keeps both forms" in vans("import", file(vans("export", "-").stdout)).stderr
 
 
-def test_unrelated_and_ignored_columns_may_accompany_a_condition(vans: Run) -> None:
-    row = TUPLE | {"condition_name": "below", "almost": "x", "context": {}, "kg": 1}
+def test_ignored_columns_may_accompany_a_condition(vans: Run) -> None:
+    row = TUPLE | {"condition_name": "below", "kg": 1}
     vans("import", file(json.dumps(row)), "--ignore-column", "kg")
     assert len(stored(vans)) == 3
 

@@ -233,7 +233,7 @@ def test_a_row_that_the_node_refuses_blocks_no_other(world: World) -> None:
         tenant_id=node.tenant, schema="entity user {} entity document { relation owner @user }"
     )
     world.on_step = lambda: (
-        world.now > SETTLE + 5 and node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse)
+        world.now > SETTLE + 2 and node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse)
     )
     report = world.reconcile(repair=True)
     assert (report.missing, report.refused) == (1, 1)

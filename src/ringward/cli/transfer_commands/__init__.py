@@ -3,6 +3,7 @@
 These modules handle options, progress and exit codes. The package ``ringward.transfer`` does most of the work.
 
 import_data.py     import, from a file or an export folder
+import_target.py   writes the schema of an imported file
 import_permify.py  import, from Permify's database
 export.py          export
 compare.py         compare: a node against an export or another node

@@ -4,54 +4,48 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
 from click.core import ParameterSource
 
-from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.arguments import DOCUMENT_PATH, TextForm
 from ringward.cli.ignored_options import warn_of_ignored
-from ringward.cli.import_report import rejected_path, report_rows, warn_of_ignored_input
+from ringward.cli.import_report import held_back_problems, rejected_path, report_rows, warn_of_ignored_input
 from ringward.cli.node_commands.command import FAILED, ClientCommand, tenant_in_folder
 from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, warn
+from ringward.cli.transfer_commands.import_target import ImportTarget
 from ringward.cli.transfer_commands.memory import collect_garbage_rarely
 from ringward.config.postgres_uri import is_postgres_address
-from ringward.model.attributes import AttributeKind
-from ringward.model.errors import InvalidSchema, LimitExceeded, RulesUnavailable
-from ringward.node_access.cel_text import NotPrintable
+from ringward.model.errors import RulesUnavailable
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pace import JobPace
-from ringward.node_access.pages import read_schema, schema_versions
+from ringward.node_access.pages import schema_versions
 from ringward.node_access.retries import TRANSIENT
-from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.compiler import compile_schema
-from ringward.schema.faults import likely_cause
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.text_file import TextFile
-from ringward.transfer.backup.catalog import read_latest_version, read_versions, schema_writer, write_version
 from ringward.transfer.backup.export_file import ExportFile, is_export
 from ringward.transfer.backup.folder import ExportFolder, read_folder
-from ringward.transfer.backup.rename_history import may_rename
 from ringward.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
 from ringward.transfer.backup.state import client_for
+from ringward.transfer.bans_first import StagedImport
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.files.columns import KindOf
 from ringward.transfer.files.reading import FileOptions, RowFilter
 from ringward.transfer.files.time_columns import parse_date_format, parse_zone
-from ringward.transfer.importing import import_rows
+from ringward.transfer.import_log import ImportLog
 from ringward.transfer.ledger import WrittenDefinitions
 from ringward.transfer.opening import open_source
-from ringward.transfer.orphans import report_orphans
-from ringward.transfer.resuming import FinishedImports, ResumableImport
-from ringward.transfer.source import ImportSource, RowRules
+from ringward.transfer.resuming import FinishedImports, ResumableImport, WriteOptions
+from ringward.transfer.source import RowRules
 from ringward.transfer.state_files import SavedRequestId, forget_files, unfinished_addresses
-from ringward.transfer.writing import NoWriter
+from ringward.transfer.writing import copying
 
 REJECTED = 1
 
@@ -71,8 +65,8 @@ _FILE_OPTIONS = (
     "time_zone",
     "date_format",
     "where",
-    "strict",
     "keep_deletions",
+    "allow_rejected_bans",
 )
 # Even a malformed address must not be taken for a file name: errors would quote it, and it may hold a password.
 _POSTGRES_PREFIX = re.compile(r"postgres(ql)?:", re.IGNORECASE)
@@ -99,14 +93,16 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
 @click.option("--columns", default="", metavar="NAMES", help="The columns, if the file has no header: a,b,c.")
 @click.option("--delimiter", default="", metavar="SIGN", help="Between cells; else found out.")
 @click.option("--encoding", default="", help="Of the file, such as cp1252; else UTF-8 or what its first bytes say.")
-@click.option("--ignore-column", multiple=True, metavar="NAME", help="Leave out this column. May be given often.")
+@click.option(
+    "--ignore-column", multiple=True, metavar="NAME", help="Leave out this unused column. May be given often."
+)
 @click.option(
     "--where",
     multiple=True,
     type=TextForm(RowFilter.parse, "column=value"),
     help="Import only rows with this value; column!= means not empty. May be given often.",
 )
-@click.option("--strict", is_flag=True, help="Stop at any column that is not mapped, filtered on or ignored.")
+@click.option("--strict", is_flag=True, hidden=True)  # asks for what always holds
 @click.option("--start-column", default="", metavar="NAME", help="The column that says when a relationship starts.")
 @click.option("--end-column", default="", metavar="NAME", help="The column that says when it ends.")
 @click.option(
@@ -125,9 +121,10 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
 @click.option(
     "--schema",
     type=click.Choice(["write", "keep", "force"]),
-    help="If the file has another schema than the tenant; force writes it even if stored rows stop counting.",
+    help="If the file has another schema than the tenant; force writes it even if it lifts bans or revives grants.",
 )
 @click.option("--rejected", type=click.Path(path_type=Path), metavar="FILE", help="For rejected rows.")
+@click.option("--allow-rejected-bans", is_flag=True, help="Write the grants even if a rejected row may be a ban.")
 @click.option("--calls", type=click.IntRange(1, 64), default=4, show_default=True, help="How many at once.")
 @click.option("--full-speed", is_flag=True, help="Do not give way to the node's checks.")
 @click.option(
@@ -147,8 +144,10 @@ def import_file(
     """Import relationships and attributes from a file into a tenant, or all that a Permify has from its database.
 
     FILE is CSV, TSV, JSON, a schema, a validation file, a store of SpiceDB or OpenFGA, or what `ringward export` wrote;
-    `-` is standard input. Rows that cannot be stored go to FILE.rejected.csv, each with its line and the reason. An
-    import only adds: it never shortens or removes a relationship, except one that can have a condition, which it
+    `-` is standard input. Rows that cannot be stored go to FILE.rejected.csv, each with its line and the reason. Bans
+    are written first, and no grant is written if a rejected row may be a ban.
+
+    An import only adds: it never shortens or removes a relationship, except one that can have a condition, which it
     replaces. An export does not replace even those, so restore it into a new tenant.
 
     From Permify's database come all tenants, or the one that --tenant names, with schemas and bundles.
@@ -282,10 +281,10 @@ def _import_one(
         on_progress: Called whenever more rows are written.
     """
     options = _read_options(given)
-    target = _ImportTarget(node)
+    target = ImportTarget(node)
     file = TextFile(place, given["encoding"])
     warnings: Iterable[str] = ()
-    log = None
+    run = None
     try:
         source = _open_checked(file, options, kind_of=target.kind_of, encoding=given["encoding"], tenant=node.tenant)
         if isinstance(source, FileSource) and source.shape.export_problem:
@@ -298,6 +297,7 @@ def _import_one(
         rejected = rejected_path(files, rejected)
         rules: RowRules
         if isinstance(source, ExportFile):
+            node = copying(node)
             # If the tenant lacks the export's schema versions, the rows of an earlier run may be gone too.
             from_start = from_start or not can_resume(node, source.state)
             versions, definitions = restore_definitions(node, source.state, choice=given["schema"], is_dry_run=dry_run)
@@ -308,9 +308,9 @@ def _import_one(
             source.use_schema(target.schema, target.versions())
             rules = RowRules(target.schema)
             definitions = WrittenDefinitions(target.version_ids)
-        # The progress is saved under a digest of this text. Keep the class's former name in it, so that an import that
-        # an earlier release left unfinished is resumed.
-        options_text = str(options).replace("FileOptions", "ReadOptions", 1)
+        # The progress is saved under a digest of this text. Keep the class's former name and last field in it, so that
+        # an import that an earlier release left unfinished is resumed.
+        options_text = f"ReadOptions{str(options).removeprefix('FileOptions')[:-1]}, strict={given['strict']})"
         # A run resumes only the progress of an import that is the same in all of these.
         subject = (_absolute_place(place), node.address, node.tenant, options_text, rejected.absolute(), dry_run)
         # A stream cannot be resumed: nothing shows that it has the same content as last time.
@@ -323,52 +323,64 @@ def _import_one(
             definitions=definitions,
             from_start=from_start or dry_run or is_piped,
         )
-        log = run.log
         if not given["keep_deletions"]:
             with source.warnings.muted():
                 run.verify_skipped_bans(source, rules, schema=target.schema, pace=given["pace"])
-        done = "would be written" if dry_run else "written"
-        _write_rows(run, source, rules, done=done, on_progress=on_progress, dry_run=dry_run, **given)
+        # A restore copies what its source stored, even if the schema here lacks a place for some of it.
+        allows_rejected_bans = given["allow_rejected_bans"] or isinstance(source, ExportFile)
+        wanted = WriteOptions(given["calls"], given["pace"], dry_run, allows_rejected_bans)
+        stages = _write_rows(run, source, rules, wanted, schema=target.schema, on_progress=on_progress)
     except UnusableFile as error:
-        if log and log.progress.written and not dry_run:
+        if run and run.written and not dry_run:
             warn("the import stopped midway; the earlier rows that it has written stay")
         give_up(*error.problems, code=FAILED)
     finally:
         for warning in warnings:
             warn(warning)
+    if stages.is_stopped:
+        give_up(*held_back_problems(run.log, stages, is_dry_run=dry_run), code=FAILED)
     on_written(run)
-    report_rows(log, target.schema, done=done)
+    _conclude(run.log, stages, has_filters=bool(options.filters), is_dry_run=dry_run)
+
+
+def _conclude(log: ImportLog, stages: StagedImport, *, has_filters: bool, is_dry_run: bool) -> None:
+    """Print the outcome, and end the command with a code if rows are missing."""
+    report_rows(log, stages, is_dry_run=is_dry_run)
     if log.progress.rejected:
         raise click.exceptions.Exit(REJECTED)
-    if options.filters and 0 < log.progress.read == log.progress.skipped:
+    if has_filters and 0 < log.progress.read == log.progress.skipped:
         give_up("every row was skipped; check the columns and values of --where", code=FAILED)
 
 
 def _write_rows(
     run: ResumableImport,
-    source: ImportSource,
+    source: ExportFile | FileSource,
     rules: RowRules,
+    options: WriteOptions,
     *,
-    done: str,
-    pace: JobPace,
-    calls: int,
+    schema: CompiledSchema | None,
     on_progress: Callable[[], None],
-    **given: Any,
-) -> None:
+) -> StagedImport:
     """Write the rows, or only check them in a dry run, and show the progress."""
-    progress = run.log.progress
+    done = "would be written" if options.is_dry_run else "written"
     with progress_shown(
-        lambda: progress.written, done=done, share=source.share_read, is_giving_way=pace.is_giving_way
+        lambda: run.written, done=done, share=source.share_read, is_giving_way=options.pace.is_giving_way
     ) as update_bar:
 
         def advance() -> None:
             update_bar()
             on_progress()
 
-        if given["dry_run"]:
-            import_rows(source, rules, NoWriter(), run.log, calls=calls, on_progress=advance)
-        else:
-            run.write(source, rules, calls=calls, pace=pace, on_progress=advance)
+        ahead = partial(_reading_ahead, source)
+        return run.write(source, rules, options, schema=schema, reading_ahead=ahead, on_progress=advance)
+
+
+@contextmanager
+def _reading_ahead(source: ExportFile | FileSource) -> Iterator[None]:
+    with ExitStack() as stack, source.warnings.muted():
+        for file in source.files if isinstance(source, FileSource) else ():  # an export keeps its own copy of a stream
+            stack.enter_context(file.reading_ahead())
+        yield
 
 
 def _open_checked(
@@ -406,86 +418,7 @@ def _read_options(given: Mapping[str, Any]) -> FileOptions:
         time_zone=given["time_zone"],
         date_format=given["date_format"] or "",
         filters=given["where"],
-        strict=given["strict"],
     )
-
-
-class _ImportTarget:
-    """The tenant that an import writes to.
-
-    Attributes:
-        schema: The tenant's latest schema, compiled here; None before ``prepare``, or if its text cannot be recovered.
-        version_ids: The schema versions that ``prepare`` has found or written.
-    """
-
-    def __init__(self, node: NodeClient) -> None:
-        self.schema: CompiledSchema | None = None
-        self.version_ids: list[str] = []
-        self._node = node
-
-    def kind_of(self, entity_type: str, attribute: str) -> AttributeKind | None:
-        """Return the kind that the schema declares for an attribute, or None if it is unknown."""
-        entity = self.schema.entities.get(entity_type) if self.schema else None
-        return entity.attributes.get(attribute) if entity else None
-
-    def versions(self) -> Iterator[CompiledSchema]:
-        """Yield the tenant's schema versions that compile, reading them only when the first is needed."""
-        for text in {record.text for record in read_versions(self._node)}:
-            with suppress(InvalidSchema, LimitExceeded):
-                yield compile_schema(text)
-
-    def prepare(self, source: FileSource, choice: str | None, *, is_dry_run: bool) -> None:
-        """Write the source's schemas if necessary, and set ``schema``.
-
-        Ends the command if neither side has a schema, or if they differ and there is no choice. Raises as
-        ``report_orphans``.
-
-        Args:
-            choice: The value of ``--schema``: ``write``, ``force``, ``keep`` or None.
-        """
-        self.version_ids = schema_versions(self._node)
-        stored = read_schema(self._node)
-        try:
-            text = print_definition(stored) if stored.entity_definitions else ""
-        except NotPrintable:
-            text = ""
-        schemas = () if choice == "keep" else source.schemas()
-        if schemas:
-            latest = _compiled(schemas[-1])
-            # Compare the printed forms, so that comments and layout make no difference.
-            replaced = read_latest_version(self._node)
-            before = _compiled(replaced.text) if replaced and may_rename(replaced.text) else None
-            # The printed form has both names of a rename, and no clause.
-            has_same_renames = latest.renames == (before.renames if before else ())
-            if print_definition(schema_to_proto(latest)) != text or not has_same_renames:
-                if stored.entity_definitions and choice is None:
-                    give_up("the file has another schema than the tenant: choose --schema write or keep", code=FAILED)
-                if replaced:
-                    report_orphans(self._node, _compiled(replaced.text), latest, may_refuse=choice == "write")
-                if not is_dry_run:
-                    with schema_writer(self._node, has_steps=not has_same_renames) as writer:
-                        self.version_ids += [write_version(writer, each).version for each in schemas]
-                # Rows may have either name of a rename, as the form that the node returns does.
-                self.schema = _compiled(print_definition(schema_to_proto(latest))) if latest.renames else latest
-                say(f"schema: {'would be written' if is_dry_run else 'written'}", is_error=True)
-            else:
-                say("schema: unchanged", is_error=True)
-        if not (self.schema or stored.entity_definitions):
-            causes = [] if source.files[0].head().strip() else [f"{source.files[0].place}: the file is empty"]
-            problem = f"tenant {self._node.tenant!r} has no schema; `ringward schema write` gives it one"
-            give_up(*causes, problem, code=FAILED)
-        if text and self.schema is None:
-            self.schema = _compiled(text)
-
-
-def _compiled(text: str) -> CompiledSchema:
-    try:
-        return compile_schema(text, all_errors=True)
-    except InvalidSchema as error:
-        reports = (f"{each.explain(plainly=True)}\n  {likely_cause(each)}".rstrip() for each in error.faults)
-        give_up("\n".join(["the schema does not compile:", *reports]), code=FAILED)
-    except LimitExceeded as error:
-        give_up(f"the schema does not compile: {error}", code=FAILED)
 
 
 def _absolute_place(place: str) -> str:

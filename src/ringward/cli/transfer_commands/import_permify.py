@@ -25,6 +25,7 @@ from ringward.transfer.permify.database import PermifyDatabase, PermifySnapshot,
 from ringward.transfer.permify.mirror import Mirror
 from ringward.transfer.permify.tenant_mirror import MirrorOptions, TenantReport
 from ringward.transfer.state_files import SavedRequestId
+from ringward.transfer.writing import copying
 
 __all__ = ("MirrorOptions", "import_permify")
 
@@ -57,7 +58,7 @@ def import_permify(
             database.connect()
             subject = (database.place, node.address, options.tenant, options.is_dry_run)
             saved_id = SavedRequestId(subject, version=1, tenant=options.tenant)
-            node = node.with_request_id(saved_id.choose(node.access.request_id, from_start=from_start))
+            node = copying(node).with_request_id(saved_id.choose(node.access.request_id, from_start=from_start))
             mirror = Mirror(node, database.place, options, pace=pace, progress=progress_shown)
             retrier = _Retrier(database, mirror)
             if not options.is_dry_run:

@@ -34,6 +34,7 @@ from ringward.transfer.backup.catalog import read_latest_version, read_versions
 from ringward.transfer.backup.rename_history import renames_in
 from ringward.transfer.ledger import WriteLedger
 from ringward.transfer.reconcile.database import ReadFailed, Shards
+from ringward.transfer.reconcile.ended_grants import EndedGrants
 from ringward.transfer.reconcile.queries import Query, read_queries
 from ringward.transfer.reconcile.reconciling import (
     MAX_DELETIONS,
@@ -84,6 +85,7 @@ Exit code: 0 all is equal or repaired, 1 something differs or was refused, 2 it 
 )
 @click.option("--allow-empty", is_flag=True, help="Delete even if a template matches no row at all.")
 @click.option("--allow-mass-deletion", is_flag=True, help="Delete even much or all of a relation or attribute.")
+@click.option("--allow-ended-grants", is_flag=True, help="Write temporary grants that have ended, as permanent ones.")
 @click.option(
     "--settle",
     default="5s",
@@ -102,7 +104,8 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
     if len(places) != 1:
         raise click.UsageError(f"expected one database, got {len(places)} arguments; a file of queries is --queries")
     if not repair:
-        warn_of_ignored("max_deletions", "allow_empty", "allow_mass_deletion", reason="without --repair")
+        for_repairs = ("max_deletions", "allow_empty", "allow_mass_deletion", "allow_ended_grants")
+        warn_of_ignored(*for_repairs, reason="without --repair")
     options = ReconcileOptions(
         repair=repair,
         max_deletions=given["max_deletions"],
@@ -130,6 +133,7 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
                 options,
                 on_difference=lambda each: None if repair else _print(str(each)),
                 on_problem=lambda message: _print(message, is_error=True),
+                ended=None if given["allow_ended_grants"] else EndedGrants(node, renames),
                 after_read=partial(_require_same_renames, node, versions, renames),
             )
             report = reconciler.report

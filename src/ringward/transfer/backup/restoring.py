@@ -71,7 +71,7 @@ def restore_definitions(
             # schema the latest again.
             if not (is_dry_run or is_same_schema(versions[-1].text, latest)):
                 versions.append(write_version(writer, latest))
-    rules = VersionRules(versions)
+    rules = VersionRules(versions, node.tenant)
     if target.versions:
         _log.info(f"tenant {node.tenant!r} is not empty; `ringward compare` lists what else it holds")
         if rules.latest and _has_grants(rules.latest):

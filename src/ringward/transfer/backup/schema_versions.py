@@ -3,12 +3,15 @@
 A schema change deletes no rows, and a request that pins an older version still sees them. Each row was admitted by some
 version, and Data.Write accepts a version to validate its rows against::
 
-    rules = VersionRules(read_versions(node))
-    import_rows(source, rules, BatchWriter(node, rules.version_for), ...)
+    rules = VersionRules(read_versions(node), node.tenant)
+    import_rows(source, rules, BatchWriter(copying(node), rules.version_for), ...)
+
+So a copy also keeps the bans that have no effect, which other writes refuse. It warns once of each kind.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
@@ -22,17 +25,25 @@ from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem, Stored, shape_of, without_times
 from ringward.node_access.schema_text import print_definition
-from ringward.schema.admission import admit_attribute, admit_tuple
+from ringward.schema.admission import admit_row, ensure_effective, ensure_effective_in_latest, has_nan
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.restrictions import Restrictions, is_default
 from ringward.schema.rules.cel_library import HAS_CEL
 from ringward.storage.base import SchemaRecord
 from ringward.transfer.backup.rename_history import renames_in
 from ringward.transfer.source import Conditional, Rejected, RowRules, with_placeholder_ids
 
+_log = logging.getLogger(__name__)
+
 _MAX_SHAPES = 10_000
 
 _compile = lru_cache(32)(compile_schema)
+
+
+@lru_cache(32)
+def _restrictions(text: str) -> Restrictions:
+    return Restrictions(_compile(text))
 
 
 class VersionRules(RowRules):
@@ -43,17 +54,20 @@ class VersionRules(RowRules):
     Args:
         versions: The versions, oldest first, with the ids that they have at the target. Older ones are compiled only if
             a row needs them.
+        tenant: Named in warnings.
 
     Attributes:
         renames: The log of those versions.
     """
 
-    def __init__(self, versions: Sequence[SchemaRecord]) -> None:
+    def __init__(self, versions: Sequence[SchemaRecord], tenant: str) -> None:
         super().__init__(None)
         require_rule_support(versions)
         self._versions = versions
         self.renames = renames_in(versions)
+        self._tenant = tenant
         self._admissions: dict[tuple[object, ...], tuple[str, str]] = {}
+        self._examined: set[tuple[object, ...]] = set()
 
     @property
     def latest(self) -> CompiledSchema | None:
@@ -66,12 +80,40 @@ class VersionRules(RowRules):
         """Return the id of the newest version that admits the item, or "" if none does."""
         return self._admission(without_times(item))[0]
 
+    def warn_if_ineffective(self, item: Stored) -> None:
+        """Warn of the first row of each kind that only a copy may write; ``fault_of`` does so too."""
+        kind = (*shape_of(item), is_default(item), isinstance(item, Attribute) and has_nan(item))
+        if kind in self._examined or len(self._examined) >= _MAX_SHAPES:
+            return
+        self._examined.add(kind)
+        if reason := self._why_ineffective(item):
+            _log.warning(f"tenant {self._tenant!r}: rows like {item} are copied, but restrict nobody: {reason}")
+
+    def _why_ineffective(self, item: Stored) -> str:
+        version, _ = self._admission(item)
+        if not (version and (latest := self.latest)):
+            return ""
+        pinned = next(record.text for record in self._versions if record.version == version)
+        restrictions = _restrictions(self._versions[-1].text)
+        try:
+            ensure_effective(latest, restrictions, item)
+            ensure_effective_in_latest(item, pinned=_restrictions(pinned), latest=latest, restrictions=restrictions)
+        except AuthzError as error:
+            return str(error)
+        return ""
+
     def _fault_of_shape(self, item: RelationTuple) -> str:
-        return super()._fault_of_shape(item) or self._admission(item)[1]
+        return super()._fault_of_shape(item) or self._fault_in_versions(item)
 
     def _fault_of_other(self, item: Attribute | PatternChange | Conditional | Rejected) -> str:
         fault = super()._fault_of_other(item)
-        return self._admission(item)[1] if isinstance(item, Attribute) and not fault else fault
+        return self._fault_in_versions(item) if isinstance(item, Attribute) and not fault else fault
+
+    def _fault_in_versions(self, item: Stored) -> str:
+        _, fault = self._admission(item)
+        if not fault:
+            self.warn_if_ineffective(item)
+        return fault
 
     def _admission(self, item: Stored) -> tuple[str, str]:
         """Return the id of the newest version that admits the item and "", or else "" and the reason why none does.
@@ -95,10 +137,7 @@ class VersionRules(RowRules):
             if era and self.renames.steps[era - 1].version == record.version:
                 era -= 1
             try:
-                if isinstance(item, RelationTuple):
-                    admit_tuple(_compile(record.text), with_placeholder_ids(item))
-                else:
-                    admit_attribute(_compile(record.text), item)
+                admit_row(_compile(record.text), item if isinstance(item, Attribute) else with_placeholder_ids(item))
             except AuthzError as error:
                 fault = fault or str(error)
             else:

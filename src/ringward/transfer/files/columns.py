@@ -28,6 +28,7 @@ Cells = Sequence[str]
 
 SHAPE = "TYPE:ID#RELATION@TYPE:ID[#RELATION] or TYPE:ID$ATTRIBUTE|[KIND:]VALUE, with {COLUMN} for what a column holds"
 
+_WORD_BREAK = re.compile(r"[\W_]+|(?<=[a-z])(?=[A-Z])")
 _REFERENCE = re.compile(r"\{([^{}]+)\}")
 _PLACEHOLDERS = range(0xE000, 0xF900)  # private-use characters, which stand for columns while a template is parsed
 
@@ -64,6 +65,11 @@ class RowTemplate:
 def column_name(cell: str) -> str:
     """Return a column's normalized name: ``Entity Type`` and ``entity-type`` become ``entity_type``."""
     return re.sub(r"[\s\-]+", "_", cell.strip().lower())
+
+
+def words_of(text: str) -> str:
+    """Return the words of a name in lower case: ``validFrom`` and ``VALID_FROM`` are ``valid from``."""
+    return _WORD_BREAK.sub(" ", text).strip().lower()
 
 
 def template_of(text: str, columns: Sequence[str], kind_of: KindOf) -> RowTemplate:

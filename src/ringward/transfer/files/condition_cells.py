@@ -11,7 +11,7 @@ from ringward.model.periods import Period, Relationship, parse_time
 from ringward.model.tuples import RelationTuple
 from ringward.node_access.data_text import DataItem, parse_item
 from ringward.schema.rules.rule_functions import parse_values
-from ringward.transfer.files.unmapped_columns import words_of
+from ringward.transfer.files.columns import words_of
 from ringward.transfer.source import Conditional, plain_relationship
 
 VALUES_ADVICE = "a condition's values belong in condition_context, or under context in the object condition"
@@ -39,6 +39,11 @@ def parse_limited_item(text: str) -> DataItem | Conditional:
     return Conditional(relationship, name, values or "{}") if name else relationship
 
 
+def is_condition_column(name: str) -> bool:
+    """Return whether a column of this name holds a condition or a part of one."""
+    return _COLUMN.fullmatch(words_of(name)) is not None
+
+
 class ConditionColumns:
     """The columns that hold a condition's name, its values, or an object with both.
 
@@ -50,14 +55,10 @@ class ConditionColumns:
     """
 
     def __init__(self, columns: Sequence[str], places: Iterable[int]) -> None:
-        self._columns = columns
         self.parts = {place: found[1] for place in places if (found := _COLUMN.fullmatch(words_of(columns[place])))}
 
-    def attach(self, item: DataItem, cells: Sequence[str], unused: Iterable[int]) -> DataItem | Conditional:
+    def attach(self, item: DataItem, cells: Sequence[str]) -> DataItem | Conditional:
         """Return an item with the condition of its row, if there is one.
-
-        Args:
-            unused: The indexes of the columns that are not imported.
 
         Raises:
             InvalidRequest: The condition is malformed or contradictory, or the item is an attribute.
@@ -73,9 +74,8 @@ class ConditionColumns:
             raise InvalidRequest("has a condition without a name")
         if not isinstance(item, Relationship):
             raise InvalidRequest(f"has a condition, {found['name']!r}, which an attribute cannot have")
-        others = tuple((self._columns[place], cells[place]) for place in unused if cells[place].lower() not in _UNSET)
         has_values = any(_holds_values(column, cells[place]) for place, column in self.parts.items())
-        return Conditional(item, found["name"], found.get("context", "{}"), others, may_lack_values=not has_values)
+        return Conditional(item, found["name"], found.get("context", "{}"), may_lack_values=not has_values)
 
 
 def _holds_values(column: str | None, cell: str) -> bool:

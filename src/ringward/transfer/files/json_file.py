@@ -16,12 +16,13 @@ from ringward.text.limits import parse_json
 from ringward.text.not_json import why_not_json
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.files.columns import column_name, references_in
-from ringward.transfer.files.condition_cells import parse_limited_item
+from ringward.transfer.files.condition_cells import is_condition_column, parse_limited_item
 from ringward.transfer.files.export_lines import export_problem, timed_relationship
 from ringward.transfer.files.json_bodies import Body, InvalidSchemaBody, RefusedRow, body_of, is_comment_key
 from ringward.transfer.files.json_values import json_texts
 from ringward.transfer.files.reading import FileReader, ReadContext, checked_schema, with_unique_positions
-from ringward.transfer.files.row_mapping import FirstRow, RowMapper, restriction_of
+from ringward.transfer.files.row_mapping import RowMapper, is_time_column
+from ringward.transfer.files.unmapped_columns import MAX_UNMAPPED, UnmappedColumn, unmapped_errors
 from ringward.transfer.source import Rejected, Row, RowItem, new_tuple
 
 _MAX_NAME_LENGTH = 200  # of a nested column, which bounds the depth
@@ -92,7 +93,6 @@ class JsonMapper:
         self._decode = _decoding(json.JSONDecoder(object_pairs_hook=_unique_keys))
         self._decode_leniently = _decoding(json.JSONDecoder())
         self._padding = [""] * len(self._named)
-        self._first_row = FirstRow()
         self._mapper_for = lru_cache(_MAX_SHAPES)(self._new_mapper)
 
     def rows(self, text: str, line: int) -> Sequence[Row]:
@@ -119,12 +119,12 @@ class JsonMapper:
         return Row(line, self._items(value, line), [json.dumps(value, ensure_ascii=False)])
 
     def check(self, texts: Iterable[tuple[int, str]], place: str) -> Sequence[str]:
-        """Return the errors of ``RowMapper.check`` for JSON texts with their lines, one for each column.
+        """Return an error if JSON texts, which come with their lines, have unmapped columns.
 
         Raises UnusableFile for a body that is for another tenant, or whose schema cannot be read. A line of an export
         is recorded in the context's ``shape``.
         """
-        errors: dict[str, str] = {}
+        unmapped: dict[str, UnmappedColumn] = {}
         shape = self._context.shape
         for line, text in texts:
             for value in self._objects_in(text, place, line):
@@ -135,9 +135,10 @@ class JsonMapper:
                     mapper, cells = self._mapper_and_cells(value)
                 except InvalidRequest:
                     continue  # the import rejects it
-                if found := mapper.check(cells, line):
-                    errors = found | errors
-        return [f"{place}: {error}" for error in errors.values()]
+                if mapper.unmapped and len(unmapped) < MAX_UNMAPPED:
+                    for each in mapper.check(cells, line):
+                        unmapped.setdefault(each.name, each)
+        return unmapped_errors(unmapped.values(), place)
 
     def _expects_export_line(self, value: Mapping[str, Any]) -> bool:
         """Return whether an object is among the rejected rows of an export, or the options say what its keys mean."""
@@ -228,7 +229,7 @@ class JsonMapper:
         parts = [pair for part, each in item.items() for pair in self._unnest(f"{key}_{part}", each, row)]
         new = [pair for pair in parts if pair[0] not in row]
         # Also keep the object whole if one of its columns would collide with a key of the row.
-        if column_name(key) in self._whole or restriction_of(key) or len(new) < len(parts):
+        if column_name(key) in self._whole or is_condition_column(key) or is_time_column(key) or len(new) < len(parts):
             return [(key, item), *(pair for pair in new if column_name(pair[0]) in self._named_columns)]
         return parts
 
@@ -239,7 +240,7 @@ class JsonMapper:
             if each.value and column_name(each.column) not in present:
                 self._context.warnings.add(f"an object has no key {each.column!r}, which --where takes as empty")
         columns = [*keys, *(name for name in self._named if column_name(name) not in present)]
-        mapper = RowMapper(columns, self._context, first_row=self._first_row)
+        mapper = RowMapper(columns, self._context)
         self._context.shape.columns |= present
         self._context.shape.has_times |= mapper.has_times
         return mapper
@@ -280,6 +281,8 @@ def _flatten(value: Mapping[str, Any]) -> list[tuple[str, Any]]:
         if _is_deletion(value):
             raise InvalidRequest("is a deletion, which cannot be imported; delete it with `ringward data delete`")
         value = {key: item for key, item in value.items() if key not in ("operation", "snap_token")}
+    if value.keys() == {"key", "timestamp"} and isinstance(value["key"], dict):
+        value = {"key": value["key"]}  # OpenFGA's Read call adds when the tuple was written
     pairs = []
     for key, item in value.items():
         if not isinstance(item, dict):

@@ -70,7 +70,6 @@ class FileOptions:
     time_zone: tzinfo | None = None
     date_format: str = ""
     filters: Sequence[RowFilter] = ()
-    strict: bool = False
 
 
 class InputWarnings:
@@ -157,9 +156,9 @@ class FileReader(ImportSource):
     _context: ReadContext
 
     def check_columns(self) -> Sequence[str]:
-        """Read ahead, and return an error for each unmapped column that stops the import.
+        """Read ahead, and return an error for each file that has unmapped columns.
 
-        Without this check, ``rows`` raises UnusableFile when it reaches such a value.
+        Without this check, ``rows`` raises UnusableFile when it reaches such a column.
 
         Raises:
             UnusableFile: The file cannot be read with these options.

@@ -19,6 +19,7 @@ from ringward.transfer.files.condition_cells import parse_limited_item
 from ringward.transfer.files.json_file import JsonMapper
 from ringward.transfer.files.reading import FileReader, ReadContext
 from ringward.transfer.files.row_mapping import RowMapper
+from ringward.transfer.files.unmapped_columns import UnmappedColumn, unmapped_errors
 from ringward.transfer.source import Rejected, Row, RowItem, new_tuple
 
 _DELIMITERS = (",", ";", "\t", "|")
@@ -124,7 +125,12 @@ class TableFile(FileReader):
                 return ()
             if not mapper.unmapped:
                 return ()
-            return [f"{place}: {error}" for line, cells in rows for error in mapper.check(cells, line).values()]
+            found: dict[int, UnmappedColumn] = {}
+            for line, cells in rows:
+                found = {each.number: each for each in mapper.check(cells, line)} | found
+                if len(found) == len(mapper.unmapped):
+                    break
+            return unmapped_errors([found[number] for number in sorted(found)], place)
 
     def rows(self, after: int) -> Iterator[Row]:
         """Yield the rows after a position, which is the number of the line in which a row ends."""

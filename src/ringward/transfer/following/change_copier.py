@@ -23,7 +23,7 @@ from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit
 from ringward.transfer.following.renamed_rows import ItemChange, RenamedRows
 from ringward.transfer.following.schema_copier import SchemaCopier
 from ringward.transfer.ledger import WriteLedger, WritesLost, WrittenDefinitions
-from ringward.transfer.writing import BatchWriter, delete_by_pattern, write_items
+from ringward.transfer.writing import BatchWriter, copying, delete_by_pattern, write_items
 
 _log = logging.getLogger(__name__)
 
@@ -58,7 +58,7 @@ class ChangeCopier:
         self.refused = 0
         self.waiting: dict[RelationTuple, Relationship] = {}
         self._source = source
-        self._target = target
+        self._target = target = copying(target)
         self._caller = RetryingCaller(target)
         self._pinned: dict[tuple[object, ...], str] = {}  # a version for each shape that the latest has refused
         try:
@@ -157,6 +157,9 @@ class ChangeCopier:
                 self._look_for_rename()
             raise
         self._write(written)
+        if rules := self._renamed.target_rules:
+            for item in written:
+                rules.warn_if_ineffective(without_times(item))
 
     def _delete(self, items: Sequence[Stored], snap_token: str) -> None:
         bundled = []

@@ -16,10 +16,12 @@ from __future__ import annotations
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import product
 
 from ringward.model.attributes import Attribute
+from ringward.model.errors import RulesUnavailable
 from ringward.model.periods import Relationship
 from ringward.model.renames.names import Rename
 from ringward.model.snapshot import decode_snap_token
@@ -33,6 +35,7 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.transfer.backup.catalog import read_versions, versions_up_to
 from ringward.transfer.backup.rename_history import renames_in, renames_of
+from ringward.transfer.backup.schema_versions import VersionRules
 from ringward.transfer.refusals import if_implemented
 
 ItemChange = tuple[DataItem, FeedChange.Operation]
@@ -49,6 +52,7 @@ class _CopySide:
     Attributes:
         snap_token: A state at which ``version`` was the latest; empty for a node without the Backup service.
         renames: All that the tenant has ever had.
+        rules: Those of its versions; None without the Backup service, or if its rules cannot be compiled here.
     """
 
     node: NodeClient
@@ -56,6 +60,7 @@ class _CopySide:
     version: str = ""
     text: str = ""
     renames: Collection[Rename] = field(default_factory=set)
+    rules: VersionRules | None = None
 
     def refresh(self) -> bool:
         """Read the head, and return whether the latest version is another one."""
@@ -70,6 +75,8 @@ class _CopySide:
             self.version = head.schema_version
             self.text = versions[-1].text if versions else ""
             self.renames = renames_of(renames_in(versions))
+            with suppress(RulesUnavailable):
+                self.rules = VersionRules(versions, self.node.tenant)
             return True
         return False
 
@@ -99,6 +106,11 @@ class RenamedRows:
     def is_target_behind(self) -> bool:
         """Whether a rename matters to the copy, and the target's latest version has another id than the source's."""
         return bool(self._source.renames) and self._source.version != self._target.version
+
+    @property
+    def target_rules(self) -> VersionRules | None:
+        """The rules of the target's versions, as they were last read."""
+        return self._target.rules
 
     def refresh(self) -> bool:
         """Read both schemas again; return whether one has changed, and a rename matters to the copy."""

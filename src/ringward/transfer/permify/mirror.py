@@ -108,7 +108,7 @@ class Mirror:
     @property
     def position(self) -> int:
         """A number that grows as the copy advances."""
-        return sum(tenant.log.progress.position for tenant in self._tenants.values())
+        return sum(tenant.position for tenant in self._tenants.values())
 
     def resume(self, snapshot: PermifySnapshot, *, from_start: bool) -> None:
         """Load the state that an earlier run saved, if there is any.
@@ -205,7 +205,6 @@ class Mirror:
         mirrors = [mirror for mirror in self._tenants.values() if not mirror.is_copied]
         if not mirrors:
             return
-        logs = [mirror.log for mirror in mirrors]
         total = snapshot.count([mirror.tenant for mirror in mirrors])
         stop_at_s = time.monotonic() + max_paced_s
 
@@ -213,11 +212,11 @@ class Mirror:
             return self.pace.has_slowed() and time.monotonic() >= stop_at_s
 
         def share() -> float:
-            return min(sum(log.progress.written + log.progress.rejected for log in logs) / max(total, 1), 1.0)
+            return min(sum(each.copied + each.log.progress.rejected for each in mirrors) / max(total, 1), 1.0)
 
         done = "would be written" if self._options.is_dry_run else "written"
         with self._progress(
-            lambda: sum(log.progress.written for log in logs),
+            lambda: sum(each.copied for each in mirrors),
             done=done,
             share=share,
             is_giving_way=self.pace.is_giving_way,

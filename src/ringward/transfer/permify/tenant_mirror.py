@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
@@ -11,19 +12,21 @@ from pathlib import Path
 from ringward.model.attributes import Attribute
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import NodeClient
-from ringward.node_access.data_text import DataItem, DataPattern, without_times
+from ringward.node_access.data_text import DataItem, DataPattern, Stored, without_times
 from ringward.node_access.pace import JobPace
 from ringward.node_access.pages import current_snap_token, read_items
 from ringward.proto.base.v1.base_pb2 import DataBundle
 from ringward.schema.compiled import CompiledSchema
+from ringward.schema.restrictions import is_default, member_of
 from ringward.text.documents import UnusableFile
 from ringward.transfer.backup.catalog import read_versions
 from ringward.transfer.backup.rename_history import renames_in
 from ringward.transfer.backup.schema_versions import VersionRules
 from ringward.transfer.backup.state import list_bundles
+from ringward.transfer.bans_first import StagedImport
 from ringward.transfer.comparing import SetComparison, compare
 from ringward.transfer.import_log import ImportLog, ImportProgress
-from ringward.transfer.importing import BATCH_SIZE, Writer, import_rows
+from ringward.transfer.importing import BATCH_SIZE, ProgressLog, Writer, import_rows
 from ringward.transfer.ledger import WrittenDefinitions
 from ringward.transfer.permify.database import PermifySnapshot
 from ringward.transfer.permify.definitions import (
@@ -37,6 +40,7 @@ from ringward.transfer.permify.definitions import (
 )
 from ringward.transfer.permify.tenant_rows import COPIED, PermifyRows, deleted_items, describe_outdated_rows, live_items
 from ringward.transfer.source import ImportSource, Rejected, Row, RowRules, Writable
+from ringward.transfer.write_order import Phase, WriteOrder
 from ringward.transfer.writing import BatchOutcome, BatchWriter, NoWriter
 
 _log = logging.getLogger(__name__)
@@ -109,11 +113,23 @@ class TenantMirror:
         self._rules: VersionRules | None = None  # None while the tenant has no schema
         # After a schema change, the rules under which the last copy was completed. What they admit is already stored.
         self._former: RowRules | None = None
+        self._order = WriteOrder(None)
+        self._stages: StagedImport | None = None  # of a copy that has begun in this run, and is not complete
 
     @property
     def is_copied(self) -> bool:
         """Whether all rows were copied, or none can be because there is no schema."""
         return self._rules is None or self.log.progress.position >= COPIED
+
+    @property
+    def copied(self) -> int:
+        """The number of items that the copy has written."""
+        return self.log.progress.written + (self._stages.written if self._stages else 0)
+
+    @property
+    def position(self) -> int:
+        """A number that grows as the copy advances."""
+        return self.log.progress.position + (self._stages.written if self._stages else 0)
 
     def update_definitions(self, snapshot: PermifySnapshot, definitions: str, name: str | None) -> None:
         """Import the schemas and bundles, if they have changed since the last call.
@@ -153,22 +169,37 @@ class TenantMirror:
         self._rules = None
 
     def apply_changes(self, snapshot: PermifySnapshot, since: str) -> None:
-        """Apply the deletions and writes that Permify has made since an earlier moment."""
-        if self._rules is None:
+        """Apply the deletions and writes that Permify has made since an earlier moment, in the order of a repair."""
+        if (rules := self._rules) is None:
             return
-        # An item with an invalid name or id was never stored, so there is nothing to delete.
-        syntax = RowRules(None)
-        deleted = (
-            without_times(item) for item in deleted_items(snapshot, self.tenant, since) if not syntax.fault_of(item)
-        )
-        while batch := list(islice(deleted, BATCH_SIZE)):
-            BatchWriter(self._node).delete(batch)
-            self.deleted += len(batch)
+        writer = BatchWriter(self._node, rules.version_for)
+
+        def delete(*phases: Phase) -> None:
+            # An item with an invalid name or id was never stored, so there is nothing to delete.
+            syntax = RowRules(None)
+            deleted = (
+                without_times(item)
+                for item in deleted_items(snapshot, self.tenant, since)
+                if self._order.phase_of(member_of(item), is_added=False) in phases and not syntax.fault_of(item)
+            )
+            while batch := list(islice(deleted, BATCH_SIZE)):
+                writer.delete(batch)
+                self.deleted += len(batch)
+
+        def run(source: ImportSource, log: ProgressLog, _part: str) -> None:
+            import_rows(source, rules, writer, log, calls=self._options.calls, on_progress=lambda: None)
+
         log = _ChangeLog(self.log)
         source = PermifyRows.written(snapshot, self.tenant, since)
-        writer = BatchWriter(self._node, self._rules.version_for)
-        import_rows(source, self._rules, writer, log, calls=self._options.calls, on_progress=lambda: None)
-        self.written += log.progress.written
+        stages = StagedImport(self._order, rules, after=0, stops_at_rejected_ban=False)
+        delete(Phase.BAN_OR_REVOKE)
+        stages.write_bans(source, run)
+        if self._order.has_bans:
+            delete(Phase.MIXED)
+        stages.write_grants(source, run, log)
+        if self._order.has_bans:
+            delete(Phase.LIFT)
+        self.written += stages.written + log.progress.written
 
     def copy(
         self,
@@ -178,27 +209,35 @@ class TenantMirror:
         on_progress: Callable[[], None],
         must_stop: Callable[[], bool],
     ) -> None:
-        """Copy the rows that are not yet copied.
+        """Copy the rows that are not yet copied, bans first.
 
         Args:
             must_stop: Returns whether to leave the unread rows to a later call.
         """
-        if self._rules is None:
+        if (rules := self._rules) is None:
             return
         node = self._node.paced(pace)
-        writer: Writer = NoWriter() if self._options.is_dry_run else BatchWriter(node, self._rules.version_for)
-        is_from_start = not (self.log.progress.position or self._former)
+        writer: Writer = NoWriter() if self._options.is_dry_run else BatchWriter(node, rules.version_for)
+        is_from_start = not (self.position or self._former)
         # A tenant that starts empty can have no surplus rows, so ``verify`` may skip its comparison.
         if is_from_start and next(read_items(self._node, DataPattern(), page_size=1), None) is None:
             self._filled_from = snapshot
         if self._former:
             writer = _NewlyAdmittedWriter(writer, self._former)
+
+        def run(source: ImportSource, log: ProgressLog, _part: str) -> None:
+            import_rows(source, rules, writer, log, calls=self._options.calls, on_progress=on_progress, pace=pace)
+
         source = _StoppableSource(PermifyRows.live(snapshot, self.tenant), must_stop)
-        import_rows(
-            source, self._rules, writer, self.log, calls=self._options.calls, on_progress=on_progress, pace=pace
-        )
+        after = self.log.progress.position
+        self._stages = self._stages or StagedImport(self._order, rules, after=after, stops_at_rejected_ban=False)
+        self._stages.write_bans(source, run, is_cut=lambda: source.is_stopped)
+        if not source.is_stopped:
+            self._stages.write_grants(source, run, self.log)
         if source.is_stopped:
             return
+        self.log.progress.written = self.copied
+        self._stages = None
         self._former = None
         self.log.progress.position = COPIED
         self.log.save()
@@ -229,6 +268,7 @@ class TenantMirror:
 
     def _update_schemas(self, snapshot: PermifySnapshot) -> None:
         found = find_schemas(self._node, snapshot, self._options.schema)
+        self._stages = None
         if found is None:
             self._rules = self._schema = None
             return
@@ -240,8 +280,9 @@ class TenantMirror:
                 added = write_schemas(self._node, found)
         versions = [*found.stored, *added]
         self.written_definitions = self.written_definitions._replace(versions=[each.version for each in versions])
-        self._rules = VersionRules(versions)
+        self._rules = VersionRules(versions, self.tenant)
         self._schema = found.latest
+        self._order = WriteOrder(found.latest)
         self._problems += found.problems
 
     def _update_bundles(self, snapshot: PermifySnapshot) -> None:
@@ -287,24 +328,30 @@ class TenantMirror:
             # A rename may have begun since the schemas were read.
             if renames_in(read_versions(self._node)) != rules.renames:
                 raise UnusableFile("a rename has started or ended here during the run; run the command again")
-            # An attribute with another value is both missing and surplus. Writing it is enough, and leaves no gap.
-            replaced = {item.key for item in found.missing if isinstance(item, Attribute)}
-            surplus = [
-                item
-                for item in map(without_times, found.surplus)
-                if not (isinstance(item, Attribute) and item.key in replaced)
-            ]
-            for start in range(0, len(surplus), BATCH_SIZE):
-                writer.delete(surplus[start : start + BATCH_SIZE])
-            self.deleted += len(surplus)
-            for start in range(0, len(found.missing), BATCH_SIZE):
-                batch = found.missing[start : start + BATCH_SIZE]
-                self.written += len(batch) - len(writer.write(batch).refused)
+            self._repair(found, writer)
             before = found
             found = self._compare(snapshot, rules, reader=self._node)
             if before.is_complete or found == before:
                 break
         return found
+
+    def _repair(self, found: SetComparison, writer: BatchWriter) -> None:
+        # An attribute with another value is both missing and surplus. Writing it is enough, and leaves no gap.
+        replaced = {item.key for item in found.missing if isinstance(item, Attribute)}
+        surplus = (item for item in found.surplus if not (isinstance(item, Attribute) and item.key in replaced))
+        deleted: defaultdict[Phase, list[Stored]] = defaultdict(list)
+        written: defaultdict[Phase, list[DataItem]] = defaultdict(list)
+        for item in surplus:
+            deleted[self._order.phase_of(member_of(item), is_added=False)].append(without_times(item))
+        for item in found.missing:
+            written[self._order.phase_of(member_of(item), is_added=not is_default(item))].append(item)
+        for phase in Phase:
+            for start in range(0, len(deleted[phase]), BATCH_SIZE):
+                writer.delete(deleted[phase][start : start + BATCH_SIZE])
+            self.deleted += len(deleted[phase])
+            for start in range(0, len(written[phase]), BATCH_SIZE):
+                batch = written[phase][start : start + BATCH_SIZE]
+                self.written += len(batch) - len(writer.write(batch).refused)
 
     def _compare(self, snapshot: PermifySnapshot, rules: VersionRules, *, reader: NodeClient) -> SetComparison:
         """Compare Permify's rows, except the rejected ones, with all that the node has."""

@@ -8,6 +8,7 @@ queries are taken to yield all of its relationships. Relations and attributes th
 
     reconciling.py   compares, confirms, repairs and verifies
     sides.py         reads the declared rows from the application and from the tenant
+    ended_grants.py  finds the temporary grants that a repair would make permanent
     queries.py       parses the file of queries
     templates.py     finds what a row template declares
     database.py      runs queries on PostgreSQL or SQLite

@@ -8,6 +8,9 @@ apart. So a difference that the first full comparison finds is only a candidate.
 2. Verify. The write may have overtaken a change: we read a grant, the application revokes it in Ringward, we write it,
    the application deletes its row. After the settle time that row has been committed, so read the application again.
    If it no longer has what we wrote and Ringward still does, write its present value, and verify that in turn.
+
+If the schema has bans, a repair takes the candidates in the phases of ``write_order.py``. A batch has the candidates of
+one phase, and is written only when the batch before it is.
 """
 
 from __future__ import annotations
@@ -21,7 +24,9 @@ from itertools import chain, groupby, islice
 from typing import NamedTuple
 
 from ringward.sdk.rows import TIMED, Comparison, Difference, StoredRows, comparison
+from ringward.transfer.reconcile.ended_grants import EndedGrants
 from ringward.transfer.reconcile.sides import AMBIGUOUS, INVALID, ApplicationSide, TenantSide
+from ringward.transfer.write_order import Phase, WriteOrder
 
 MAX_DELETIONS = 1000
 
@@ -102,10 +107,11 @@ class Reconciler:
     Args:
         on_difference: Called for each difference that is counted.
         on_problem: Called with a message for each row that is refused or unsettled.
+        ended: Finds the grants that a repair must not write again; with None, it writes them.
         after_read: Called after each read of the tenant; see ``TenantSide``.
     """
 
-    def __init__(  # noqa: PLR0913 - the last three are optional
+    def __init__(  # noqa: PLR0913 - the last four are optional
         self,
         application: ApplicationSide,
         stored: StoredRows,
@@ -113,6 +119,7 @@ class Reconciler:
         *,
         on_difference: Callable[[Difference], object],
         on_problem: Callable[[str], object],
+        ended: EndedGrants | None = None,
         after_read: Callable[[], object] = lambda: None,
         clock: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], object] = time.sleep,
@@ -121,6 +128,8 @@ class Reconciler:
         self._application = application
         self._stored = stored
         self._tenant = TenantSide(stored, application.declared, new_names=application.new_names, after_read=after_read)
+        self._order = WriteOrder(application.schema)
+        self._ended = ended
         self._options = options
         self._on_difference = on_difference
         self._on_problem = on_problem
@@ -145,7 +154,7 @@ class Reconciler:
             self.report.compared = candidates.wanted
             if self._options.repair:
                 self._check_deletions(candidates)
-            for batch in self._batches((each for each in candidates if each.wanted != INVALID), due_at):
+            for batch in self._batches(candidates, due_at):
                 self._sleep(max(0.0, batch.due_at - self._clock()))
                 if batch.is_written:
                     self._verify(batch, pool)
@@ -188,9 +197,20 @@ class Reconciler:
                 " several, name the others with --with-shard; if the rows are really gone, pass --allow-mass-deletion"
             )
 
-    def _batches(self, candidates: Iterator[Difference], due_at: float) -> Iterator[_RepairBatch]:
+    def _in_order(self, candidates: Comparison) -> Iterator[Sequence[Difference]]:
+        """Yield the candidates in batches, in the order in which to repair them."""
+        # Without bans, the changes of an entity stay together, so that replacing its owner leaves no gap.
+        for phase in Phase if self._options.repair and self._order.has_bans else (None,):
+            own = (each for each in candidates if each.wanted != INVALID and phase in (None, self._phase_of(each)))
+            while found := [*islice(own, _BATCH_SIZE)]:
+                yield found
+
+    def _phase_of(self, found: Difference) -> Phase:
+        return self._order.phase_of((found.entity_type, found.name), is_added=found.wanted not in (None, "false"))
+
+    def _batches(self, candidates: Comparison, due_at: float) -> Iterator[_RepairBatch]:
         """Yield the candidates in batches, interleaved with the earlier batches that wait for their next step."""
-        while found := [*islice(candidates, _BATCH_SIZE)]:
+        for found in self._in_order(candidates):
             yield _RepairBatch(due_at, found)
             while self._waiting and (len(self._waiting) >= _MAX_WAITING or self._waiting[0].due_at <= self._clock()):
                 yield self._waiting.popleft()
@@ -216,8 +236,23 @@ class Reconciler:
         self._deletions += sum(each.wanted is None for each in confirmed)
         if self._deletions > self._options.max_deletions:
             raise RepairRefused(f"rows vanished during the run, beyond --max-deletions {self._options.max_deletions}")
+        confirmed = self._without_ended(confirmed, may_be_recent=batch.round > 1)
         self._finish_write()  # also if there is nothing to write, so that its verification is not put off
         self._start_write(batch._replace(differences=confirmed, is_written=True), pool)
+
+    def _without_ended(self, confirmed: list[Difference], *, may_be_recent: bool) -> list[Difference]:
+        """Refuse the temporary grants that have ended, and return the other differences."""
+        if self._ended is None:
+            return confirmed
+        missing = (each for each in confirmed if each.subject_type and each.stored is None)
+        grants = [each for each in missing if self._phase_of(each) is not Phase.BAN_OR_REVOKE]
+        ended = dict(self._ended.among(grants, may_be_recent=may_be_recent))
+        for each, end in ended.items():
+            self._refuse(
+                f"{each}: it ended at {end:%Y-%m-%dT%H:%M:%SZ}, and a repair would make it permanent; leave its row"
+                " out of the query, or pass --allow-ended-grants"
+            )
+        return [each for each in confirmed if each not in ended]
 
     def _verify(self, batch: _RepairBatch, pool: Executor) -> None:
         """Count the repairs that the application still agrees with, and correct those that overtook a change."""

@@ -76,7 +76,7 @@ class ApplicationSide:
         self.new_names = schema.new_names
         self._renames = renames
         self._database = database
-        self._schema = schema
+        self.schema = schema
         self._rules = RowRules(schema)
         self._matches: Counter[tuple[str, str]] = Counter()
         self._warned: set[tuple[str, str]] = set()
@@ -121,7 +121,7 @@ class ApplicationSide:
 
     def _source(self, query: Query) -> _QuerySource:
         with _naming(query):
-            declared = [declared_by(text, self._schema, self._renames) for text in query.templates]
+            declared = [declared_by(text, self.schema, self._renames) for text in query.templates]
             columns = self._database.columns(query.sql)
             templates = [template_of(text, columns, self._kind_of) for text in query.templates]
             used = {place for template in templates for place in template.used}
@@ -133,7 +133,7 @@ class ApplicationSide:
         return _QuerySource(query, columns, [*zip(declared, templates, strict=True)])
 
     def _kind_of(self, entity_type: str, attribute: str) -> AttributeKind | None:
-        return self._schema.entities[entity_type].attributes.get(self.new_names.name(entity_type, attribute))
+        return self.schema.entities[entity_type].attributes.get(self.new_names.name(entity_type, attribute))
 
     def _read_source(self, source: _QuerySource, refuse: Callable[[str], object]) -> Iterator[Row]:
         for cells in self._database.rows(source.query.sql, {}):
@@ -203,7 +203,7 @@ class ApplicationSide:
                 _log.warning(f"{warning} (only the first such row is shown)")
         elif item.key.subject_id == WILDCARD:
             key = item.key
-            entity = self._schema.entities[key.entity_type]
+            entity = self.schema.entities[key.entity_type]
             if not entity.is_wildcard(key.relation, key.subject):
                 raise InvalidRequest("'*' is a wildcard only where the relation declares it, as in @user:*")
         return _row_of(item)

@@ -1,0 +1,99 @@
+"""Orders the writes of an import or a repair, so that no state in between allows what the last one denies.
+
+An import adds rows in *stages*: bans, then rows that can both deny and allow, then grants. A repair also deletes. It
+first makes the changes that only take access away, and last those that only give it. No order is safe among the rows
+that can do both, such as the members of groups of which some are viewers and others are blocked.
+"""
+
+from __future__ import annotations
+
+import zlib
+from enum import IntEnum
+
+from ringward.model.attributes import Attribute
+from ringward.model.periods import Relationship
+from ringward.node_access.change_request import PatternChange
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.dependencies import MemberKind
+from ringward.schema.restrictions import Restrictions, member_of
+from ringward.transfer.source import Conditional, RowItem
+
+
+class Stage(IntEnum):
+    """When an import writes an item."""
+
+    BANS = 0
+    MIXED = 1
+    GRANTS = 2
+
+
+class Phase(IntEnum):
+    """When a repair makes a change."""
+
+    BAN_OR_REVOKE = 0
+    MIXED = 1
+    GRANT = 2
+    LIFT = 3
+
+
+class WriteOrder:
+    """The stage and the phase of each relation and attribute of a schema.
+
+    Args:
+        schema: The tenant's latest. If that is unknown, every row may both deny and allow.
+
+    Attributes:
+        has_bans: Whether any row may be a ban. If not, an import has only one stage.
+        digest: Changes with the stages, and is the same in all processes.
+    """
+
+    def __init__(self, schema: CompiledSchema | None) -> None:
+        self._stages: dict[MemberKind, Stage] = {}
+        # A name that the latest version lacks has no effect on checks.
+        self._undeclared = Stage.GRANTS if schema else Stage.MIXED
+        if schema:
+            restrictions = Restrictions(schema)
+            stored = (
+                (each.name, name) for each in schema.entities.values() for name in (*each.relations, *each.attributes)
+            )
+            self._stages = dict.fromkeys((*stored, *schema.new_names.names), Stage.GRANTS)
+            for kind in restrictions.stored_bans():
+                self._stages[kind] = Stage.BANS if restrictions.only_denies(kind) else Stage.MIXED
+        early = sorted((kind, int(stage)) for kind, stage in self._stages.items() if stage is not Stage.GRANTS)
+        self.has_bans = bool(early) or schema is None
+        self.digest = f"{zlib.crc32(ascii(early).encode()):08x}"
+
+    def stage_of(self, item: RowItem) -> Stage:
+        """Return the stage of an item; the last one if it cannot be written."""
+        if isinstance(item, Relationship):
+            key = item.key
+            return self._stages.get((key[0], key[2]), self._undeclared)
+        if isinstance(item, PatternChange):
+            return self.stage_of(item.write[0])  # the other rows hold its condition
+        if isinstance(item, Attribute):
+            # A value replaces the stored one, so it may lift a ban. All values share a stage, since the last counts.
+            return max(self._stages.get(member_of(item), self._undeclared), Stage.MIXED)
+        return Stage.GRANTS
+
+    def phase_of(self, kind: MemberKind, *, is_added: bool) -> Phase:
+        """Return the phase of a change.
+
+        Args:
+            is_added: False for a deletion, and for setting a boolean to false.
+        """
+        stage = self._stages.get(kind, self._undeclared)
+        if stage is Stage.MIXED:
+            return Phase.MIXED
+        if stage is Stage.BANS:
+            return Phase.BAN_OR_REVOKE if is_added else Phase.LIFT
+        return Phase.GRANT if is_added else Phase.BAN_OR_REVOKE
+
+    def may_be_meant_as_ban(self, item: RowItem) -> bool:
+        """Return whether an item of a rejected row may stand for a ban, as it may if its name is unknown."""
+        if isinstance(item, Relationship | Attribute):
+            return self.has_bans and self._stages.get(member_of(item)) is not Stage.GRANTS
+        if isinstance(item, PatternChange):
+            return self.may_be_meant_as_ban(item.write[0])
+        if isinstance(item, Conditional):
+            return self.may_be_meant_as_ban(item.relationship)
+        return any(map(self.may_be_meant_as_ban, item.meant)) if item.meant else self.has_bans
