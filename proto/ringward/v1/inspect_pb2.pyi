@@ -324,20 +324,24 @@ class ValidateSchemaRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., schema: _Optional[str] = ..., find_orphans: _Optional[bool] = ...) -> None: ...
 
 class ValidateSchemaResponse(_message.Message):
-    __slots__ = ("fault", "warnings", "orphans", "truncated", "revived", "faults")
+    __slots__ = ("fault", "warnings", "orphans", "truncated", "revived", "faults", "bans", "possible_bans")
     FAULT_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     ORPHANS_FIELD_NUMBER: _ClassVar[int]
     TRUNCATED_FIELD_NUMBER: _ClassVar[int]
     REVIVED_FIELD_NUMBER: _ClassVar[int]
     FAULTS_FIELD_NUMBER: _ClassVar[int]
+    BANS_FIELD_NUMBER: _ClassVar[int]
+    POSSIBLE_BANS_FIELD_NUMBER: _ClassVar[int]
     fault: SchemaFault
     warnings: _containers.RepeatedScalarFieldContainer[str]
     orphans: _containers.RepeatedCompositeFieldContainer[OrphanedRows]
     truncated: bool
     revived: _containers.RepeatedCompositeFieldContainer[OrphanedRows]
     faults: _containers.RepeatedCompositeFieldContainer[SchemaFault]
-    def __init__(self, fault: _Optional[_Union[SchemaFault, _Mapping[str, object]]] = ..., warnings: _Optional[_Iterable[str]] = ..., orphans: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ..., truncated: _Optional[bool] = ..., revived: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ..., faults: _Optional[_Iterable[_Union[SchemaFault, _Mapping[str, object]]]] = ...) -> None: ...
+    bans: _containers.RepeatedScalarFieldContainer[str]
+    possible_bans: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, fault: _Optional[_Union[SchemaFault, _Mapping[str, object]]] = ..., warnings: _Optional[_Iterable[str]] = ..., orphans: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ..., truncated: _Optional[bool] = ..., revived: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ..., faults: _Optional[_Iterable[_Union[SchemaFault, _Mapping[str, object]]]] = ..., bans: _Optional[_Iterable[str]] = ..., possible_bans: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class OrphanedRows(_message.Message):
     __slots__ = ("pattern", "count", "pending", "truncated", "examples")

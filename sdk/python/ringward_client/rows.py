@@ -63,6 +63,10 @@ class Difference(NamedTuple):
         """The entity, as ``type:id``."""
         return f"{self.entity_type}:{self.entity_id}"
 
+    def sets(self, members: Collection[str]) -> bool:
+        """Return whether its repair writes a row of some members, given as ``type.name``, other than a false value."""
+        return self.wanted not in (None, "false") and f"{self.entity_type}.{self.name}" in members
+
     def __str__(self) -> str:
         """Return a text such as ``missing document:1#owner@user:ann``; others begin with ``extra`` or ``differs``."""
         if self.wanted is None:
@@ -223,6 +227,14 @@ class StoredRows:
             if error.code is not grpc.StatusCode.UNIMPLEMENTED:
                 raise
             return ""
+
+    def bans(self) -> Sequence[Collection[str]]:
+        """Return the members, as ``type.name``, that only deny access, and then those that may also allow it."""
+        if not (text := self.schema_text()):
+            return ()
+        call = self._call("/ringward.v1.Inspect/ValidateSchema", "ringward.v1.ValidateSchema", schema=text)
+        response = self._run(retried(call, read_policy))
+        return {*response.bans}, {*response.possible_bans}
 
     def relationships(self, cursor: Cursor | None = None, /, **where: object) -> Iterator[Row]:
         """Yield the relationships that match the fields of a ``TupleFilter``, pending ones too."""

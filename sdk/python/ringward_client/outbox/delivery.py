@@ -69,7 +69,13 @@ class Delivery:
         return without_twins(rows, self.database.declarations, self.stored)
 
     def deliver_waiting(
-        self, entities: Iterable[str], *, wait_s: float, compares_all: bool = False, is_dry: bool = False
+        self,
+        entities: Iterable[str],
+        *,
+        wait_s: float,
+        compares_all: bool = False,
+        is_dry: bool = False,
+        only: Collection[str] = (),
     ) -> Iterator[BatchResult]:
         """Deliver any number of entities, and their dependents, with ``deliver_batch``.
 
@@ -80,7 +86,7 @@ class Delivery:
             left = batch
             deadline = time.monotonic() + wait_s
             while left:
-                result = self.deliver_batch(left, compares_all=compares_all, is_dry=is_dry)
+                result = self.deliver_batch(left, compares_all=compares_all, is_dry=is_dry, only=only)
                 left = [*result.busy] if time.monotonic() < deadline else []
                 # Entities that will be retried are not reported as busy.
                 yield result._replace(busy=()) if left else result
@@ -89,13 +95,14 @@ class Delivery:
                     self.database.sleep(_PAUSE_S)
 
     def deliver_batch(
-        self, entities: Collection[str], *, compares_all: bool = False, is_dry: bool = False
+        self, entities: Collection[str], *, compares_all: bool = False, is_dry: bool = False, only: Collection[str] = ()
     ) -> BatchResult:
         """Deliver those of the entities that have marks and can be leased.
 
         Args:
             compares_all: Also deliver the entities without marks.
             is_dry: Only compare; write nothing, and keep the marks.
+            only: Write only what ``Difference.sets`` these members, and keep the marks. The result has no refused rows.
         """
         with leased(self.database, entities, timeout_s=self.stored.timeout_s) as lease:
             result = BatchResult({*entities} - lease.entities)
@@ -114,6 +121,7 @@ class Delivery:
             removed, dependents = self._rows_of_deleted(deletions)
             decided = (row for row in stored if row not in hidden)
             found = differences(wanted, self.without_twins([*decided, *removed]))
+            found = [each for each in found if each.sets(only)] if only else found
             result = result._replace(marked=marked, differences=found)
             if is_dry:
                 return result
@@ -123,6 +131,11 @@ class Delivery:
             refusals = [*repair(result.differences)]
             # Every request has been answered, so none can be applied late, and the lease may end at once.
             lease.in_flight_until = 0.0
+            entry = JournalEntry(tokens, {each: each in gone for each in lease.entities}) if tokens else None
+            if only:
+                lease.finish((), (), entry)
+                unwritten = dict(refusals)
+                return result._replace(differences=[each for each in found if each not in unwritten])
             if marks and not tokens:
                 # The rows may be those of a write that is not acknowledged yet, and that checks still lack.
                 self.stored.wait_for_read_lease()
@@ -130,7 +143,6 @@ class Delivery:
             kept = [mark if mark.entity in refused else mark._replace(is_deleted=False) for mark in marks.values()]
             refused |= {_owner(each, lease.entities): f"{each}: {error}" for each, error in refusals}
             refused |= {f"{row[0]}:{row[1]}": reason for row, reason in hidden.items()}
-            entry = JournalEntry(tokens, {each: each in gone for each in lease.entities}) if tokens else None
             lease.finish(marks, [*self._marks_of_dependents(dependents), *marks_of_refused(refused, kept)], entry)
             return result._replace(dependents=dependents, refused=refused)
 

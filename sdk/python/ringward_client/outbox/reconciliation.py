@@ -2,6 +2,8 @@
 
 Both sides are read whole, at different moments, so what differs is only a candidate. Each candidate's entity is then
 compared again as a delivery does it, under a lease. So a change during the run is neither reported nor undone.
+
+A repair writes the bans of all entities first. The other changes of an entity then share one transaction.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ from itertools import chain, groupby
 
 from ..declarations import Declaration, InvalidDeclaration
 from ..rows import Comparison, Difference, Row, comparison
-from .delivery import Delivery
+from .delivery import BatchResult, Delivery
 from .resolution import resolve
 from .selections import Selection, existing
 from .tables import MAX_EXAMPLES, Database, Progress, batches, remove_marks, save_progress, unresolved_marks
@@ -118,7 +120,7 @@ def reconcile(
         report.compared = candidates.wanted
         entities = (entity for entity, _ in groupby(each.entity for each in candidates))
         results = delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=not repair)
-        for result in results:
+        for result in chain(_repair_bans(delivery, candidates) if repair else (), results):
             # A dry run leaves marks undelivered. Their differences are the outbox's backlog, so they are counted apart.
             waiting = () if repair else result.marked
             report.undelivered += len(result.busy) + len(waiting)
@@ -135,6 +137,16 @@ def reconcile(
             remove_marks(transaction, [number for number, entity in unresolved.items() if entity in done])
             save_progress(transaction, Progress(compared_at=time.time()), due_at=time.time())
     return report
+
+
+def _repair_bans(delivery: Delivery, candidates: Comparison) -> Iterator[BatchResult]:
+    """Write the missing rows that may deny access. What is busy or refused is left to the delivery of the rest."""
+    if all(each.wanted is None for each in candidates):
+        return
+    for members in delivery.stored.bans():
+        entities = (entity for entity, _ in groupby(each.entity for each in candidates if each.sets(members)))
+        for result in delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, only=members):
+            yield result._replace(busy=())
 
 
 def _stored_here(database: Database, only: str, report: Reconciliation) -> list[Declaration]:

@@ -22,6 +22,7 @@ from ringward.model.identifiers import has_id_characters
 from ringward.model.snapshot import Snapshot
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
+from ringward.schema.restrictions import Restrictions
 from ringward.schema.warnings import schema_warnings
 from ringward.storage.base import Storage
 from ringward.storage.reads import KnownEntities, just_before
@@ -81,7 +82,7 @@ class InspectService:
         return pb.FindOwnerResponse(owners=[pb.CheckOwner(address=one.address, zone=one.zone) for one in found.owners])
 
     async def validate_schema(self, request: pb.ValidateSchemaRequest) -> pb.ValidateSchemaResponse:
-        """Return a draft's faults, or else its warnings and orphans.
+        """Return a draft's faults, or else its warnings, bans and orphans.
 
         Raises LimitExceeded for a text that is too long.
         """
@@ -89,7 +90,7 @@ class InspectService:
             draft = await self._invoker.tenants.catalog.compile_new(request.schema, all_errors=True)
         except InvalidSchema as error:
             return pb.ValidateSchemaResponse(fault=fault_to_proto(error), faults=faults_to_proto(error))
-        response = pb.ValidateSchemaResponse(warnings=await asyncio.to_thread(lambda: [*schema_warnings(draft)]))
+        response = await asyncio.to_thread(_description_of, draft)
         if request.find_orphans:
             response.MergeFrom(
                 await read_rows(self._invoker, request.tenant_id, partial(self._orphans, request.tenant_id, draft))
@@ -144,3 +145,11 @@ def faults_to_proto(error: InvalidSchema) -> list[pb.SchemaFault]:
         pb.SchemaFault(line=each.line, column=each.column, message=shorten(each.summary), hint=shorten(each.advice))
         for each in error.faults
     ]
+
+
+def _description_of(draft: CompiledSchema) -> pb.ValidateSchemaResponse:
+    response = pb.ValidateSchemaResponse(warnings=schema_warnings(draft))
+    restrictions = Restrictions(draft)
+    for member in sorted(restrictions.stored_bans()):
+        (response.bans if restrictions.only_denies(member) else response.possible_bans).append(".".join(member))
+    return response
