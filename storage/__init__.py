@@ -17,7 +17,7 @@ The other modules are what both stores share:
     writing         write_queue.py and write_set.py (group commit), stripes.py, atomic.py, changes.py, schedule.py
     renames         renames/, with the writes of both names
     schemas         row_groups.py, which counts the rows that a new version would orphan or revive
-    reading         lists.py, scans/, commit_changes.py (the change feed)
+    reading         lists.py, scans/, matches.py (all rows of a filter), commit_changes.py (the change feed)
     the history     history/, with retention, erasure and undo
     formats         tables.py, encoding.py, bundles.py, tokens.py (continuation tokens), xid.py (schema versions)
 

@@ -205,6 +205,12 @@ DataFilter = TupleFilter | AttributeFilter | RelationTuple
 """Selects tuples or attributes. A tuple selects only itself: its empty subject relation matches no userset."""
 
 
+def filter_for(row: RelationTuple) -> TupleFilter:
+    """Return the narrowest filter that matches a tuple; it also matches the usersets of a plain subject."""
+    entity_type, entity_id, relation, subject_type, subject_id, subject_relation = row
+    return TupleFilter(entity_type, (entity_id,), relation, subject_type, (subject_id,), subject_relation)
+
+
 @dataclass(frozen=True, slots=True)
 class PageRequest:
     """A request for up to ``size`` (≥ 1) items, starting at ``token``; an empty token starts at the beginning."""

@@ -261,11 +261,5 @@ class SqliteCommitter:
 
 def _ensure_schema(connection: Connection, tenant: str, schema: RequiredSchema) -> None:
     """Raise NotFound (SCHEMA_NOT_FOUND) if the tenant lacks the required schema."""
-    if schema.must_be_latest:
-        rows = connection.execute(LATEST_SCHEMA, (tenant,))
-    else:
-        rows = connection.execute(
-            "SELECT version FROM schemas WHERE tenant = ? AND version = ?", (tenant, schema.version)
-        )
-    if rows.fetchall() != [(schema.version,)]:
+    if connection.execute(LATEST_SCHEMA, (tenant,)).fetchall() != [(schema.version,)]:
         raise schema.not_found(tenant)

@@ -149,7 +149,7 @@ async def test_a_member_fails_alone(store):
 
 async def test_each_member_needs_its_own_schema(store):
     old, new = [await store.schemas.write("t1", "entity user {}") for _ in range(2)]
-    required = [None, RequiredSchema(old, True), RequiredSchema(new, True), RequiredSchema(old), RequiredSchema("none")]
+    required = [None, RequiredSchema(old), RequiredSchema(new), RequiredSchema(new, era=1), RequiredSchema("none")]
     calls = [store.apply("t1", grant(n), schema=schema) for n, schema in enumerate(2 * required)]
     outcomes = await asyncio.gather(*calls, return_exceptions=True)
     assert [isinstance(each, NotFound) for each in outcomes] == 2 * [False, True, False, False, True]

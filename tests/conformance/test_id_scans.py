@@ -31,7 +31,7 @@ async def stored(store, snapshot=None):
 
 
 async def required_schema(store):
-    return RequiredSchema(await store.schemas.write("t1", "entity user {}"), must_be_latest=True)
+    return RequiredSchema(await store.schemas.write("t1", "entity user {}"))
 
 
 @pytest.mark.parametrize("large", [ROWS_PER_STEP - 1, ROWS_PER_STEP, 2 * ROWS_PER_STEP + 1])

@@ -187,10 +187,10 @@ async def test_a_write_is_applied_only_if_the_tenant_has_the_required_schema(sto
     older, latest, foreign = [await store.schemas.write(tenant, "entity user {}") for tenant in ("t1", "t1", "other")]
     changes = [Changeset(tuples("doc:1#viewer@user:1"), attributes("doc:1$size|integer:1"))]
     before = await head_of(store)
-    for schema in (RequiredSchema(older, must_be_latest=True), RequiredSchema(foreign), RequiredSchema("")):
+    for schema in (RequiredSchema(older), RequiredSchema(foreign), RequiredSchema("")):
         with pytest.raises(NotFound) as refusal:
             await write_to(store, "t1", changes, schema=schema)
         assert refusal.value.code is ErrorCode.SCHEMA_NOT_FOUND
     assert is_same_state(await head_of(store), before)
-    for schema in (RequiredSchema(older), RequiredSchema(latest), RequiredSchema(latest, must_be_latest=True)):
-        assert await tuples_at(store, await write_to(store, "t1", changes, schema=schema)) == ["doc:1#viewer@user:1"]
+    written = await write_to(store, "t1", changes, schema=RequiredSchema(latest))
+    assert await tuples_at(store, written) == ["doc:1#viewer@user:1"]

@@ -21,6 +21,7 @@ from ringward.shadow.writes import WriteValidator, refusal_of
 ANN = {"type": "user", "id": "ann"}
 ROW = {"entity": ANN, "relation": "boss", "subject": {"type": "user", "id": "bob"}}
 USERS = {"entity": {"type": "user"}}
+NAN = {"entity": ANN, "attribute": "a", "value": {"@type": "type.googleapis.com/base.v1.DoubleValue", "data": "NaN"}}
 
 
 def bundles(template: str) -> list[object]:
@@ -64,6 +65,10 @@ async def test_each_write_gets_the_verdict_of_a_node() -> None:
                     if reason:
                         answer = await response.json()
                         assert reason in (answer["message"], answer["details"][0]["metadata"]["explanation"])
+
+
+def test_nan_is_refused() -> None:
+    assert "has NaN" in refusal_of(*observed("t1/data/write", {"metadata": {}, "attributes": [NAN]}))
 
 
 def test_the_default_limits_apply() -> None:

@@ -6,7 +6,7 @@ A misspelt filter would match nothing: its delete would revoke nothing, and its 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from ringward.convert import (
     attribute_filter_from_proto,
@@ -130,11 +130,23 @@ async def ensure_can_match(
     schemas: SchemaStore, tenant: str, schema: CompiledSchema, filters: Iterable[DataFilter]
 ) -> None:
     """Raise NotFound for a filter that cannot match under this schema or any other version of the tenant's."""
-    faults = [(where, fault) for where in filters if (fault := _mismatch(schema, where))]
-    if not faults:
-        return
+    for where in await unmatched_in_any_version(schemas, tenant, schema, filters):
+        if error := mismatch(schema, where):
+            raise error
+
+
+async def unmatched_in_any_version(
+    schemas: SchemaStore, tenant: str, schema: CompiledSchema, filters: Iterable[DataFilter]
+) -> Sequence[DataFilter]:
+    """Return the filters that cannot match under this schema or any other version of the tenant's."""
+    left = [where for where in filters if mismatch(schema, where)]
+    if not left:
+        return left
     # Rows that were written under another version may still be stored, so a filter may name them.
-    finder = DeclarationFinder({name for where, _ in faults for name in _names_in(where) if name})
+    finder = DeclarationFinder(
+        {name for where in left for name in _names_in(where) if name},
+        {where.entity_type for where in left if isinstance(where, TupleFilter) and _joins_types(where)},
+    )
     tried = {finder.find(schema.text)}
     async for record in schema_versions(schemas, tenant):
         await give_way()
@@ -144,10 +156,9 @@ async def ensure_can_match(
             continue
         tried.add(declarations)
         older = await asyncio.to_thread(compile_schema, record.text)
-        faults = [(where, fault) for where, fault in faults if _mismatch(older, where)]
-        if not faults:
-            return
-    raise faults[0][1]
+        if not (left := [where for where in left if mismatch(older, where)]):
+            break
+    return left
 
 
 def _names_in(where: DataFilter) -> Iterable[str]:
@@ -156,7 +167,8 @@ def _names_in(where: DataFilter) -> Iterable[str]:
     return where.entity_type, where.relation, where.subject_type, where.subject_relation
 
 
-def _mismatch(schema: CompiledSchema, where: DataFilter) -> NotFound | None:
+def mismatch(schema: CompiledSchema, where: DataFilter) -> NotFound | None:
+    """Return the error, which names the filter, if it cannot match under a schema."""
     try:
         admit_filter(schema, where)
         _admit_subject(schema, where)
@@ -166,15 +178,17 @@ def _mismatch(schema: CompiledSchema, where: DataFilter) -> NotFound | None:
 
 
 def _admit_subject(schema: CompiledSchema, where: DataFilter) -> None:
-    """Raise NotFound, naming the filter, if it names a relation and subjects that this relation cannot hold."""
-    if isinstance(where, AttributeFilter) or not (where.relation and where.subject_type):
+    """Raise NotFound, naming the filter, if it names a relation or an entity type that cannot hold its subjects."""
+    if isinstance(where, AttributeFilter) or not (where.subject_type and (where.relation or where.entity_type)):
         return
     new_name = schema.new_names.name
     targets = [
         target
         for entity in schema.entities.values()
-        if where.entity_type in ("", entity.name) and new_name(entity.name, where.relation) in entity.relations
-        for target in entity.targets_with_wildcards(new_name(entity.name, where.relation))
+        if where.entity_type in ("", entity.name)
+        for relation in entity.relations
+        if new_name(entity.name, where.relation) in ("", relation)
+        for target in entity.targets_with_wildcards(relation)
     ]
     is_exact = isinstance(where, RelationTuple)
     # A filter without subject ids also matches the wildcard.
@@ -190,5 +204,15 @@ def _admit_subject(schema: CompiledSchema, where: DataFilter) -> None:
     if not can_match:
         # Print each target as in a schema: "user" or "group#member".
         accepted = ", ".join(dict.fromkeys("#".join(filter(None, target)) for target in targets))
-        message = f"filter {filter_text(where)!r} cannot match: the relation takes {accepted}"
-        raise NotFound(message, ErrorCode.SUBJECT_TYPE_NOT_FOUND)
+        subject = "#".join(filter(None, (where.subject_type, where.subject_relation)))
+        why = (
+            f"the relation takes {accepted}"
+            if where.relation
+            else f"no relation of {where.entity_type} takes {subject}"
+        )
+        raise NotFound(f"filter {filter_text(where)!r} cannot match: {why}", ErrorCode.SUBJECT_TYPE_NOT_FOUND)
+
+
+def _joins_types(where: TupleFilter) -> bool:
+    """Return whether a filter names the types of entity and subject, and no relation between them."""
+    return bool(where.entity_type and where.subject_type and not where.relation)

@@ -28,8 +28,9 @@ from ringward.api.validation import check_fields
 from ringward.convert import attribute_to_proto, tuple_to_proto
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import ErrorCode, InvalidRequest, LimitExceeded
-from ringward.model.tuples import ELLIPSIS_RELATION, EntityRef, RelationTuple, SubjectRef
+from ringward.model.tuples import ELLIPSIS_RELATION, WILDCARD, EntityRef, RelationTuple, SubjectRef
 from ringward.storage.base import Bundle, BundleOperation, Changeset
+from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 
 MAX_FILLED_CHARACTERS = 4 * 1024 * 1024
 """How much text one run may produce: what one message can carry. Without this limit, an argument that is used many
@@ -105,6 +106,26 @@ def changes_of(bundle: Bundle, arguments: Mapping[str, str]) -> list[Changeset]:
         if size > MAX_FILLED_CHARACTERS:
             raise LimitExceeded(f"gives {size} characters of text; at most {MAX_FILLED_CHARACTERS} are accepted")
         return [_changeset(operation, arguments) for operation in bundle.operations]
+
+
+def delete_templates(bundle: Bundle) -> Iterator[tuple[str, DataFilter]]:
+    """Yield the text of each delete of a valid bundle, and a filter with the names that no argument can change.
+
+    They come in the order of ``deletes_in`` for the changes of a run.
+    """
+    for operation in bundle.operations:
+        for text in operation.relationships_delete:
+            template = Template.parse(_TUPLE.trim(text))
+            yield text, _fixed_of_tuple(template) if template.names else _read(text, _TUPLE, {})
+        for text in operation.attributes_delete:
+            entity, name, _ = _fixed_of_member(Template.parse(_ATTRIBUTE.trim(text)), "$", "|")
+            yield text, AttributeFilter(entity.type, _listed(entity.id), _listed(name))
+
+
+def deletes_in(changes: Changeset) -> Iterator[DataFilter]:
+    """Yield a filter for each row that an operation deletes."""
+    yield from changes.tuples_deleted
+    yield from (AttributeFilter(key.entity_type, (key.entity_id,), (key.name,)) for key in changes.attributes_deleted)
 
 
 def mistyped_lists(bundle: Bundle) -> Iterator[str]:
@@ -255,6 +276,42 @@ def _read_value(kind: Template, value: Template, arguments: Mapping[str, str]) -
     return AttributeValue.parse(read_kind, [item.fill(arguments) for item in value.split(",")] if text else [])
 
 
+def _fixed_of_tuple(template: Template) -> DataFilter:
+    """Return a filter for what a tuple's template can give; the id ``*`` stands for an argument, which may be that."""
+    entity, relation, rest = _fixed_of_member(template, "#", "@")
+    if rest is None:
+        return TupleFilter(entity.type, _listed(entity.id))
+    owner, userset = rest.cut("#") or (rest, None)
+    subject = _fixed_of_entity(owner)
+    subject_relation = "" if userset is None or userset.fixed == ELLIPSIS_RELATION else userset.fixed
+    # Only a tuple can say that the subject has no relation.
+    if (userset and userset.names) or not (relation and subject.type):
+        return TupleFilter(
+            entity.type, _listed(entity.id), relation, subject.type, _listed(subject.id), subject_relation
+        )
+    return RelationTuple(
+        entity.type, entity.id or WILDCARD, relation, subject.type, subject.id or WILDCARD, subject_relation
+    )
+
+
+def _fixed_of_member(template: Template, separator: str, end: str) -> tuple[EntityRef, str, Template | None]:
+    """Split as ``_read_member`` does, but leave the parts empty that depend on an argument."""
+    parts = template.cut(separator)
+    if parts and (ends := parts[1].cut(end)):
+        return _fixed_of_entity(parts[0]), ends[0].fixed, ends[1]
+    owner, rest = template.cut(end) or (template, None)
+    return EntityRef(_fixed_of_entity(owner).type, ""), "", rest
+
+
+def _fixed_of_entity(template: Template) -> EntityRef:
+    parts = template.cut(":")
+    return EntityRef(parts[0].fixed, parts[1].fixed) if parts else EntityRef("", "")
+
+
+def _listed(text: str) -> tuple[str, ...]:
+    return (text,) if text else ()
+
+
 @contextmanager
 def _named(bundle: Bundle) -> Iterator[None]:
     """Prefix the errors of the block with the bundle's name."""
@@ -308,6 +365,11 @@ class Template:
                 pieces.append([])
         pieces[-1].append(before)
         return cls(tuple(map("".join, pieces)), tuple(names))
+
+    @property
+    def fixed(self) -> str:
+        """The text if it has no placeholder; otherwise empty."""
+        return "" if self.names else self.literals[0]
 
     def size(self, arguments: Mapping[str, str]) -> int:
         """Return how many characters ``fill`` would produce."""

@@ -54,7 +54,7 @@ In the answer: a JSON list of texts.
 """
 
 WARNING = "ringward-warning"
-"""In the answer to a schema write: the bans that a return to the previous version lifts, and the grants it revives."""
+"""In the answer to a write: what it did that is refused elsewhere, such as lifting bans or skipping deletes."""
 
 REQUEST_HEADERS = (MAX_STALENESS, AT_SNAPSHOT, REASON)
 """The headers that ``read_headers`` reads. Repeated calls form a group only if they agree in these."""
@@ -111,8 +111,8 @@ def note_state(state: State) -> None:
 
 
 def note_warning(text: str) -> None:
-    """Have the response to the current call carry a warning, which must be in ASCII."""
-    current_call().set_header(WARNING, text[:_MAX_CHARACTERS])
+    """Have the response to the current call carry a warning; characters beyond ASCII are escaped."""
+    current_call().set_header(WARNING, text.encode("unicode_escape").decode()[:_MAX_CHARACTERS].rstrip())
 
 
 def note_reason(reason: Reason | None) -> None:

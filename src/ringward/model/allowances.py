@@ -24,6 +24,9 @@ class Allowance(StrEnum):
     INEFFECTIVE_ROWS = "ineffective-rows"
     """A write may store what has no effect, such as a ban that bans nobody. Restores and copies ask for it."""
 
+    KEPT_GRANTS = "kept-grants"
+    """A delete leaves the grant of a relationship with a condition. Copies ask for it, since they name every row."""
+
 
 def parse_allowances(text: str) -> frozenset[Allowance]:
     """Return the allowances that a value of the header names, or raise InvalidRequest for an unknown one."""

@@ -88,7 +88,7 @@ def services_of(  # noqa: PLR0913 - the composition root
             "Data": data,
             "Changes": ChangesService(data),
             "Relationships": relationships,
-            "Bundle": BundleService(storage.bundles),
+            "Bundle": BundleService(storage, invoker),
             "Bundles": BundleListService(storage.bundles),
             "Backup": BackupService(storage, invoker),
             "Inspect": inspect,

@@ -22,6 +22,7 @@ from ringward.convert import attribute_from_proto
 from ringward.model.errors import InvalidRequest, LimitExceeded
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.schema.admission import ensure_not_nan
 from ringward.schema.compiler import compile_schema
 from ringward.schema.source import require_size
 from ringward.schema.syntax.parser import parse_member
@@ -100,7 +101,7 @@ def _check_request(request: Message) -> None:
     match request:
         case pb.DataWriteRequest():
             for attribute in request.attributes:
-                attribute_from_proto(attribute)
+                ensure_not_nan(attribute_from_proto(attribute))
         case pb.DataDeleteRequest() | pb.RelationshipDeleteRequest():
             deletion_of(request)
         case pb.SchemaWriteRequest():

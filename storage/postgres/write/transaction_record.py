@@ -39,7 +39,6 @@ SELECT id, created_at, epoch, taken, newest, (SELECT id_offset FROM {horizon}),
 FROM state LEFT JOIN recorded ON true
 """
 _IS_LATEST = "${} = (SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1)"
-_EXISTS = "EXISTS (SELECT FROM ringward.schemas WHERE tenant = $1 AND version = ${})"
 _LAST_STEP = LAST_STEP.format("$1")
 _RECORD_HISTORY_NOW = "SET CONSTRAINTS ALL IMMEDIATE"  # runs the history's deferred trigger
 # The conditions are those of ``read/head_query.py``, which keep the planner to the indexes by transaction.
@@ -102,8 +101,7 @@ async def record_transaction(
     has_schema = "true"
     if schema is not None:
         arguments = (*arguments, schema.version)
-        has_schema = _IS_LATEST if schema.must_be_latest else _EXISTS
-        has_schema = has_schema.format(1 + len(arguments))
+        has_schema = _IS_LATEST.format(1 + len(arguments))
     has_renames = "true"
     if renames is not None:
         arguments = (*arguments, renames.last_text)

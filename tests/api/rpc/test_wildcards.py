@@ -63,7 +63,7 @@ async def test_checks_follow_writes_deletions_tokens_and_schema_versions(client)
     read = await client.call("Schema.Read", pb.SchemaReadRequest(tenant_id="t1", metadata={}))
     assert "relation viewer @user @user:*\n" in print_definition(read.schema)
     ann = "doc:1#view@user:ann"
-    before = await client.write("doc:1#banned@user:eve", "doc:1#banned@user:*")
+    before = await client.allowing("ineffective-rows").write("doc:1#banned@user:eve", "doc:1#banned@user:*")
     assert not await client.can(ann)
     assert await client.can(ann, context=context(PUBLIC))
     during = await client.write(PUBLIC)
@@ -73,7 +73,8 @@ async def test_checks_follow_writes_deletions_tokens_and_schema_versions(client)
     assert await client.can("doc:1#viewer@user:*", schema_version=plain)
     deletion = {"entity": {"type": "doc", "ids": ["1"]}, "relation": "viewer"}
     await client.call("Data.Delete", pb.DataDeleteRequest(tenant_id="t1", tuple_filter=deletion, attribute_filter={}))
-    assert [await client.can(ann, snap_token=token) for token in ("", during, before)] == [False, True, False]
+    past = client.at_snapshot()
+    assert [await past.can(ann, snap_token=token) for token in ("", during, before)] == [False, True, False]
 
 
 async def test_lookups_are_exact_under_exclusions_and_intersections(client, node):
@@ -88,7 +89,7 @@ async def test_lookups_are_exact_under_exclusions_and_intersections(client, node
 
     first = await subjects(client, "view", page_size=1)
     await client.write("doc:1#banned@user:fay")
-    second = await subjects(client, "view", page_size=1, continuous_token=first.continuous_token)
+    second = await subjects(client.at_snapshot(), "view", page_size=1, continuous_token=first.continuous_token)
     assert [(page.everyone, page.excluded_ids) for page in (first, second)] == [(True, ["eve"]), (True, ["old"])]
     assert not second.continuous_token
     body = {"metadata": {"depth": 20}, "entity": DOC, "permission": "view", "subject_reference": {"type": "user"}}

@@ -22,6 +22,7 @@ from ringward_client import (
 from ringward_client.outbox import delivery, leases
 from ringward_client.outbox.tables import Mark, add_marks
 from ringward_client.outbox.triggers.installation import uninstall
+from ringward_client.rows import StoredRows
 from ringward_client.sqlalchemy import AsyncOutbox, Outbox, permitted
 from ringward_client.sqlalchemy.columns import holds
 from ringward_client.sqlalchemy.database import SqlalchemyTransaction
@@ -168,6 +169,17 @@ def test_a_refused_row_blocks_no_other_and_keeps_no_old_grant(session, outbox, r
     assert outbox.deliver() == 0
     commit(session, sa.update(Folder).values(owner="cy"), sa.delete(User).where(User.id == bad))
     assert outbox.status() == (0, 0, {})
+
+
+def test_a_delete_that_cannot_match_blocks_no_other_revocation(session, outbox, ringward_client, monkeypatch):
+    commit(session, Folder(id=1, owner="ann"), Folder(id=2, owner="ben"))
+    read = StoredRows.relationships
+    # No schema version admits this row, and someone else deletes it after the delivery has read it.
+    gone = ("folder", "1", "owner", "team", "x", "", "")
+    monkeypatch.setattr(StoredRows, "relationships", lambda *arguments, **where: [gone, *read(*arguments, **where)])
+    commit(session, sa.update(Folder).values(owner="cy"))
+    assert stored(ringward_client) == {"folder:1#owner@user:cy", "folder:2#owner@user:cy"}
+    assert "cannot match" in outbox.status().refused["folder:1"]
 
 
 def test_a_deletion_that_spares_a_row_leaves_its_relationships(session, ringward_client):

@@ -4,33 +4,32 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import lru_cache, partial
+from functools import partial
 from math import inf
 from typing import TypeVar
 
-import structlog
-
 from ringward.api.atomic_change import (
     admit_filter,
-    ensure_can_match,
     filter_from_proto,
     filters_to_delete,
     periods_of,
     precondition_from_proto,
 )
-from ringward.api.bundle_changes import changes_of, count_changes, mistyped_results
+from ringward.api.bundle_changes import changes_of, count_changes, delete_templates, deletes_in, mistyped_results
 from ringward.api.headers import WRITE_LOCKS
 from ringward.api.rpc.author import current_author
-from ringward.api.rpc.bundle import find_bundle, warn_of_lists
+from ringward.api.rpc.bundle import find_bundle, report_skipped, warn_of_lists
 from ringward.api.rpc.earlier_repairs import ensure_no_twin_deleted
+from ringward.api.rpc.grant_deletes import GrantDeletes
 from ringward.api.rpc.pages import copying, fill_page, page_request
 from ringward.api.rpc.reads import read_rows
+from ringward.api.rpc.unmatched_deletes import UnmatchedDeletes
+from ringward.api.rpc.write_schemas import WriteSchemas, under_schemas
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.state.snapshot_resolver import latest_version
 from ringward.cluster.invoker.state.state import TokenUse
 from ringward.convert import (
     attribute_filter_from_proto,
@@ -42,13 +41,12 @@ from ringward.convert import (
     tuple_filter_from_proto,
     tuple_from_proto,
 )
-from ringward.engine.plan import Plan
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.current_call import current_call
 from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.snapshot import Snapshot, encode_snap_token
-from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.model.tuples import RelationTuple
 from ringward.model.turns import in_slices
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.proto.base.v1.service_pb2 import (
@@ -68,15 +66,10 @@ from ringward.proto.base.v1.service_pb2 import (
     RelationshipWriteResponse,
 )
 from ringward.proto.ringward.v1.changes_pb2 import AddRequest, ApplyRequest, ApplyResponse, DeleteRequest
-from ringward.schema.admission import admit_attribute, admit_tuple
-from ringward.schema.compiled import CompiledSchema
-from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
 from ringward.storage.atomic import size_of
-from ringward.storage.base import AtomicChange, Changeset, RequiredSchema, Storage
-from ringward.storage.reads import AttributeFilter, TupleFilter
+from ringward.storage.base import AtomicChange, Bundle, Changeset, Storage
+from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 from ringward.storage.renames.twins import names_in, names_in_change
-
-log = structlog.get_logger(__name__)
 
 M = TypeVar("M")
 T = TypeVar("T")
@@ -96,6 +89,7 @@ class DataService:
         self._storage = storage
         self._invoker = invoker
         self._max_data_per_write = max_data_per_write
+        self._unmatched = UnmatchedDeletes(storage)
 
     async def write(self, request: DataWriteRequest) -> DataWriteResponse:
         """Write tuples and attributes in one transaction; nothing is written unless the schema admits everything.
@@ -143,20 +137,23 @@ class DataService:
         return response
 
     async def delete(self, request: DataDeleteRequest) -> DataDeleteResponse:
-        """Delete what either filter matches; an empty filter matches nothing here, and at least one must be set."""
-        applied = await self._apply(request.tenant_id, deletion_of(request))
+        """Delete what either filter matches; an empty filter matches nothing here, and at least one must be set.
+
+        Raises NotFound for a filter that cannot match.
+        """
+        applied = await self._delete(request.tenant_id, deletion_of(request).deletes)
         return DataDeleteResponse(snap_token=applied.snap_token)
 
     async def delete_relationships(self, request: RelationshipDeleteRequest) -> RelationshipDeleteResponse:
-        """Delete the tuples that the filter matches; it must not be empty."""
-        applied = await self._apply(request.tenant_id, deletion_of(request))
+        """Delete the tuples that the filter matches; it must not be empty. Raises as ``delete``."""
+        applied = await self._delete(request.tenant_id, deletion_of(request).deletes)
         return RelationshipDeleteResponse(snap_token=applied.snap_token)
 
     async def run_bundle(self, request: BundleRunRequest) -> BundleRunResponse:
         """Apply the operations of a bundle in one transaction, one after another, each in the order of a Changeset.
 
-        Writes are checked against the latest schema, as in ``write``; deletes are not. Of several values for an
-        attribute the last counts. Raises NotFound (BUNDLE_NOT_FOUND), otherwise as ``changes_of`` and ``write`` do;
+        Writes are checked against the latest schema, as in ``write``. Of several values for an attribute the last
+        counts. Raises NotFound (BUNDLE_NOT_FOUND), otherwise as ``changes_of``, ``_skipped_deletes`` and ``write`` do;
         max_data_per_write bounds the changes, including deletes.
         """
         tenant = request.tenant_id
@@ -165,23 +162,30 @@ class DataService:
         changesets = changes_of(bundle, request.arguments)
         warn_of_lists(tenant, bundle.name, mistyped_results(changesets))
 
-        change = AtomicChange(writes=changesets)
+        async def commit(schemas: WriteSchemas) -> ApplyResponse:
+            skipped = await self._skipped_deletes(schemas, bundle, changesets)
+            grants = GrantDeletes(self._storage, schemas)
+            change = AtomicChange(writes=[await grants.extended(changes) for changes in changesets])
+            applied = await self._apply(schemas, change, bundle=bundle.name)
+            report_skipped(tenant, bundle.name, skipped)
+            return applied
 
-        async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
-            await self._admit(tenant, schema, change)
-            return await self._apply(tenant, change, schema=required, bundle=bundle.name)
-
-        if any(changes.tuples_written or changes.attributes_written for changes in changesets):
-            return BundleRunResponse(snap_token=(await self._under_schema(tenant, "", commit)).snap_token)
-        return BundleRunResponse(snap_token=(await self._apply(tenant, change, bundle=bundle.name)).snap_token)
+        try:
+            return BundleRunResponse(snap_token=(await under_schemas(self._invoker, tenant, commit)).snap_token)
+        except NotFound as error:
+            head = await self._storage.head(tenant)
+            if head.schema_version or any(each.tuples_written or each.attributes_written for each in changesets):
+                raise
+            # A tenant without a schema has no rows, so all deletes are skipped.
+            report_skipped(tenant, bundle.name, [error] * count_changes(bundle))
+            return BundleRunResponse(snap_token=encode_snap_token(head.snapshot, self._storage.mark))
 
     async def apply(self, request: ApplyRequest) -> ApplyResponse:
         """Test preconditions, delete by filter and write, in one transaction.
 
         Raises FailedPrecondition, as ``filter_from_proto`` and ``admit_filter`` for a filter, and otherwise as
-        ``write``. Filters count against max_data_per_write, too.
+        ``write`` and ``delete``. Filters count against max_data_per_write, too.
         """
-        tenant = request.tenant_id
         preconditions = [precondition_from_proto(message) for message in request.preconditions]
         deletes = [filter_from_proto(message) for message in request.deletes]
         writes, relationships = await self._timed_changeset(request)
@@ -192,20 +196,19 @@ class DataService:
         self._ensure_within_limit(written + sum(map(size_of, filters)), "tuples, attributes and ids of filters")
         not_after = _not_after_of(request)
 
-        async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
-            with self._naming_renames(tenant, change):
+        async def commit(schemas: WriteSchemas) -> ApplyResponse:
+            with _naming_renames(schemas, change):
                 for where in filters:
-                    admit_filter(schema, where)
-            ensure_no_twin_deleted(schema, change.deletes)
-            await ensure_can_match(self._storage.schemas, tenant, schema, change.deletes)
-            await self._admit(tenant, schema, change)
+                    admit_filter(schemas.names, where)
+            ensure_no_twin_deleted(schemas.pinned.schema, change.deletes)
+            whole = await self._with_grants(schemas, change)
             # From here on the store enforces not_after, since only it knows whether the commit has begun.
             limit.reschedule(None)
-            return await self._apply(tenant, change, schema=required, not_after=not_after)
+            return await self._apply(schemas, whole, not_after=not_after)
 
         try:
             async with asyncio.timeout(not_after - time.time() if not_after < inf else None) as limit:
-                return await self._under_schema(tenant, request.schema_version, commit)
+                return await under_schemas(self._invoker, request.tenant_id, commit, version=request.schema_version)
         except TimeoutError as error:
             raise DeadlineExceeded("not_after has passed; nothing was written") from error
 
@@ -219,76 +222,71 @@ class DataService:
         if any(each.period != ALWAYS for each in relationships):
             changes = replace(changes, additions=relationships)
         self._ensure_within_limit(len(request.relationships) + len(changes.attributes_written))
-
-        async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
-            change = AtomicChange(writes=[changes])
-            await self._admit(request.tenant_id, schema, change)
-            return await self._apply(request.tenant_id, change, schema=required)
-
-        return await self._under_schema(request.tenant_id, request.schema_version, commit)
+        commit = partial(self._apply, change=AtomicChange(writes=[changes]))
+        return await under_schemas(self._invoker, request.tenant_id, commit, version=request.schema_version)
 
     async def delete_matching(self, request: DeleteRequest) -> ApplyResponse:
-        """Delete by filters of any breadth, in one transaction.
-
-        Raises NotFound for a filter that cannot match.
-        """
-        tenant = request.tenant_id
-        filters = filters_to_delete(request)
-        await ensure_can_match(
-            self._storage.schemas, tenant, (await self._invoker.resolver.plan(tenant, "")).schema, filters
-        )
-        return await self._apply(tenant, AtomicChange(deletes=filters))
+        """Delete by filters of any breadth, in one transaction. Raises as ``delete``."""
+        return await self._delete(request.tenant_id, filters_to_delete(request))
 
     async def _write(
         self, tenant: str, version: str, tuple_messages: Sequence[pb.Tuple], attribute_messages: Sequence[pb.Attribute]
     ) -> str:
-        async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
+        async def commit(schemas: WriteSchemas) -> ApplyResponse:
             # Convert only here, so that a missing schema is reported before any error in the data.
             tuples = await _converted(tuple_messages, tuple_from_proto)
-            changes = await self._changeset(tuples, attribute_messages)
-            change = AtomicChange(writes=[changes])
-            await self._admit(tenant, schema, change)
-            return await self._apply(tenant, change, schema=required)
+            return await self._apply(schemas, AtomicChange(writes=[await self._changeset(tuples, attribute_messages)]))
 
-        return (await self._under_schema(tenant, version, commit)).snap_token
+        return (await under_schemas(self._invoker, tenant, commit, version=version)).snap_token
+
+    async def _delete(self, tenant: str, filters: Sequence[DataFilter]) -> ApplyResponse:
+        async def commit(schemas: WriteSchemas) -> ApplyResponse:
+            return await self._apply(schemas, await self._with_grants(schemas, AtomicChange(deletes=filters)))
+
+        return await under_schemas(self._invoker, tenant, commit)
+
+    async def _with_grants(self, schemas: WriteSchemas, change: AtomicChange) -> AtomicChange:
+        """Return a change whose filters also delete grants; raise NotFound for a filter that can match nothing."""
+        if not change.deletes:
+            return change
+        with _naming_renames(schemas, change):
+            await self._unmatched.ensure_none(schemas, change.deletes)
+        grants = await GrantDeletes(self._storage, schemas).filters(change.deletes, change.tuples_written)
+        return replace(change, deletes=[*change.deletes, *grants])
+
+    async def _skipped_deletes(
+        self, schemas: WriteSchemas, bundle: Bundle, changesets: Sequence[Changeset]
+    ) -> Sequence[NotFound]:
+        """Return why each of a run's deletes that can match nothing cannot.
+
+        Raises NotFound instead if an argument is at fault, and no other revocation would wait for its correction.
+        """
+        deletes = [where for changes in changesets for where in deletes_in(changes)]
+        reasons = {where: error async for where, error in self._unmatched.find(schemas, deletes)}
+        if reasons and reasons.keys() >= set(deletes) and not _writes_ban(schemas, changesets):
+            templates = [where for _, where in delete_templates(bundle)]
+            misspelt = {where async for where, _ in self._unmatched.find(schemas, templates)}
+            for where, template in zip(deletes, templates, strict=True):
+                if template not in misspelt:
+                    raise reasons[where]
+        return list(reasons.values())
 
     async def _apply(
-        self,
-        tenant: str,
-        change: AtomicChange,
-        *,
-        schema: RequiredSchema | None = None,
-        bundle: str = "",
-        not_after: float = inf,
+        self, schemas: WriteSchemas, change: AtomicChange, *, bundle: str = "", not_after: float = inf
     ) -> ApplyResponse:
-        """Apply a change to the store; all RPCs of this class that change data end here."""
+        """Validate the rows that a change writes, and apply it; all RPCs of this class that change data end here."""
+        with _naming_renames(schemas, change):
+            await schemas.admit(change)
         author = current_author()._replace(bundle=bundle)
-        async with self._invoker.writes.writing(tenant):
+        async with self._invoker.writes.writing(schemas.tenant):
             snapshot, deleted = await self._storage.apply(
-                tenant, change, schema=schema, author=author, not_after=not_after
+                schemas.tenant, change, schema=schemas.required, author=author, not_after=not_after
             )
         # Small writes are spared the cost of the header.
         written = sum(len(each.tuples_written) + len(each.attributes_written) for each in change.writes)
         if self._storage.locks_stripes and written > _MAX_SMALL_WRITE:
             current_call().set_header(WRITE_LOCKS, "stripes")
         return ApplyResponse(snap_token=encode_snap_token(snapshot, self._storage.mark), deleted=deleted)
-
-    async def _admit(self, tenant: str, schema: CompiledSchema, change: AtomicChange) -> None:
-        with self._naming_renames(tenant, change):
-            await _admit_rows(tenant, schema, change)
-
-    @contextmanager
-    def _naming_renames(self, tenant: str, change: AtomicChange) -> Iterator[None]:
-        """Replace the error for a name that the schema lacks, if a rename has dropped a name of the change.
-
-        The known head may be outdated in the first attempt of ``_under_schema``, but not in the second.
-        """
-        try:
-            yield
-        except NotFound:
-            if known := self._invoker.tenants.head(tenant):
-                known.renames.ensure_not_dropped(names_in_change(change))
-            raise
 
     async def _timed_changeset(self, request: ApplyRequest | AddRequest) -> tuple[Changeset, Sequence[Relationship]]:
         relationships = await _converted(request.relationships, relationship_from_proto)
@@ -302,39 +300,28 @@ class DataService:
         self._ensure_within_limit(len(changes.tuples_written) + len(changes.attributes_written))
         return changes
 
-    async def _under_schema(
-        self, tenant: str, version: str, commit: Callable[[CompiledSchema, RequiredSchema], Awaitable[ApplyResponse]]
-    ) -> ApplyResponse:
-        """Call ``commit`` to admit and write changes under a schema version, by default the latest; return its result.
-
-        The first attempt reads no head: it assumes that the schema is unchanged, and the transaction verifies that. A
-        rejection may come from an outdated schema, so only that of the second attempt counts.
-        """
-        known = self._invoker.tenants.head(tenant)
-        if assumed := version or (known.schema_version if known else ""):
-            # Nothing was written after these errors, so the second attempt is safe.
-            with suppress(InvalidRequest, NotFound):
-                plan = await self._invoker.resolver.plan(tenant, assumed)
-                required = _pinned(version, plan) if version else RequiredSchema(assumed, must_be_latest=True)
-                return await commit(plan.schema, required)
-        if version:
-            plan = await self._invoker.resolver.plan_for_write(tenant, version)
-            return await commit(plan.schema, _pinned(version, plan))
-        # This version was the latest at some time after the call arrived. That is enough, so the transaction does not
-        # require it to be the latest still.
-        (head,) = await self._invoker.tenants.read_heads(tenant)
-        version = latest_version(tenant, head)
-        plan = await self._invoker.resolver.plan(tenant, version)
-        return await commit(plan.schema, RequiredSchema(version))
-
     def _ensure_within_limit(self, items: int, kinds: str = "tuples and attributes") -> None:
         if items > self._max_data_per_write:
             message = f"{items} {kinds} in one write; at most {self._max_data_per_write} are accepted"
             raise InvalidRequest(message, ErrorCode.MAX_DATA_PER_WRITE_EXCEEDED)
 
 
-def _pinned(version: str, plan: Plan) -> RequiredSchema:
-    return RequiredSchema(version, names=plan.schema, era=plan.era)
+def _writes_ban(schemas: WriteSchemas, changesets: Sequence[Changeset]) -> bool:
+    may_be_ban = schemas.latest.restrictions.may_be_ban
+    return any(
+        any(map(may_be_ban, changes.tuples_written)) or any(map(may_be_ban, changes.attributes_written))
+        for changes in changesets
+    )
+
+
+@contextmanager
+def _naming_renames(schemas: WriteSchemas, change: AtomicChange) -> Iterator[None]:
+    """Replace the error for a name that the schema lacks, if a rename has dropped a name of the change."""
+    try:
+        yield
+    except NotFound:
+        schemas.renames.ensure_not_dropped(names_in_change(change))
+        raise
 
 
 def _not_after_of(request: ApplyRequest) -> float:
@@ -371,32 +358,6 @@ async def _converted(messages: Sequence[M], convert: Callable[[M], T]) -> Sequen
     async for some in in_slices(messages, _ITEMS_PER_SLICE):
         items += map(convert, some)
     return items
-
-
-async def _admit_rows(tenant: str, schema: CompiledSchema, change: AtomicChange) -> None:
-    """Raise for the first tuple, or else attribute, that the schema does not admit."""
-    admitted: set[tuple[str, str, str, str]] = set()
-    async for rows in in_slices(change.tuples_written, _ITEMS_PER_SLICE):
-        for row in rows:
-            entity_type, entity_id, relation, subject_type, subject_id, subject_relation = row
-            # Ids matter only in a wildcard, and where entity and subject may be the same. Other rows are alike.
-            if subject_id not in (WILDCARD, entity_id):
-                names = (entity_type, relation, subject_type, subject_relation)
-                if names in admitted:
-                    continue
-                admitted.add(names)
-            admit_tuple(schema, row)
-            if row.looks_like_wildcard and is_undeclared_wildcard(schema, row):
-                _warn_of_plain_id(tenant, row._replace(entity_id="…"))
-    async for attributes in in_slices([each for w in change.writes for each in w.attributes_written], _ITEMS_PER_SLICE):
-        for attribute in attributes:
-            admit_attribute(schema, attribute)
-
-
-@lru_cache(1024)
-def _warn_of_plain_id(tenant: str, row: RelationTuple) -> None:
-    """Log once for each relation: the contract's responses have no field for warnings."""
-    log.warning("the schema does not declare a written wildcard", tenant=tenant, reason=plain_id_warning(row))
 
 
 class ChangesService:

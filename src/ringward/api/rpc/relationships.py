@@ -147,6 +147,9 @@ class RelationshipService:
         if len(filters) > 1:
             # Check the relations apart from the subject: not each of them has to take it.
             filters = [where, *(TupleFilter(where.entity_type, relation=each) for each in selection.relations)]
+        if not filters[0].relation:
+            # A read may ask each entity type for a subject, although only some types take it.
+            filters[:1] = [replace(where, entity_type=""), TupleFilter(where.entity_type)]
         plan = await self._invoker.resolver.plan(tenant, version)
         await ensure_can_match(self._storage.schemas, tenant, plan.schema, filters)
 

@@ -13,7 +13,6 @@ from ringward.cli.node_commands.command import ALL_OR_NOTHING, ClientCommand, lo
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.node_commands.warnings import (
-    deleted_warnings,
     unmatched_wildcards,
     warn_of_wildcards,
     written_warnings,
@@ -81,10 +80,7 @@ def apply(
         if error.code is not grpc.StatusCode.FAILED_PRECONDITION:
             raise
         give_up(str(error), code=_PRECONDITION_FAILED)
-    # A change that also writes may replace a relationship by a conditional one on purpose. So only a pure deletion
-    # warns that a conditional relationship remains.
-    revoked = () if written else delete
-    for warning in (*written_warnings(node, written), *deleted_warnings(node, revoked, deleted=response.deleted)):
+    for warning in written_warnings(node, written):
         warn(warning)
     token = response.snap_token
     counts = {"deleted": response.deleted} if delete and response.HasField("deleted") else {}

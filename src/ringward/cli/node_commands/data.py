@@ -20,7 +20,6 @@ from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCom
 from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list, print_one
 from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.node_commands.warnings import (
-    deleted_warnings,
     lifted_warnings,
     unmatched_wildcards,
     warn_of_wildcards,
@@ -435,8 +434,6 @@ def _delete_matching(node: NodeClient, patterns: Sequence[DataPattern], output: 
     token = responses[-1].snap_token
     count = sum(response.deleted for response in responses)
     warn_of_wildcards(*(unmatched if count else patterns))
-    for warning in deleted_warnings(node, patterns, deleted=count):
-        warn(warning)
     print_one({"snap_token": token, "deleted": count}, f"deleted: {count}, snap token {token}", output)
 
 

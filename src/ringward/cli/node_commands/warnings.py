@@ -1,16 +1,14 @@
 """Warns of likely mistakes in writes and deletions.
 
-They are a ``%`` or ``*`` that is no wildcard, an end that has passed, and a deletion that keeps or widens access.
+They are a ``%`` or ``*`` that is no wildcard, an end that has passed, and a deletion that widens access.
 Most warnings need further reads. They are left out if the caller may not read the schema or the data.
 """
 
 from __future__ import annotations
 
-import shlex
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import astuple
 from itertools import islice
 
 import grpc
@@ -27,7 +25,6 @@ from ringward.proto.ringward.v1.cascade_pb2 import LostRestriction, PlanDeleteRe
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.warnings import is_undeclared_wildcard, new_wildcard_warning, plain_id_warning
 from ringward.sdk.steps import Call
-from ringward.transfer.foreign.grants import grant_id
 
 _MAX_PROBES = 100  # each is a call, and must not hold up the deletion of thousands of percent-encoded ids
 _MAX_SEARCH_S = 10.0  # a revocation must not wait long for a warning
@@ -70,31 +67,6 @@ def written_warnings(node: NodeClient, items: Sequence[DataItem]) -> Iterator[st
         with suppress(CallFailed):  # the items are written already
             schema = read_schema(node)
             yield from (plain_id_warning(row) for row in rows if not declares_wildcard(schema, row))
-
-
-def deleted_warnings(node: NodeClient, patterns: Sequence[DataPattern], *, deleted: int) -> Iterator[str]:
-    """Yield a warning for each deleted relationship that still holds under a condition.
-
-    A relationship with a condition is stored as a link to a *grant* entity (see ``transfer/foreign/grants.py``), so the
-    pattern of the plain relationship does not delete it.
-
-    Args:
-        deleted: The number of rows that were deleted.
-    """
-    # A pattern has the fields of a RelationTuple, followed by ``attribute``.
-    rows = [RelationTuple(*astuple(pattern)[:-1]) for pattern in patterns if pattern.is_relationship]
-    # Each pattern has deleted exactly its own relationship, so skip the search for grants.
-    if deleted == len(rows) == len(patterns):
-        return
-    with suppress(CallFailed):  # the deletion is done already
-        # A conditional grant needs a rule.
-        if not rows or not read_schema(node).rule_definitions:
-            return
-        for row in rows:
-            for link in read_items(node, DataPattern(*row.entity, row.relation, subject_id=grant_id(row))):
-                assert isinstance(link, Relationship)
-                rest = shlex.join([str(link.key), f"{link.key.subject_type}:{link.key.subject_id}"])
-                yield f"{row} still holds under a condition; to revoke that too, run `ringward data delete {rest}`"
 
 
 def lifted_warnings(node: NodeClient, parts: Iterable[Sequence[DataPattern]]) -> Iterator[str]:

@@ -7,15 +7,16 @@ most deletes, no row is read at all.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
-from ringward.api.atomic_change import ensure_can_match, filters_to_delete
+from ringward.api.atomic_change import filters_to_delete
+from ringward.api.rpc.grant_deletes import GrantDeletes
+from ringward.api.rpc.unmatched_deletes import UnmatchedDeletes
+from ringward.api.rpc.write_schemas import schemas_at
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.state.snapshot_resolver import latest_version
 from ringward.engine.plan import Plan
 from ringward.insight.bans import BanFinder, FoundBan
 from ringward.insight.cascade.service import restriction_to_proto
@@ -31,12 +32,10 @@ from ringward.proto.ringward.v1 import cascade_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import DeleteRequest
 from ringward.schema.restrictions import Restrictions
 from ringward.storage.base import Storage
-from ringward.storage.reads import AttributeFilter, DataFilter, Page, PageRequest, TupleFilter
-
-T = TypeVar("T")
+from ringward.storage.matches import pages
+from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter, filter_for
 
 _MAX_RESTRICTIONS = 10
-_PAGE_SIZE = 400
 
 
 class RestrictionsService:
@@ -45,15 +44,20 @@ class RestrictionsService:
     def __init__(self, storage: Storage, invoker: Invoker) -> None:
         self._storage = storage
         self._invoker = invoker
+        self._unmatched = UnmatchedDeletes(storage)
 
     async def plan_delete(self, request: DeleteRequest) -> pb.PlanDeleteResponse:
         """Return the first restrictions that a Delete would lift; raise as that call does for its request."""
         tenant = request.tenant_id
         filters = filters_to_delete(request)
-        head = await self._storage.head(tenant)
-        plan = await self._invoker.resolver.plan(tenant, latest_version(tenant, head))
-        await ensure_can_match(self._storage.schemas, tenant, plan.schema, filters)
-        bans, is_partial = await first_lifted_bans(self._storage, tenant, head.snapshot, plan=plan, filters=filters)
+        (head,) = await self._invoker.tenants.read_heads(tenant)
+        schemas = await schemas_at(self._invoker, head)
+        await self._unmatched.ensure_none(schemas, filters)
+        filters += await GrantDeletes(self._storage, schemas).filters(filters, ())
+        snapshot = (await self._storage.head(tenant)).snapshot
+        bans, is_partial = await first_lifted_bans(
+            self._storage, tenant, snapshot, plan=schemas.latest, filters=filters
+        )
         response = pb.PlanDeleteResponse(restrictions=map(restriction_to_proto, bans), is_partial=is_partial)
         if Role.READ not in current_call().caller.roles:
             for restriction in response.restrictions:
@@ -69,8 +73,8 @@ async def first_lifted_bans(
     bans: dict[RowKey, FoundBan] = {}
     examined = 0
     for where in await _of_possible_bans(plan, filters):
-        async with aclosing(_matches(storage, tenant, snapshot, where)) as pages:
-            async for facts in pages:
+        async with aclosing(_matches(storage, tenant, snapshot, where)) as matches:
+            async for facts in matches:
                 found = await finder.bans(fact.translated(plan.schema.new_names) for fact in facts)
                 bans.update((ban.fact.key, ban) for ban in found)
                 examined += len(facts)
@@ -84,15 +88,15 @@ async def _matches(
 ) -> AsyncGenerator[list[FoundFact]]:
     """Yield the facts that match a filter, some at a time."""
     if isinstance(where, AttributeFilter):
-        async for attributes in _pages(partial(storage.read_attributes, tenant, snapshot, where)):
+        async for attributes in pages(partial(storage.read_attributes, tenant, snapshot, where)):
             yield [*map(FoundFact, attributes)]
         return
     # A filter for one tuple also matches the usersets of its subject.
     exact = where if isinstance(where, RelationTuple) else None
-    wider = _filter_for(where) if isinstance(where, RelationTuple) else where
-    async for rows in _pages(partial(storage.read_tuples, tenant, snapshot, wider)):
+    wider = filter_for(where) if isinstance(where, RelationTuple) else where
+    async for rows in pages(partial(storage.read_tuples, tenant, snapshot, wider)):
         yield [FoundFact(row) for row in rows if exact in (None, row)]
-    async for pending in _pages(partial(storage.schedule.read_pending, tenant, snapshot, wider)):
+    async for pending in pages(partial(storage.schedule.read_pending, tenant, snapshot, wider)):
         yield [FoundFact(row, is_pending=True) for row, _ in pending if exact in (None, row)]
 
 
@@ -156,17 +160,3 @@ def _for_each_member(
                 yield replace(where, entity_type=entity.name, names=(name,))
             else:
                 yield replace(where, entity_type=entity.name, relation=name, subject_ids=tuple(where.subject_ids))
-
-
-def _filter_for(row: RelationTuple) -> TupleFilter:
-    entity_type, entity_id, relation, subject_type, subject_id, subject_relation = row
-    return TupleFilter(entity_type, (entity_id,), relation, subject_type, (subject_id,), subject_relation)
-
-
-async def _pages(read: Callable[[PageRequest], Awaitable[Page[T]]]) -> AsyncIterator[Sequence[T]]:
-    token: str | None = ""
-    while token is not None:
-        await give_way()
-        page = await read(PageRequest(_PAGE_SIZE, token))
-        yield page.items
-        token = page.next_token or None

@@ -92,7 +92,7 @@ class CascadeService:
                 raise _lifts_restrictions(found.restrictions)
             return found.keys
 
-        schema = RequiredSchema(prepared.schema_version, must_be_latest=True)
+        schema = RequiredSchema(prepared.schema_version)
         try:
             async with self._invoker.writes.writing(tenant):
                 snapshot = await self._storage.delete_found(tenant, find, schema=schema, author=author)

@@ -1,23 +1,15 @@
 """Turns relationships with a condition into the rows of grants.
 
-``account:ops#payer@user:kim`` with the condition ``within`` is stored as:
-
-    account:ops#payer@account_payer_with_within:ID#holds
-    account_payer_with_within:ID#holder@user:kim
-    account_payer_with_within:ID$stored|string:{"ceiling": 500}
-
-The types of grants are recognized by their shape, so rows that are imported later need only the tenant's schema.
+``schema/grants.py`` shows these rows, and recognizes their types.
 """
 
 from __future__ import annotations
 
 import json
 import time
-from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from hashlib import sha256
-from typing import NamedTuple
 
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import InvalidRequest
@@ -26,48 +18,11 @@ from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem, DataPattern
-from ringward.schema.compiled import (
-    CompiledSchema,
-    ComputedUserset,
-    RelationTarget,
-    RewriteOperator,
-    RuleCall,
-    SetOperation,
-)
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.grants import GrantType, grant_id, grant_types
 from ringward.schema.rules.rule_functions import Parameter, parse_values, typed_values
-from ringward.transfer.files.condition_cells import VALUES_ADVICE
-from ringward.transfer.files.unmapped_columns import words_of
 from ringward.transfer.foreign.names import rule_name
 from ringward.transfer.source import Conditional, has_ended
-
-
-def grant_id(row: RelationTuple) -> str:
-    """Return the id of a relationship's grant.
-
-    The id leaves out the relation, which may be renamed; the grant's type stands for it.
-    """
-    return sha256(f"{row.entity}@{row.subject}".encode()).hexdigest()[:32]
-
-
-class _GrantType(NamedTuple):
-    """The names in ``entity NAME { … permission HOLDS = HOLDER and RULE(STORED) }``, and the rule's parameters."""
-
-    name: str
-    holds: str
-    holder: str
-    rule: str
-    stored: str
-    parameters: Mapping[str, Parameter]
-
-    def rows(self, relationship: Relationship, values: str) -> tuple[Relationship, *tuple[DataItem, ...]]:
-        """Return the rows of a grant, of which only the first has the relationship's times."""
-        row, period = relationship
-        id_ = grant_id(row)
-        return (
-            Relationship(RelationTuple(*row.entity, row.relation, self.name, id_, self.holds), period),
-            Relationship(RelationTuple(self.name, id_, self.holder, *row.subject)),
-            Attribute(self.name, id_, self.stored, AttributeValue(AttributeKind.STRING, values)),
-        )
 
 
 class Grants:
@@ -86,7 +41,11 @@ class Grants:
         self._versions = versions
         self._schema = schema
         self._warn = warn
-        self._types = _grant_types(schema)
+        self._types: dict[tuple[str, str], list[GrantType]] = {}
+        for each in grant_types(schema):
+            # Relations that share a type would mix their grants up.
+            if not each.is_shared:
+                self._types.setdefault((each.entity_type, each.relation), []).append(each)
         self._seen: dict[bytes, bytes] = {}  # digests of each relationship and of its form
 
     def __bool__(self) -> bool:
@@ -111,10 +70,10 @@ class Grants:
             raise InvalidRequest(fault)
         types = self._types_for(row)
         rule = rule_name(item.condition, self._schema.entities)
-        values = _stored_values(item, types[rule].parameters) if rule in types else ""
+        values = _stored_values(item, self._schema.rules[rule].declared) if rule in types else ""
         # The rows of every form that the relationship can have, by rule; "" is the plain form. One form is written, and
         # the others are deleted.
-        forms = {name: each.rows(relationship, values) for name, each in types.items()}
+        forms = {name: _rows_of(each, relationship, values) for name, each in types.items()}
         if types and self._schema.entities[row.entity_type].admits(row.relation, row.subject):
             forms[""] = (relationship,)
         owner = f"{row.entity_type}#{row.relation}"
@@ -151,17 +110,13 @@ class Grants:
             for target in entity.targets_with_wildcards(relation)
         }
 
-    def _types_for(self, row: RelationTuple) -> Mapping[str, _GrantType]:
+    def _types_for(self, row: RelationTuple) -> Mapping[str, GrantType]:
         types = self._types.get((row.entity_type, row.relation), ())
         return {each.rule: each for each in types if self._schema.entities[each.name].admits(each.holder, row.subject)}
 
 
 def _stored_values(item: Conditional, parameters: Mapping[str, Parameter]) -> str:
     """Return a condition's values as canonical JSON, or raise InvalidRequest."""
-    for column, cell in item.unused:
-        words = f" {words_of(column)} "  # the keys of a nested object are columns such as context_ceiling
-        if cell.startswith("{") or any(f" {words_of(name)} " in words for name in ("context", *parameters)):
-            raise InvalidRequest(f"column {column!r} would be lost: {VALUES_ADVICE}; --ignore-column drops it")
     try:
         values = parse_values(item.values)
         typed_values(parameters, values)
@@ -172,35 +127,12 @@ def _stored_values(item: Conditional, parameters: Mapping[str, Parameter]) -> st
     return json.dumps(values, sort_keys=True, ensure_ascii=False)
 
 
-def _grant_types(schema: CompiledSchema) -> Mapping[tuple[str, str], list[_GrantType]]:
-    """Return the grant types by entity type and relation."""
-    uses = [
-        (type_, relation, target)
-        for type_, entity in schema.entities.items()
-        for relation, targets in entity.relations.items()
-        for target in targets
-    ]
-    counts = Counter(target.type for _, _, target in uses)
-    found: dict[tuple[str, str], list[_GrantType]] = {}
-    for type_, relation, target in uses:
-        # A type that several relations share would mix their grants up, since a grant's id omits the relation.
-        if counts[target.type] != 1:
-            continue
-        if grant := _grant_type(schema, target):
-            found.setdefault((type_, relation), []).append(grant)
-    return found
-
-
-def _grant_type(schema: CompiledSchema, target: RelationTarget) -> _GrantType | None:
-    entity = schema.entities.get(target.type)
-    match entity and entity.permissions.get(target.relation):
-        case SetOperation(
-            RewriteOperator.INTERSECTION,
-            (ComputedUserset(holder), RuleCall(rule, (stored,))) | (RuleCall(rule, (stored,)), ComputedUserset(holder)),
-        ):
-            if parameters := schema.rules[rule].declared:
-                return _GrantType(target.type, target.relation, holder, rule, stored, parameters)
-    return None
+def _rows_of(grant: GrantType, relationship: Relationship, values: str) -> tuple[Relationship, *tuple[DataItem, ...]]:
+    """Return the rows of a grant, of which only the first has the relationship's times."""
+    row, period = relationship
+    link, holder, stored = grant.keys(row, grant_id(row))
+    value = AttributeValue(AttributeKind.STRING, values)
+    return Relationship(link, period), Relationship(holder), Attribute(*stored, value)
 
 
 def _pattern(item: DataItem) -> DataPattern:

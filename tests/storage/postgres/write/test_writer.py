@@ -240,7 +240,7 @@ async def test_the_snapshot_of_a_write_has_the_current_id_offset(
 
 @pytest.mark.slow
 async def test_writing_or_deleting_tuples_takes_three_round_trips(pool: Pool, store: PostgresStorage) -> None:
-    schema = RequiredSchema(await store.schemas.write("t1", "entity user {}"), must_be_latest=True)
+    schema = RequiredSchema(await store.schemas.write("t1", "entity user {}"))
     many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(999)]
     writer, sent = writer_of(pool, Pauses()), list[str]()
     async with pool.transaction() as connection:  # the pool's only one

@@ -1,6 +1,4 @@
-"""Deleting a relationship that is stored as a conditional grant says how to revoke it."""
-
-import shlex
+"""Deleting a relationship that is stored as a conditional grant revokes it."""
 
 import pytest
 
@@ -18,12 +16,10 @@ relationships: |
 
 
 @pytest.mark.parametrize("delete", [("data", "delete"), ("data", "apply", "--delete")])
-def test_the_warning_has_the_command_that_revokes(ringward, tmp_path, delete):
+def test_deleting_an_imported_relationship_leaves_no_row_of_its_grant(ringward, tmp_path, delete):
     (tmp_path / "bank.yaml").write_text(MODEL)
     ringward("import", str(tmp_path / "bank.yaml"), "--schema", "write")
-    warning = ringward(*delete, KIM).stderr
-    assert f"{KIM} still holds under a condition" in warning
     ringward("check", KIM, "--data", '{"amount": 1}')
-    ringward(*shlex.split(warning.split("`")[1])[1:])
+    assert "deleted: 3" in ringward(*delete, KIM).stdout
     ringward("check", KIM, "--data", '{"amount": 1}', code=1)
-    assert not ringward(*delete, KIM).stderr
+    assert not ringward("data", "read").stdout
