@@ -161,7 +161,7 @@ def test_other_lost_filters_are_refused(call, body, query, message):
         ("Relationships/Read", {"filter": ROOMS}, {"filter": {**ROOMS, "_comment": "x", "comment": "x", "a": ""}}, ""),
         ("Relationships/Read", {"filter": {"entity": LAB_IDS}}, {"filter": {"entity": LAB_IDS | LAB}}, ""),
         ("Insight/History", {}, {"filter": {"//": "x", "a": {"b": None}}}, ""),
-        ("Data/ReadRelationships", {"filter": ROOMS}, {"filter": {**ROOMS, "colour": "red"}}, ""),
+        ("Data/ReadRelationships", {"filter": ROOMS}, {"filter": {**ROOMS, "colour": ""}, "colour": "red"}, ""),
     ],
 )
 def test_harmless_extras_and_those_of_base_v1_change_nothing(call, body, extra, query):
@@ -304,6 +304,22 @@ async def test_a_node_refuses_lost_filters_and_changes_nothing(rest):
     assert (await rest.post(T1 + "relationships/count", {"filter": ROOMS, "entity_id_prefix": ""})).body["count"] == "1"
 
 
+@pytest.mark.parametrize("path", ["data/relationships/read", "data/attributes/read"])
+async def test_permifys_reads_refuse_an_unknown_key_in_their_filter(rest, path):
+    async def read(where):
+        return await rest.post(T1 + path, {"metadata": {}, "filter": where})
+
+    for where, hint in (
+        ({"entity": LAB}, "'filter.entity.id', so it cannot filter by it; did you mean 'ids'?"),
+        ({"entitiy": {"type": "room"}}, "did you mean 'entity'?"),
+        ({"colour": False}, "'filter.colour'"),
+    ):
+        response = await read(where)
+        assert response.status == 400
+        assert hint in response.body["details"][0]["metadata"]["explanation"]
+    assert (await read({"entity": {"type": "room", "id": ""}, "_comment": "all"})).status == 200
+
+
 async def test_a_node_answers_and_logs_each_ignored_part_once(rest):
     lookup = {**CHECK, "entity_type": "room", "entity": None}
     calls = [
@@ -322,7 +338,7 @@ async def test_a_node_answers_and_logs_each_ignored_part_once(rest):
             {},
             "the field arguments",
         ),
-        (T1 + "data/relationships/read", {"metadata": {}, "filter": {"entity": LAB}}, {}, "the field filter.entity.id"),
+        (T1 + "data/relationships/read", {"metadata": {}, "filter": {}, "limit": 1}, {}, "the field limit"),
         (T1 + "schemas/list?page_size=1", {}, {}, "the query parameter page_size"),
         ("/access/v1/evaluation", EVALUATION, {}, None),
         ("/access/v1/evaluation", {**EVALUATION, "evaluations": [{}]}, {}, "the member evaluations"),

@@ -8,6 +8,7 @@ Permify drops unknown fields, and clients rely on that. So a field is dropped an
 3. A call of ``ringward.v1`` refuses another name of a restriction, in the body or the query string, unless the request
    sets that restriction too. It would return or change too much. For the same reason it refuses every unknown value
    inside ``filter``, and a field in camel case that can select data. So does Permify's delete, for the last of these.
+4. Permify's reads of tuples and attributes refuse an unknown value inside ``filter`` too.
 
 ``synonyms.py`` has the other names.
 """
@@ -98,7 +99,7 @@ class FieldPolicy:
             self._check_filters(empty_request)
 
     def check_request(self, request: Message, query: bytes) -> None:
-        """Apply rule 3 to a request that was read, and log the dropped fields if it is accepted."""
+        """Apply rules 3 and 4 to a request that was read, and log the dropped fields if it is accepted."""
         if query and self._is_own_call:
             _check_query(query, request)
         if self.dropped:
@@ -154,6 +155,9 @@ class FieldPolicy:
             # The request is valid, so the call would report success without the revocation.
             for field in self.dropped:
                 _check_camel_case(field, request)
+        elif self._rpc.startswith("/base.v1.Data/Read"):
+            for field in self.dropped:
+                _check_key_in_filter(field, request)
 
     def _log_dropped(self) -> None:
         with_values = (field for field in self.dropped if not _is_empty(field.value))
@@ -243,9 +247,10 @@ def _check_key_in_filter(field: DroppedField, request: Message) -> None:
         return
     for path in _filter_paths(field.path, field.value):
         if not _is_redundant(path, request):
+            hint = _suggestion(field.path.rpartition(".")[2], field.message) if field.path != "filter" else ""
             raise InvalidRequest(
-                f"{request.DESCRIPTOR.name} has no field {path[:_MAX_PATH_LENGTH]!r}, so it cannot filter by it;"
-                " the API reference lists the fields of each call"
+                f"{request.DESCRIPTOR.name} has no field {path[:_MAX_PATH_LENGTH]!r}, so it cannot filter by it"
+                f"{hint or '; the API reference lists the fields of each call'}"
             )
 
 
