@@ -205,6 +205,7 @@ class CachedWindow:
     Attributes:
         step: The step of ``until`` in the tenant's log; None if it has none, so that the interval cannot be extended.
         dependencies: None if the window depends on everything.
+        is_reused: Whether another page has used the window.
     """
 
     window: Window
@@ -213,6 +214,7 @@ class CachedWindow:
     step: int | None
     dependencies: LookupDependencies | None
     size_bytes: int
+    is_reused: bool = False
 
 
 class WindowsEntry(NamedTuple):

@@ -49,11 +49,13 @@ class LookupCache:
     log: InvalidationLog
     _digest: str = ""
 
-    @property
-    def read_ahead(self) -> int:
+    def read_ahead(self, kind: ListKind) -> int:
         """See ``WindowCache``."""
         if self.at.snapshot.time and not self.at.state.is_at_token:
             return 0  # a start or an end is due, so the next page will be of another time
+        for last in self._cached(self._key(kind))[:1]:
+            if last.window.beyond and not last.is_reused and not self._holds(last):
+                return 0  # the previous page has read in vain, since writes come faster than pages
         return min(MAX_READ_AHEAD, self.cache.window_share_bytes // _USUAL_ID_BYTES)
 
     def find(self, kind: ListKind, beyond: str) -> Window | None:
@@ -62,6 +64,7 @@ class LookupCache:
         for cached in self._cached(key):
             if cached.window.continues(beyond) and self._holds(cached):
                 self.cache.windows.move_to_end(key)
+                cached.is_reused = True
                 return cached.window
         return None
 

@@ -45,9 +45,8 @@ class Window(NamedTuple):
 class WindowCache(Protocol):
     """The windows of one lookup that hold at one snapshot and schema version."""
 
-    @property
-    def read_ahead(self) -> int:
-        """About how many candidates are worth reading for later pages."""
+    def read_ahead(self, kind: ListKind) -> int:
+        """Return about how many candidates are worth reading for later pages."""
 
     def find(self, kind: ListKind, beyond: str) -> Window | None:
         """Return a window that continues after an id."""
@@ -75,13 +74,12 @@ async def candidate_parts(
     is_further = bool(beyond)
     # A page after the first checks its candidates in parts of about its own size, but reads ahead for later pages.
     part_size = min(max(about, _MIN_IDS_PER_PART), IDS_PER_PART) if is_further else IDS_PER_PART
-    window_size = max(about, cache.read_ahead) if cache and is_further else about
     seen = 0
     through: str | None = beyond
     while through is not None:
         window = cache.find(kind, through) if cache and is_further else None
         if window is None:
-            window = await read(through, window_size)
+            window = await read(through, max(about, cache.read_ahead(kind)) if cache and is_further else about)
             seen += len(window.ids)
             # A first page caches a window only if it has found more candidates than it will take.
             if cache and (is_further or seen > about):

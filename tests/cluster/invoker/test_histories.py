@@ -59,8 +59,7 @@ from ringward.engine.lookup.entities import lookup_entities
 from ringward.engine.lookup.subjects import lookup_subjects
 from ringward.engine.plan import Plan
 from ringward.engine.records import slot_of
-from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
-from ringward.model.check import NO_CONTEXT, CheckRequest, Question
+from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
 from ringward.model.current_call import EXACT
 from ringward.model.errors import AuthzError, InvalidRequest, NotFound, SnapshotExpired
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
@@ -72,7 +71,7 @@ from ringward.node.settings import NodeSettings
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import version_digest
-from tests.support.cases import IDS, TYPES, Case, cases
+from tests.support.cases import ATTRIBUTES, IDS, Case, cases, fitting_tuples
 from tests.support.concurrent_store import ConcurrentStore, Item
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
@@ -86,17 +85,6 @@ __all__ = ("is_wide",)
 DEEP = 10_000
 HISTORIES_PER_CASE = 4  # three and six nodes, with two values of distributed.forward
 T = TypeVar("T")
-
-_ATTRIBUTES = tuple(
-    Attribute(kind, entity_id, name, AttributeValue(value_kind, value))
-    for kind in TYPES
-    for entity_id in IDS
-    for name, value_kind, values in (
-        ("flag", AttributeKind.BOOLEAN, (False, True)),
-        ("level", AttributeKind.INTEGER, (0, 1, 2)),
-    )
-    for value in values
-)
 
 
 @pytest.fixture(scope="module")
@@ -138,6 +126,7 @@ class Node:
             index_bytes=chance.choice((0, 3_000, 9_000, 2**30, 2**30)),
             answer_cache_bytes=40_000,
             answer_cache_entries=chance.choice((1, 30)),
+            advances_tokens=chance.random() < 0.4,
         )
         self.stack = stack = CheckStack.over(history.store, limits)
         stack.heads.now = count().__next__  # so that a history can be replayed
@@ -193,8 +182,12 @@ class History:
         self.seen: Counter[str] = Counter()
         self.case = case
         self.schemas = (case.schema, other_schema)
-        tuples: list[Item] = self._some_of(_fitting(case.schema), 24)
-        attributes: list[Item] = [*_ATTRIBUTES]
+        # A request may be answered under either schema, and its contextual tuples must fit that one.
+        fitting = fitting_tuples(_compiled(other_schema))
+        contextual = tuple(row for row in case.context.tuples if row in fitting)
+        self.context = Context(contextual, case.context.attributes, case.context.data)
+        tuples: list[Item] = self._some_of(fitting_tuples(_compiled(case.schema)), 24)
+        attributes: list[Item] = [*ATTRIBUTES]
         self.items = [*tuples, *attributes]
         self.changing = [*self._some_of(tuples, 6), *self._some_of(attributes, 2)]  # the same again and again,
         self.asked = self._some_of(case.questions, 2)  # and the same is asked
@@ -307,7 +300,7 @@ class History:
         """The item, an attribute with any value of its kind."""
         if isinstance(item, RelationTuple):
             return item
-        return self.chance.choice([other for other in _ATTRIBUTES if other.key == item.key])
+        return self.chance.choice([other for other in ATTRIBUTES if other.key == item.key])
 
     def _change_rings(self) -> None:
         """Nodes join and leave, and for a while not all believe the same."""
@@ -350,11 +343,12 @@ class History:
             DEEP if self.chance.random() < 0.8 else self.chance.randrange(8),
             snap_token=encode_snap_token(token) if token else "",
             schema_version=str(self.chance.randrange(len(self.written))) if self.chance.random() < 0.2 else "",
-            context=self.case.context if self.chance.random() < 0.3 else NO_CONTEXT,
+            context=self.context if self.chance.random() < 0.3 else NO_CONTEXT,
         )
         timelines, promised, versions = self.store.timelines, list(self.acknowledged), len(self.written)
         expired_before = token is not None and self.store.has_expired(token)
         removals = self.store.deleted_by, self.store.horizon
+        advances = node.local.resolver.advances()
         try:
             snapshot, version, verify = await (self._check if self.chance.random() < 0.8 else self._lookup)(
                 node, request
@@ -370,12 +364,12 @@ class History:
         if self.store.timelines != timelines:
             return  # the past was lost during the call
         await verify()
-        if snapshot == token:
+        if snapshot == token and not advances:
             assert not expired_before
         else:
-            assert token is None or self.store.has_expired(token)
+            assert token is None or advances or self.store.has_expired(token)
             assert all(snapshot.covers(one) for one in promised), "an acknowledged write is missing"
-            self.seen["replaced tokens"] += token is not None
+            self.seen["advanced tokens" if advances else "replaced tokens"] += token is not None
         assert request.schema_version == version if request.schema_version else int(version) >= versions - 1
 
     async def _check(self, node: Node, request: CheckRequest):
@@ -419,10 +413,12 @@ class History:
         )
 
         async def listed(at):
-            lookup = ask(wanted, at, about=1)
+            lookup = await ask(wanted, at, about=1)
             return decode_snap_token(lookup.snap_token), lookup.schema_version, await _ids(lookup.ids)
 
-        snapshot, version, ids = await node.local.resolver.answer(state_request(wanted, EXACT), listed)
+        resolver = node.local.resolver
+        state = state_request(wanted, EXACT, advances=resolver.advances())
+        snapshot, version, ids = await resolver.answer(state, listed)
 
         async def verify():
             lists = MemoryReader(*self.store.state_at(snapshot))
@@ -529,6 +525,7 @@ def test_answers_are_exact_while_grants_change(runner: asyncio.Runner, rounds) -
         "forwarded",
         "from memory",
         "old tokens from memory",
+        "advanced tokens",
         "replaced tokens",
     ):
         assert seen[event] > seeds // 10, seen
@@ -703,18 +700,6 @@ async def _ids(lookup) -> list[str]:
 
 
 @lru_cache(maxsize=4)
-def _fitting(schema: str) -> list[Item]:
-    """All tuples the schema lets be stored, over two ids of each type and ``*``."""
-    return [
-        RelationTuple(kind, entity_id, relation, target.type.removesuffix(":*"), subject_id, target.relation)
-        for kind, entity in _compiled(schema).entities.items()
-        for relation in entity.relations
-        for target in sorted(entity.targets_with_wildcards(relation))
-        for entity_id in IDS
-        for subject_id in (("*",) if target.type.endswith(":*") else IDS)
-    ]
-
-
 @lru_cache(maxsize=64)  # all subsets of six nodes
 def _ring_of(addresses: frozenset[str]) -> Ring:
     return Ring.of([Member(address) for address in addresses])

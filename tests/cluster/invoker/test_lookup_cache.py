@@ -13,6 +13,7 @@ from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import PeerTerms
 from ringward.cluster.tenants.heads.invalidation_log import InvalidationLog
 from ringward.engine.lookup.paging import Window
+from ringward.engine.lookup.traversal import LookupDependencies
 from ringward.model.check import Context
 from ringward.model.current_call import EXACT
 from ringward.model.erasure import Erasure, SubjectMentions
@@ -21,6 +22,7 @@ from ringward.model.lookup import EntitiesRequest, PageOf, SubjectsRequest
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1.service_pb2 import PermissionLookupEntityRequest
+from tests.support.current_call import in_call
 from tests.support.extended import if_slow
 from tests.support.pipeline import Pipeline, write
 
@@ -107,11 +109,32 @@ def uncached(storage):
 
 @each_list
 @pytest.mark.parametrize("others", [*if_slow(0), 2])
-async def test_pages_between_writes_share_a_traversal_on_each_node(storage, node, uncached, method, asked, others):
+async def test_pages_between_unrelated_writes_share_a_traversal_on_each_node(
+    storage, node, uncached, method, asked, others
+):
+    whole, found = await uncached.rest(method, asked, 1000), []
+    nodes, traversals = [node, *(Node(storage) for _ in range(others))], 1 + others + (asked is DOCS)
+    if method == "subjects":  # each node finds out once whether the previous page was a list of exceptions
+        traversals += len(nodes)
+    rows = []
+    while asked:
+        ids, asked = await nodes[len(found) // 10 % len(nodes)].page(method, asked)
+        found += ids
+        before, rows = rows, [f"folder:new{ids[0]}#viewer@user:001", f"doc:new#parent@folder:new{ids[0]}"]
+        await write(storage, *rows, deleted=before)
+    assert found == whole
+    assert whole[:300] == IDS
+    assert sum(one.reads for one in nodes) <= traversals * uncached.reads
+
+
+@each_list
+@pytest.mark.parametrize("others", [*if_slow(0), 2])
+async def test_pages_at_snapshot_share_a_traversal_whatever_is_written(storage, node, uncached, method, asked, others):
     whole, found = await uncached.rest(method, asked, 1000), []
     nodes, traversals = [node, *(Node(storage) for _ in range(others))], 1 + others + (asked is DOCS)
     while asked:
-        ids, asked = await nodes[len(found) // 10 % len(nodes)].page(method, asked)
+        with in_call(asks_for_snapshot=True):
+            ids, asked = await nodes[len(found) // 10 % len(nodes)].page(method, asked)
         found += ids
         gone = IDS[-len(found) // 10]
         await write(storage, deleted=[f"folder:{gone}#parent@folder:000", f"group:{gone}#member@user:{gone}"])
@@ -121,9 +144,37 @@ async def test_pages_between_writes_share_a_traversal_on_each_node(storage, node
 
 
 @each_list
+@pytest.mark.parametrize("event", ["write", "erasure", "collection"])
+async def test_a_cached_page_shows_a_later_deletion(storage, node, method, asked, event):
+    asked = await node.cached_cursor(method, asked)
+    deletion = await write(storage, deleted=["folder:111#parent@folder:000", "group:111#member@user:111"])
+    if event == "erasure":
+        await storage.erase(Erasure("t1", SubjectMentions(EntityRef("user", "111"))), decode_snap_token(deletion))
+    elif event == "collection":
+        await storage.collect_garbage(0)
+    if method == "subjects" and event != "write":
+        with pytest.raises(InvalidRequest, match="begin the list anew"):
+            await node.page(method, asked)
+    else:
+        assert (await node.page(method, asked))[0] == ["110", *IDS[112:121]]
+
+
+@each_list
 async def test_a_first_page_does_not_read_ahead(node, uncached, method, asked):
     assert await node.page(method, asked) == await uncached.page(method, asked)
     assert node.reads == uncached.reads
+
+
+async def test_pages_do_not_read_ahead_while_each_write_invalidates_their_windows(storage, node):
+    await write(storage, *(f"doc:more{number}#viewer@user:ben" for number in range(900)))
+    asked, sizes = replace(DOCS, subject=SubjectRef("user", "ben")), []
+    for number, has_write in enumerate((False, True, True, True, False)):
+        if has_write:
+            await write(storage, f"doc:new{number}#viewer@user:ben")
+        _, asked = await node.page("lookup_entity", asked, 100)
+        (entry,) = node.cache.windows.values() or [None]
+        sizes.append(len(entry.windows[0].window.ids) if entry else 0)
+    assert [size > 300 for size in sizes] == [False, True, False, False, True]
 
 
 @each_list
@@ -147,7 +198,7 @@ async def test_a_forwarded_page_uses_the_cache(node, method, asked):
     reads, handler, terms = (
         node.reads,
         getattr(node, method),
-        PeerTerms(node.heads.database, None, asked.schema_version),
+        PeerTerms(node.heads.database, None, asked.page_version),
     )
     response, _ = await handler.answer(PageOf(asked, 10), EXACT, terms)
     assert (response, node.reads) == (await handler(PageOf(asked, 10)), reads)
@@ -179,7 +230,7 @@ async def test_a_subject_search_of_a_public_entity_uses_the_cache(storage, node)
 async def test_a_changed_request_gets_its_own_list(storage, node, uncached):
     asked = await node.cached_cursor("lookup_entity", DOCS)
     usual = await node.page("lookup_entity", asked)
-    await storage.schemas.restore("t2", [await storage.schemas.read("t1", asked.schema_version)])
+    await storage.schemas.restore("t2", [await storage.schemas.read("t1", asked.page_version)])
     for name, value in {
         "tenant": "t2",
         "subject": SubjectRef("user", "ben"),
@@ -187,11 +238,13 @@ async def test_a_changed_request_gets_its_own_list(storage, node, uncached):
         "scope": {"folder": frozenset({"000", "200"})},
         "context": Context([RelationTuple.parse("doc:111#banned@user:ann")]),
         "snap_token": await write(storage, "doc:112#banned@user:ann"),
-        "schema_version": await storage.schemas.write("t1", SCHEMA.replace("not banned", "and banned")),
+        "page_version": await storage.schemas.write("t1", SCHEMA.replace("not banned", "and banned")),
     }.items():
         changed = replace(asked, **{name: value})
-        page = await node.page("lookup_entity", changed)
-        assert page == await uncached.page("lookup_entity", changed)
+        # At the head, the two writes alone would make every page differ.
+        with in_call(asks_for_snapshot=True):
+            page = await node.page("lookup_entity", changed)
+            assert page == await uncached.page("lookup_entity", changed)
         assert page[0] != usual[0], name
 
 
@@ -202,14 +255,16 @@ async def test_a_window_needs_its_timeline_time_transactions_and_depth(node):
         state = replace(at.state, snapshot=at.snapshot._replace(**snapshot))
         return LookupCache(node.cache, asked, ResolvedRequest(state, at.plan), log)
 
-    cache().keep("allowed", Window(IDS, set(), "", None))
+    cache().keep("allowed", Window(IDS, set(), "", None), LookupDependencies())
     assert cache().find("allowed", "100")
     others = cache(log=InvalidationLog()), cache(time=1), cache(in_progress={1}), cache(replace(DOCS, depth=3))
     assert not any(other.find("allowed", "100") for other in others)
 
 
 @pytest.mark.parametrize("event", ["erasure", "deletion", "collection"])
-async def test_an_expired_cursor_is_refused_although_its_page_is_cached(storage, node, event):
+@pytest.mark.usefixtures("node")
+async def test_at_snapshot_an_expired_cursor_is_refused_although_its_page_is_cached(storage, event):
+    node = Node(storage, advances_tokens=False)
     asked = await node.cached_cursor("lookup_subject", USERS)
     deletion = decode_snap_token(await write(storage, deleted=["group:111#member@user:111"]))
     assert "111" in (await node.page("lookup_subject", asked))[0]
@@ -279,7 +334,9 @@ async def test_the_counted_bytes_cover_the_allocated_ones(node, prefix):
     tracemalloc.start()
     try:
         ids = [f"{prefix}{number}" for number in range(5_000)]
-        LookupCache(node.cache, DOCS, at, at.tenant.log).keep("allowed", Window(ids, set(ids), "", None))
+        dependencies = LookupDependencies()
+        dependencies.entities["folder"].update(f"{prefix}{number}" for number in range(5_000))
+        LookupCache(node.cache, DOCS, at, at.tenant.log).keep("allowed", Window(ids, set(ids), "", None), dependencies)
         allocated, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()

@@ -162,7 +162,8 @@ def test_a_subject_list_determines_the_verdict_of_every_subject(runner, case, na
 
 
 class KeptWindows(list):
-    read_ahead = 1000
+    def read_ahead(self, _kind):
+        return 1000
 
     def find(self, kind, beyond):
         return next((window for its_kind, window in self if its_kind == kind and window.continues(beyond)), None)
