@@ -44,8 +44,15 @@ export function changeKey(key: string | null) {
 
 export const tenantPath = (tenant: string, path: string) => `tenants/${encodeURIComponent(tenant)}/${path}`;
 
-export function call<T>(path: string, body: object, signal: AbortSignal, timeoutMs = TIMEOUT_MS): Promise<T> {
-  return within(timeoutMs, signal, async (limited) => (await post(path, body, limited)).json().catch(unreachable));
+export function call<T>(
+  path: string,
+  body: object,
+  signal: AbortSignal,
+  { timeoutMs = TIMEOUT_MS, headers = {} } = {},
+): Promise<T> {
+  return within(timeoutMs, signal, async (limited) =>
+    (await post(path, body, limited, headers)).json().catch(unreachable),
+  );
 }
 
 /** The results of a streaming call that ends by itself, as they arrive. Throws if the stream breaks off. */
@@ -101,9 +108,9 @@ async function within<T>(ms: number, signal: AbortSignal, request: (signal: Abor
   }
 }
 
-async function post(path: string, body: object, signal: AbortSignal): Promise<Response> {
+async function post(path: string, body: object, signal: AbortSignal, more = {}): Promise<Response> {
   const key = sessionStorage.getItem(KEY);
-  const headers = { "Content-Type": "application/json", ...(key ? { Authorization: `Bearer ${key}` } : {}) };
+  const headers = { "Content-Type": "application/json", ...(key ? { Authorization: `Bearer ${key}` } : {}), ...more };
   const request = { method: "POST", headers, body: JSON.stringify(body), signal };
   const response = await fetch(`v1/${path}`, request).catch(unreachable);
   if (response.ok) return response;

@@ -19,6 +19,8 @@ const BASE64 = /^(?:[A-Za-z\d+/]{4})*[A-Za-z\d+/]{2}(?:[A-Za-z\d+/]{2}|[A-Za-z\d
 export interface Scope {
   tenant: string;
   asOf?: string;
+  /** Whether the later pages of a list use the snapshot of the first page, and not the newest data. */
+  keepsSnapshot?: boolean;
 }
 
 /** moment: set if the answer is about the past. */
@@ -26,12 +28,13 @@ export type Answered<T> = T & { moment?: Moment };
 
 /** A question about the past uses a route of its own, so that an older node cannot answer it for today. */
 export async function ask<T extends object>(
-  { tenant, asOf }: Scope,
+  { tenant, asOf, keepsSnapshot }: Scope,
   question: keyof typeof ROUTES,
   body: object,
   signal: AbortSignal,
 ): Promise<Answered<T>> {
-  if (!asOf) return call<T>(tenantPath(tenant, ROUTES[question]), body, signal);
+  const headers = keepsSnapshot ? { "ringward-at-snapshot": "true" } : {};
+  if (!asOf) return call<T>(tenantPath(tenant, ROUTES[question]), body, signal, { headers });
   type Response = Record<typeof question, T> & { moment: Moment };
   const asked = parseAsOf(asOf);
   const request = { ...asked, [question]: body };

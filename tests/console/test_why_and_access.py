@@ -120,6 +120,22 @@ async def test_access_is_paged_and_its_csv_is_whole(show, page):
     assert [row["through"] for row in saved] == [f"doc:big#viewer@user:u{number:03}" for number in range(MEMBERS)]
 
 
+async def test_the_csv_of_access_shows_one_snapshot(served, show, page):
+    _, client = served
+    viewers = [f"doc:changing#viewer@user:u{number:03}" for number in range(101)]
+    await client.write(*viewers, tenant="odd")
+    await show("access?tenant=odd&entity=doc:changing&type=user&permission=view")
+
+    async def ban_before_a_later_page(route):
+        if route.request.post_data_json["continuous_token"]:
+            await client.write("doc:changing#blocked@user:u100", tenant="odd")
+        await route.continue_()
+
+    await page.route("**/permissions/subjects", ban_before_a_later_page)
+    *_, last = await downloaded(page, "CSV with paths")
+    assert (last["subject"], last["problem"]) == ("user:u100", "The answer has changed since the list was read.")
+
+
 async def test_access_of_everyone_lists_the_exceptions(show, page):
     await show("access?tenant=odd&entity=doc:open&type=user&permission=view")
     await expect(page.get_by_text("Every user has this permission, except")).to_be_visible()

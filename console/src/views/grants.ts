@@ -153,7 +153,7 @@ export async function accessFile(
   let moment: Moment | undefined;
   let token = "";
   do {
-    const page = await listAccess(query, token, withPaths ? 100 : 1000, signal);
+    const page = await listAccess({ ...query, keepsSnapshot: true }, token, withPaths ? 100 : 1000, signal);
     moment = page.moment;
     const past = moment ? [moment.time, moment.schema_version] : [];
     const grants = new Map<number, Grant>();

@@ -7,7 +7,7 @@ export const REFRESH_MS = 2000;
 const TIMEOUT_MS = 15_000;
 
 export const describeCluster = (search: string, signal: AbortSignal) =>
-  call<ClusterState>("cluster/describe", { tenant_search: search || undefined }, signal, TIMEOUT_MS);
+  call<ClusterState>("cluster/describe", { tenant_search: search || undefined }, signal, { timeoutMs: TIMEOUT_MS });
 
 /** What still holds of a report that is old: the nodes' names, but no state, figure or verdict. */
 export const outdated = (cluster: ClusterState): ClusterState => ({
