@@ -43,6 +43,7 @@ class RequestStyle:
     Attributes:
         snapshot: The snap token of checks: none (``head``), that of the tenant's last write during loading
             (``tenant``), or that of the write that created the checked entity (``entity``).
+        is_at_snapshot: Whether checks need the data of their token, which Ringward shows only on request.
         has_version: Whether checks name the schema version.
         is_authzen: Whether checks over HTTP are AuthZEN evaluations.
         page_size: If set, a lookup over gRPC reads all its pages in this size, and counts as one request.
@@ -51,6 +52,7 @@ class RequestStyle:
 
     transport: Literal["grpc", "http"] = "grpc"
     snapshot: Literal["head", "tenant", "entity"] = "head"
+    is_at_snapshot: bool = False
     has_version: bool = False
     is_authzen: bool = False
     page_size: int | None = None

@@ -163,9 +163,13 @@ class PermifyEndpoint:
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """The key, and for REST the type of the bodies."""
-        key = {"authorization": f"Bearer {self.access.token}"} if self.access and self.access.token else {}
-        return {**key, "content-type": "application/json"} if self.transport == "http" else key
+        """The key, the request for snapshots, and for REST the type of the bodies."""
+        headers = {"authorization": f"Bearer {self.access.token}"} if self.access and self.access.token else {}
+        if self.style.is_at_snapshot:
+            headers["ringward-at-snapshot"] = "true"
+        if self.transport == "http":
+            headers["content-type"] = "application/json"
+        return headers
 
     def with_style(self, style: RequestStyle) -> PermifyEndpoint:
         """Return an endpoint for the same data that sends requests in this style."""

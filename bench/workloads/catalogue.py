@@ -209,7 +209,7 @@ def _company_workloads() -> Iterator[Workload]:
     yield from pair("company", company)
     yield checks("company", CompanyChecks(company, "500-teams", 2))
     yield from pair("company-no-index", company, index_share=0)  # after its restart all questions are new again
-    yield from pair("company-tokens", changed, style=RequestStyle(snapshot="entity"))
+    yield from pair("company-tokens", changed, style=RequestStyle(snapshot="entity", is_at_snapshot=True))
     yield from pair("company-changes", changed, part=2, writes=0.01)
     # A workload with a style needs Permify's API, which leaves out OpenFGA and SpiceDB.
     style = RequestStyle()
