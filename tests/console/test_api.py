@@ -15,7 +15,16 @@ from tests.support.renamed_schemas import LIVE, NEW, OLD
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
-VALID = {"fault": None, "faults": [], "warnings": [], "orphans": [], "revived": [], "truncated": False}
+VALID = {
+    "fault": None,
+    "faults": [],
+    "warnings": [],
+    "orphans": [],
+    "revived": [],
+    "truncated": False,
+    "bans": [],
+    "possible_bans": [],
+}
 CHECK = {"entity": {"type": "document", "id": "budget"}, "permission": "view", "subject": {"type": "user", "id": "ben"}}
 STORED = """entity user {}
 entity team { relation member @user }
