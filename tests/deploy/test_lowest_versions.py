@@ -23,7 +23,7 @@ SERVER_TESTS = {
     "cluster": ("cluster/hashring", "cluster/membership/test_dns.py", "cluster/membership/test_redis.py"),
     "commands": ("cli/node_commands", "lsp"),
 }
-CLIENT_PROGRAMS = ("0.5.0/client.py", "0.1.0-3/django_backend.py", "0.3.0/sqlalchemy_triggers.py")
+CLIENT_PROGRAMS = ("0.1.0-3/client.py", "0.1.0-3/django_backend.py", "0.3.0/sqlalchemy_triggers.py")
 CLIENT_TEST = """
 import pytest
 from fastapi import FastAPI

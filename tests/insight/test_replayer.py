@@ -3,6 +3,7 @@
 import asyncio
 import random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -66,7 +67,7 @@ def test_each_check_is_answered_at_its_snapshot_or_at_the_head_if_that_expired(c
         checks.append(RecordedCheck(asked, depth, encode_snap_token(snapshot, store.mark), "", context, None))
 
     async def compare():
-        pipeline = Pipeline(store)
+        pipeline = Pipeline(store, advances_tokens=chance.random() < 0.5)
         if chance.random() < 0.7:
             await pipeline.load()
         plan = await pipeline.invoker.resolver.plan("t1", "")
@@ -79,7 +80,17 @@ def test_each_check_is_answered_at_its_snapshot_or_at_the_head_if_that_expired(c
     asyncio.run(compare())
 
 
-async def test_a_loaded_tenant_replays_many_snapshots_without_reading_facts(storage, pipeline):
+@pytest.mark.parametrize(
+    ("advances_tokens", "is_loaded_first", "reads_facts"),
+    [(True, True, False), (False, False, False), (True, False, True)],
+    ids=["since the load", "before the load of old versions", "before a load without old versions"],
+)
+async def test_a_replay_reads_facts_only_for_snapshots_that_the_index_lacks(
+    storage, advances_tokens, is_loaded_first, reads_facts
+):
+    pipeline = Pipeline(storage, advances_tokens=advances_tokens)
+    if is_loaded_first:
+        await pipeline.load()
     tokens = []
     for _ in range(25):
         tokens += [await write(storage, deleted=[GRANT]), await write(storage, GRANT)]
@@ -87,7 +98,7 @@ async def test_a_loaded_tenant_replays_many_snapshots_without_reading_facts(stor
     pipeline.store.calls.clear()
     found = await replay(pipeline, [recorded(token) for token in tokens])
     assert [one.outcome for one in found] == [Verdict.DENIED, Verdict.ALLOWED] * 25
-    assert pipeline.store.calls == ["read_head"] * 2
+    assert (pipeline.store.calls != ["read_head"] * 2) == reads_facts
 
 
 async def test_a_candidate_schema_shares_no_sub_checks_with_the_stored_one(pipeline):

@@ -222,7 +222,8 @@ async def _ask(load: Load, is_over: asyncio.Event, node: str, client: Client) ->
         question = f"doc:{group.name}-{chance.randrange(_DOCUMENTS)}#view@user:u{chance.randrange(_USERS)}"
         if group.past and chance.random() < 0.2:
             token, right = chance.choice(group.past)
-            is_allowed = await load.outcome(node, "a check at a token", client.can(question, snap_token=token))
+            check = client.at_snapshot().can(question, snap_token=token)
+            is_allowed = await load.outcome(node, "a check at a token", check)
             if is_allowed not in (None, right):
                 load.wrong.append(f"{question} on {node} at {token}: {is_allowed}")
         else:

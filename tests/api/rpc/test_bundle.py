@@ -105,7 +105,7 @@ async def test_a_run_writes_and_deletes_at_once_and_its_token_sees_it(client: Cl
     assert await _stored(client) == ["doc:1#owner@user:ann", "doc:1$size|integer:5"]
     await _run(client, "disown", id="1", uid="ann")
     assert await _stored(client) == []
-    assert await client.can("doc:1#view@user:ann", snap_token=owned)
+    assert await client.at_snapshot().can("doc:1#view@user:ann", snap_token=owned)
 
 
 async def test_operation_applies_deletes_after_writes(client: Client) -> None:

@@ -149,7 +149,7 @@ async def test_delete_removes_matches_of_either_filter_and_old_tokens_still_see_
     assert not await client.can("doc:a#view@user:ann", snap_token=after)
     assert await client.can("doc:b#view@user:ann", snap_token=after)
     assert not await client.can("doc:b#view@user:eve", snap_token=after)
-    assert await client.can("doc:b#view@user:eve", snap_token=before)
+    assert await client.at_snapshot().can("doc:b#view@user:eve", snap_token=before)
 
 
 async def test_a_bad_continuous_token_is_refused(client: Client) -> None:

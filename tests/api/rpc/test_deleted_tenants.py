@@ -67,7 +67,7 @@ async def test_a_snap_token_from_before_the_deletion_is_refused_on_every_node(no
     for client in nodes:
         assert not await client.can(_QUESTION, snap_token=token, schema_version=version)
     await delete_tenant(nodes.first)
-    for client in nodes:
+    for client in (*nodes, *(each.at_snapshot() for each in nodes)):
         refusal = await refusal_of(client, snap_token=token, schema_version=version)
         assert refusal == "ERROR_CODE_SCHEMA_NOT_FOUND" or "too old" in refusal
 

@@ -128,7 +128,8 @@ async def test_explain_names_who_granted_and_who_revoked(channel):
     await client_of(channel, reason="returned").write(member, viewer)
     assert {one.author.reason for one in (await explain(hr, question)).evidence} == {"returned"}
     assert {one.author.reason for one in (await explain(hr, question, at=earlier)).evidence} == {"joined"}
-    assert [one.item for one in (await explain(hr, question, snap_token=denied.snap_token)).revoked] == [member]
+    then = await explain(hr.at_snapshot(), question, snap_token=denied.snap_token)
+    assert [one.item for one in then.revoked] == [member]
     assert not (await explain(hr, question, without=[tuple_message(member)])).revoked
 
 
@@ -144,7 +145,7 @@ async def test_explain_names_the_author_after_garbage_collection():
         await revoke(client, "doc:1#owner@user:ben")
         await client.write("doc:2#owner@user:ann")
         async with asyncio.timeout(PATIENCE_S):
-            while await client.can("doc:1#view@user:ben", snap_token=token):  # noqa: ASYNC110
+            while await client.at_snapshot().can("doc:1#view@user:ben", snap_token=token):  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
         (evidence,) = (await explain(client, "doc:1#view@user:ann")).evidence
         assert (evidence.author.reason, evidence.since_or_earlier) == (REASON, False)

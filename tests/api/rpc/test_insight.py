@@ -111,7 +111,7 @@ async def test_a_moment_is_explained_by_its_data_and_its_schema(client: Client) 
     moment = datetime.now(UTC)
     await client.write("doc:1#owner@user:ann")
     for options in ({"at": moment}, {"snap_token": token}):
-        found = await explain(client, "doc:1#view@user:ann", **options)
+        found = await explain(client.at_snapshot(), "doc:1#view@user:ann", **options)
         assert found.snap_token == token
         assert [one.tuple.relation for one in found.evidence] == ["blocked"] or not found.evidence
         assert found.sentence.startswith("ann is blocked on doc 1, is not owner or viewer of it")
@@ -120,6 +120,7 @@ async def test_a_moment_is_explained_by_its_data_and_its_schema(client: Client) 
 
 
 async def test_a_later_schema_does_not_apply_to_an_earlier_moment(client: Client) -> None:
+    client = client.at_snapshot()
     question = "doc:1#view@user:ann"
     old = await client.write_schema(SCHEMA)
     token = await client.write("doc:1#owner@user:ann")

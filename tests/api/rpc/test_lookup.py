@@ -97,7 +97,8 @@ async def test_subjects_are_found_through_every_path(client: Client) -> None:
     assert await subjects(client, sort="group#member") == ("staff", "")
 
 
-async def test_pages_keep_the_first_snapshot_despite_writes(client: Client) -> None:
+async def test_pages_at_snapshot_keep_the_first_snapshot_despite_writes(client: Client) -> None:
+    client = client.at_snapshot()
     await client.write(*(f"doc:{name}#owner@user:ann" for name in "abcde"))
     first, token = await entities(client, page_size=2)
     await client.write("doc:bb#owner@user:ann", "doc:d#blocked@user:ann")
@@ -111,7 +112,8 @@ async def test_subject_pages_make_up_the_whole_list(client: Client) -> None:
     await client.write("doc:a#viewer@group:g#member", *(f"group:g#member@user:{name}" for name in "abcd"))
     first, token = await subjects(client, page_size=3)
     await client.write("group:g#member@user:cc")
-    assert (first, *await subjects(client, page_size=3, continuous_token=token)) == ("a b c", "d", "")
+    assert (first, *await subjects(client, page_size=3, continuous_token=token)) == ("a b c", "cc d", "")
+    assert await subjects(client.at_snapshot(), page_size=3, continuous_token=token) == ("d", "")
 
 
 async def test_a_full_last_page_has_no_token(client: Client) -> None:
@@ -132,7 +134,7 @@ async def test_default_page_size_is_1000(client: Client) -> None:
 async def test_old_snapshots_are_looked_up_in_exactly(client: Client) -> None:
     before = await client.write("doc:a#owner@user:ann")
     await client.write("doc:b#owner@user:ann")
-    assert await entities(client, snap_token=before) == ("a", "")
+    assert await entities(client.at_snapshot(), snap_token=before) == ("a", "")
 
 
 async def test_stream_returns_the_same_ids_and_each_token_resumes_after_its_id(

@@ -42,7 +42,7 @@ QUESTIONS = {
     "lookup-entity-stream": (ENTITIES, '"a"'),
     "lookup-subject": (SUBJECTS, '"ann"'),
     "subjects": (SUBJECTS, '"ann"'),
-    "filter": (ENTITIES, '"condition": {"operator": "OPERATOR_IN", "column": "", "values": ["a"]'),
+    "filter": (ENTITIES, '"condition": {"operator": "OPERATOR_IN", "values": ["a"]'),
 }
 AT_SNAPSHOT = {"ringward-at-snapshot": "true"}
 
@@ -145,11 +145,10 @@ async def test_explain_refuses_a_malformed_token(caller):
 
 
 @pytest.mark.both_transports
-async def test_a_repeated_check_never_gets_the_answer_for_the_other_meaning_of_its_token(client, channel):
+async def test_a_repeated_check_never_gets_the_answer_for_the_other_meaning_of_its_token(client):
     token = await client.write("doc:a#owner@user:ann")
     await client.write("doc:a#blocked@user:ann")
-    past = Client(channel)
-    past._metadata = (*AT_SNAPSHOT.items(),)
+    past = client.at_snapshot()
     request = check_request("doc:a#view@user:ann", snap_token=token)
     for asker, expected in 2 * [(past, base.CHECK_RESULT_ALLOWED), (client, base.CHECK_RESULT_DENIED)]:
         assert [(await asker.call("Permission.Check", request)).can for _ in range(5)] == 5 * [expected]

@@ -166,7 +166,8 @@ async def test_bulk_check_takes_one_to_a_hundred_items(client: Client, count: in
     assert "between 1 and 100 items" in (refusal.value.details() or "")
 
 
-async def test_a_token_pins_the_snapshot_and_its_absence_means_head(client: Client) -> None:
+async def test_at_snapshot_a_token_pins_the_snapshot_and_its_absence_means_head(client: Client) -> None:
+    client = client.at_snapshot()
     before = await client.write("doc:a#owner@user:ann")
     after = await client.write("doc:a#blocked@user:ann")
     assert await client.can("doc:a#view@user:ann", snap_token=before)

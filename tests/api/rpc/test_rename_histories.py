@@ -143,7 +143,8 @@ class History:
         for _ in range(15):
             doc, user = self.chance.choice(docs), self.chance.choice(USERS)
             request = check_request(f"doc:{doc}#view@user:{user}", snap_token=self.chance.choice(("", before)))
-            answer = await self.client.answer("Permission.Check", request)
+            client = self.chance.choice((self.client, self.client.at_snapshot()))
+            answer = await client.answer("Permission.Check", request)
             assert (answer.message.can == base.CHECK_RESULT_ALLOWED) == self.model.allows(doc, user)
 
     async def round(self, text):
@@ -168,13 +169,12 @@ class History:
         request = relationships_pb2.ReadRelationshipsRequest(tenant_id=TENANT, page_size=1000)
         return dict(map(relationship_from_proto, (await self.client.call("Relationships.Read", request)).relationships))
 
-    async def answers(self, given=(), names=None, **options):
+    async def answers(self, given=(), names=None, *, is_at_snapshot=False, **options):
         """Return who may view what."""
+        client = self.client.at_snapshot() if is_at_snapshot else self.client
         options["context"] = context(*(str(spelt(row, names)) for row in given))
         asked = [*product(DOCS, USERS)]
-        found = await asyncio.gather(
-            *(self.client.can(f"doc:{doc}#view@user:{user}", **options) for doc, user in asked)
-        )
+        found = await asyncio.gather(*(client.can(f"doc:{doc}#view@user:{user}", **options) for doc, user in asked))
         return {pair for pair, is_allowed in zip(asked, found, strict=True) if is_allowed}
 
     async def verify(self):
@@ -213,9 +213,11 @@ class History:
         assert await self.answers(given, names, schema_version=version) == allowed_in(self.model, given)
 
     async def verify_moment(self, token, then, versions):
-        """A token shows its own data. It may be moved to the head by a copy or by times, but never shows a mixture."""
+        """A token's snapshot may be replaced with the head because of a copy or of times, but is never a mixture."""
         may_move = len(self.versions) > versions or self.periods != (ALWAYS,)
-        assert await self.answers(snap_token=token) in (allowed_in(then), allowed_in(self.model if may_move else then))
+        found = await self.answers(snap_token=token, is_at_snapshot=True)
+        assert found in (allowed_in(then), allowed_in(self.model if may_move else then))
+        assert await self.answers(snap_token=token) == allowed_in(self.model)
         for doc, user in self.chance.sample([*product(DOCS, USERS)], 4):
             question = check_request(f"doc:{doc}#view@user:{user}")
             request = past_pb2.PastRequest(tenant_id=TENANT, snap_token=token, check=question)

@@ -263,7 +263,7 @@ async def test_a_dropped_name_can_get_a_new_meaning_that_no_old_row_or_version_h
     await client.write_schema(NEW)
     reused = "relation blocked @user\n  permission view = blocked or ((viewer or open) not banned)"
     await client.write_schema(NEW.replace("permission view = (viewer or open) not banned", reused))
-    assert not await client.can(EVE, snap_token=client.old_token)
+    assert not await client.at_snapshot().can(EVE, snap_token=client.old_token)
     await client.write("doc:3#blocked@user:ann")
     assert await client.can("doc:3#view@user:ann")
     assert await stored(client, relation="banned") == ["banned@eve"]

@@ -51,11 +51,11 @@ def test_permify_tokens_are_recognized_as_foreign() -> None:
 
 @pytest.fixture
 async def collecting(node_settings: NodeSettings) -> AsyncIterator[Client]:
-    """A client of a node that forgets the past at once."""
+    """A client that asks for the snapshots of its tokens, of a node that forgets the past at once."""
     often = GarbageCollection(window_s=0.0, interval_s=0.01, timeout_s=10.0)
     settings = replace(node_settings, database=replace(node_settings.database, garbage_collection=often))
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
-        client = Client(channel)
+        client = Client(channel).at_snapshot()
         await client.write_schema(SCHEMA)
         yield client
 
@@ -67,6 +67,7 @@ async def replaced(client: Client, token: str, question: str = ANN) -> tuple[boo
 
 
 async def test_retained_token_gives_its_exact_snapshot(client: Client) -> None:
+    client = client.at_snapshot()
     granted = await client.write("doc:a#owner@user:ann")
     await client.write("doc:a#blocked@user:ann")
     first_release = encode_snap_token(decode_snap_token(granted))
@@ -114,7 +115,8 @@ async def test_a_token_that_is_too_old_gives_the_newest_state(collecting: Client
     assert not (await collecting.call("Permission.LookupEntity", asked)).entity_ids
 
 
-async def test_continuous_token_of_another_store_is_rejected(client: Client) -> None:
+async def test_continuous_token_of_another_store_is_only_a_position_and_rejected_at_snapshot(client: Client) -> None:
+    await client.write("doc:a#owner@user:ann", "doc:b#owner@user:ann")
     request = pb.PermissionLookupEntityRequest(
         tenant_id=TENANT,
         metadata=pb.PermissionLookupEntityRequestMetadata(depth=20),
@@ -123,14 +125,16 @@ async def test_continuous_token_of_another_store_is_rejected(client: Client) -> 
         subject=base.Subject(type="user", id="ann"),
         continuous_token=coded(f"{encode_snap_token(Snapshot.at_commit(1), MARK)} v1 a"),
     )
+    page, headers = await client.with_headers("Permission.LookupEntity", request)
+    assert (page.entity_ids, headers["ringward-snap-token"]) == (["b"], "replaced")
     with pytest.raises(grpc.aio.AioRpcError) as refusal:
-        await client.call("Permission.LookupEntity", request)
+        await client.at_snapshot().call("Permission.LookupEntity", request)
     assert "another database" in explanation(refusal.value)
 
 
 @pytest.fixture
 async def advancing(node_settings, any_store):
-    settings = replace(node_settings, database=any_store, advances_tokens=True)
+    settings = replace(node_settings, database=any_store)
     async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
         client = Client(channel)
         await client.write_schema(SCHEMA)
@@ -155,7 +159,7 @@ async def test_a_token_that_means_at_least_as_new_sees_later_revocations(advanci
     assert [row.relation for row in (await advancing.call("Data.ReadRelationships", read)).tuples] == ["owner"]
 
 
-async def test_at_least_as_new_begins_a_list_at_the_head_and_keeps_its_snapshot(advancing):
+async def test_at_least_as_new_reads_each_page_at_the_head(advancing):
     granted = await advancing.write(*(f"doc:{name}#owner@user:ann" for name in "abc"))
     await advancing.write("doc:a#blocked@user:ann")
     request = pb.PermissionLookupEntityRequest(
@@ -169,4 +173,4 @@ async def test_at_least_as_new_begins_a_list_at_the_head_and_keeps_its_snapshot(
     first = await advancing.call("Permission.LookupEntity", request)
     await advancing.write("doc:c#blocked@user:ann")
     request.continuous_token = first.continuous_token
-    assert [*first.entity_ids, *(await advancing.call("Permission.LookupEntity", request)).entity_ids] == ["b", "c"]
+    assert [*first.entity_ids, *(await advancing.call("Permission.LookupEntity", request)).entity_ids] == ["b"]

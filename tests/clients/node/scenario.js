@@ -102,10 +102,10 @@ test("checks are allowed and denied", async () => {
   assert.equal(await check("doc:1#view@user:ann", { schemaVersion: version }), ALLOWED);
 });
 
-test("a snap token shows what was known then", async () => {
+test("a snap token shows data that is at least as new", async () => {
   const later = await write(["doc:2#viewer@user:cem"]);
   assert.equal(await check("doc:2#view@user:cem", { snapToken: later }), ALLOWED);
-  assert.equal(await check("doc:2#view@user:cem", { snapToken: firstToken }), DENIED);
+  assert.equal(await check("doc:2#view@user:cem", { snapToken: firstToken }), ALLOWED);
 });
 
 test("tuples, attributes and data may come with the question", async () => {

@@ -132,10 +132,10 @@ class Scenario(unittest.TestCase):
         )
         self.assertGreater(self.permission.permissions_check(self.tenant, body).metadata.check_count, 0)
 
-    def test_snap_token_pins_the_snapshot(self) -> None:
+    def test_snap_token_shows_data_that_is_at_least_as_new(self) -> None:
         later = self.write("doc:2#viewer@user:cem")
         self.assertEqual(self.check("doc:2#view@user:cem", snap_token=later), ALLOWED)
-        self.assertEqual(self.check("doc:2#view@user:cem", snap_token=self.first_token), DENIED)
+        self.assertEqual(self.check("doc:2#view@user:cem", snap_token=self.first_token), ALLOWED)
 
     def test_check_accepts_contextual_tuples_attributes_and_data(self) -> None:
         given = permify.Context(

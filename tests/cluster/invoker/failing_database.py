@@ -147,9 +147,10 @@ class FollowingNode(LeasedNode):
 
     async def _listed(self, look_up, asked):
         async def work(at):
-            return [each async for each in look_up(asked, at, about=2).ids], at.state
+            return [each async for each in (await look_up(asked, at, about=2)).ids], at.state
 
-        return await self.invoker.resolver.answer_lookup(state_request(asked, BOUND), work)
+        resolver = self.invoker.resolver
+        return await resolver.answer_lookup(state_request(asked, BOUND, advances=resolver.advances()), work)
 
 
 @asynccontextmanager

@@ -13,6 +13,7 @@ from ringward.model.errors import DepthExhausted, InvalidRequest
 from ringward.model.lookup import EntitiesRequest, PageOf, SubjectsRequest
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from tests.support.current_call import in_call
 from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, Pipeline, request, write
 
 ANN, DOC = SubjectRef("user", "ann"), EntityRef("doc", "1")
@@ -40,13 +41,15 @@ async def test_only_a_relevant_write_invalidates(storage, pipeline):
     assert await pipeline.can("ann", "bob") == [False, True]
 
 
-async def test_an_old_token_is_answered_at_its_snapshot_and_cached_beside_the_head(storage, pipeline):
+async def test_an_answer_at_an_old_snapshot_is_cached_beside_that_of_the_head(storage, pipeline):
     before = await write(storage)
     await pipeline.can("ann")
     await write(storage, deleted=[MEMBERSHIP])
     for _ in range(2):
         assert await pipeline.can("ann") == [False]
-        assert await pipeline.can("ann", snap_token=before) == [True]
+        assert await pipeline.can("ann", snap_token=before) == [False]
+        with in_call(asks_for_snapshot=True):
+            assert await pipeline.can("ann", snap_token=before) == [True]
     assert pipeline.evaluations == 3
 
 
@@ -111,7 +114,8 @@ async def test_a_write_costs_other_tenants_no_statement_entry_or_revision(storag
 async def test_a_loaded_tenant_reads_only_heads(storage):
     before = await write(storage, "doc:1$level|integer:2", "doc:1#viewer@user:eve")
     token = await write(storage, deleted=["doc:1#viewer@user:eve"])
-    pipeline, cleared = Pipeline(storage, answer_cache_bytes=0), Context(data={"clearance": 2.0})
+    pipeline = Pipeline(storage, answer_cache_bytes=0, advances_tokens=False)
+    cleared = Context(data={"clearance": 2.0})
     invoker = pipeline.invoker
     await pipeline.load()
     pipeline.store.calls.clear()

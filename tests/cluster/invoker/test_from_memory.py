@@ -52,10 +52,25 @@ async def at_once(call):
 
 
 @story
-async def test_a_stored_token_serves_checks_pages_and_filters_in_an_outage(database):
+async def test_a_stored_token_sees_the_last_head_in_an_outage(database):
     token = await database.grant(ANN, "doc:2#viewer@user:ann", "doc:2#banned@user:ann", "doc:3#viewer@user:ann")
     await database.grant("doc:4#viewer@user:ann", deleted=[ANN, "doc:2#banned@user:ann"])
     async with FollowingNode(database).running() as node:
+        await lose(database)
+        is_allowed, state = await node.check(1, "ann", snap_token=token)
+        assert (is_allowed, state.age_s > 3) == (False, True)
+        assert (await node.docs("ann", snap_token=token))[0] == ["2", "3", "4"]
+        assert (await node.docs("ann", snap_token=token, beyond="2"))[0] == ["3", "4"]
+        assert (await node.users("1", snap_token=token))[0] == []
+        with pytest.raises(Unavailable):
+            await node.can(1, "ann", snap_token=await database.grant(BAN))
+
+
+@story
+async def test_at_snapshot_a_stored_token_serves_checks_pages_and_filters_in_an_outage(database):
+    token = await database.grant(ANN, "doc:2#viewer@user:ann", "doc:2#banned@user:ann", "doc:3#viewer@user:ann")
+    await database.grant("doc:4#viewer@user:ann", deleted=[ANN, "doc:2#banned@user:ann"])
+    async with FollowingNode(database, advances_tokens=False).running() as node:
         await lose(database)
         is_allowed, state = await node.check(1, "ann", snap_token=token)
         assert (is_allowed, state.age_s > 3) == (True, True)

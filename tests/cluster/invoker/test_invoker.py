@@ -17,6 +17,7 @@ from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_tok
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
+from tests.support.current_call import in_call
 from tests.support.pipeline import Pipeline, rows_snapshot
 from tests.support.writes import write_to
 
@@ -87,7 +88,8 @@ async def test_questions_asked_together_are_answered_in_order(storage: CountingS
     assert await may_view(invoker, "bob", "ann", "cem", "eve") == [False, True, False, True]
 
 
-async def test_a_token_pins_what_was_visible_then(storage: CountingStorage, invoker: Invoker) -> None:
+async def test_at_snapshot_a_token_pins_what_was_visible_then(storage: CountingStorage) -> None:
+    invoker = Pipeline(storage, advances_tokens=False).invoker
     await storage.schemas.write("t1", OPEN)
     with_ann = await write(storage, ANN_VIEWS)
     without_ann = await delete(storage, ANN_VIEWS)
@@ -101,7 +103,9 @@ async def test_a_token_pins_no_schema_version(storage: CountingStorage, invoker:
     token = encode_snap_token(await write(storage, ANN_VIEWS))
     latest = await storage.schemas.write("t1", STRICT)
     anything = EntitiesRequest("t1", "doc", "view", SubjectRef("user", "ann"), depth=10, snap_token=token)
-    lookup = invoker.lookups.entities(anything, await invoker.resolver.resolve(state_request(anything, EXACT)), about=1)
+    lookup = await invoker.lookups.entities(
+        anything, await invoker.resolver.resolve(state_request(anything, EXACT)), about=1
+    )
     assert decode_snap_token(lookup.snap_token) == decode_snap_token(token)
     assert lookup.schema_version == latest
 
@@ -183,8 +187,11 @@ async def test_a_schema_version_is_gone_for_tokens_from_after_its_tenant_was_del
     assert refusal.value.code == ErrorCode.SCHEMA_NOT_FOUND
 
 
-async def test_a_token_and_version_are_answered_without_the_writer(storage, invoker):
+async def test_a_token_and_version_are_answered_without_the_writer_only_at_snapshot(storage, invoker):
     version = await storage.schemas.write("t1", OPEN)
     token = encode_snap_token(await write(storage, ANN_VIEWS))
     with patch.object(storage, "read_head", side_effect=Unavailable("no writer")):
-        assert await may_view(invoker, "ann", snap_token=token, schema_version=version) == [True]
+        with pytest.raises(Unavailable, match="no writer"):
+            await may_view(invoker, "ann", snap_token=token, schema_version=version)
+        with in_call(asks_for_snapshot=True):
+            assert await may_view(invoker, "ann", snap_token=token, schema_version=version) == [True]

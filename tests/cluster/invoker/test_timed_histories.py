@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import pytest
 
-from ringward.cluster.invoker.state.state import StateRequest
+from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.cluster.tenants.heads import tenant_head
 from ringward.cluster.tenants.heads.schedule_window import DueChanges, ScheduleWindow
 from ringward.cluster.tenants.index import building, read_ahead, reader
@@ -72,7 +72,7 @@ class TimedHistory:
             for rate in (0.915, 1.09):
                 distance_s = self.chance.choice((0.001, 0.01))
                 node = FollowingNode(
-                    self.database, clock_rate=rate, distance_s=distance_s, advances_tokens=self.chance.random() < 0.2
+                    self.database, clock_rate=rate, distance_s=distance_s, advances_tokens=self.chance.random() < 0.5
                 )
                 self.nodes.append(await stack.enter_async_context(node.running()))
             async with asyncio.TaskGroup() as group:
@@ -169,7 +169,8 @@ class TimedHistory:
         self.seen["uncertain, after a wait"] += bool(state.uncertainty) and now() > began_at
 
     async def _forward(self, node, doc, user, snap_token):
-        wanted = StateRequest("t1", snap_token, bound=BOUND)
+        use = TokenUse.AT_LEAST if node.invoker.resolver.advances() else TokenUse.QUESTION
+        wanted = StateRequest("t1", snap_token, bound=BOUND, use=use)
         at = await node.invoker.resolver.answer_lookup(wanted, partial(asyncio.sleep, 0))
         offer = node.invoker.resolver.offer(wanted, at.state)
         if offer is None:

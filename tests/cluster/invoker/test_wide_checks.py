@@ -7,6 +7,7 @@ from ringward.cluster.tenants.index import former_holders, tenant_index
 from ringward.model.check import Context, Verdict
 from ringward.model.errors import DepthExhausted
 from ringward.model.tuples import RelationTuple
+from tests.support.current_call import in_call
 from tests.support.extended import if_slow
 from tests.support.pipeline import Pipeline, request, write
 from tests.support.width import COMPANY_SCHEMA, company
@@ -105,7 +106,8 @@ async def test_an_old_token_sees_former_groups(over, storage, monkeypatch, dropp
     for row in (ANN, "group:club#member@user:ann", "group:g1#member@group:g12#member"):
         await write(storage, "group:g777#member@user:eve", deleted=[row])
     assert await cheaply(pipeline, "ann", "eve") == [False, True]
-    assert await cheaply(pipeline, "ann", "eve", snap_token=token) == [True, False]
+    with in_call(asks_for_snapshot=True):
+        assert await cheaply(pipeline, "ann", "eve", snap_token=token) == [True, False]
     assert ("list_ids" not in pipeline.store.calls) == (dropped == "nothing" and bool(pipeline.indexes.loaded))
 
 

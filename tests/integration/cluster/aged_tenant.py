@@ -51,7 +51,7 @@ class AgedTenant:
                 assert await _rows_at(client, state.snap_token) == state.rows
                 question = f"doc:r{number}-1#view@user:v0"
                 then = {"snap_token": state.snap_token, "schema_version": state.schema_version}
-                assert await client.can(question, tenant=TENANT, **then)
+                assert await client.at_snapshot().can(question, tenant=TENANT, **then)
                 assert not await client.can(question, tenant=TENANT)
 
     async def _add_round(self, client, number):

@@ -206,7 +206,8 @@ class SteadyLoad:
         grant = grant or self._pick()
         token, right = self._chance.choice(grant.past) if at_token and grant.past else ("", grant.holds)
         writes, question = grant.writes, f"doc:{grant.id}#view@user:{grant.user}"
-        answer = await self._outcome(node, self.clients[node].can(question, snap_token=token))
+        client = self.clients[node].at_snapshot() if token else self.clients[node]
+        answer = await self._outcome(node, client.can(question, snap_token=token))
         if right is not None and answer is (not right) and (token or writes == grant.writes):
             self.wrong.append(f"{question} on {node} at {token or 'the head'}: {answer}")
 

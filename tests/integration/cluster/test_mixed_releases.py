@@ -39,7 +39,8 @@ async def mixed(databases: Databases, tmp_path: Path) -> AsyncIterator[Fleet]:
 async def ensure_viewers(fleet: Fleet, names: str, page: str, viewers: list[str], **options: object) -> None:
     for name in names:
         async with client_of(fleet[name].client_address) as client:
-            assert [user for user in USERS if await client.can(f"{page}#view@{user}", **options)] == viewers, name
+            past = client.at_snapshot()
+            assert [user for user in USERS if await past.can(f"{page}#view@{user}", **options)] == viewers, name
 
 
 @pytest.mark.extended

@@ -23,7 +23,8 @@ async def test_a_suspension_is_seen_at_once_on_every_node(fleet):
         await clients[0].write(*(f"doc:{doc}#viewer@user:{user}" for doc in DOCUMENTS for user in ("ann", "ben")))
 
         async def answers(user, token=""):
-            asked = (each.can(f"doc:{doc}#view@user:{user}", snap_token=token) for each in clients for doc in DOCUMENTS)
+            askers = [each.at_snapshot() if token else each for each in clients]
+            asked = (each.can(f"doc:{doc}#view@user:{user}", snap_token=token) for each in askers for doc in DOCUMENTS)
             return set(await asyncio.gather(*asked))
 
         assert await answers("ann") == {True}

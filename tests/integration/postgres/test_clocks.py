@@ -73,6 +73,7 @@ async def test_a_clock_that_jumps_ahead_costs_no_token_from_after_the_last_colle
 ) -> None:
     """And one that jumps back costs none at all: what is old is told by the order of collections."""
     async with serving(PostgresSettings(server.uri())) as client, collecting(server) as collect:
+        past = client.at_snapshot()
         old = await client.write("doc:1#viewer@user:old")
         await revoke(client, "doc:1", "old")
         await collect()
@@ -82,10 +83,10 @@ async def test_a_clock_that_jumps_ahead_costs_no_token_from_after_the_last_colle
         for ahead_s in (_HOUR_S, 0, -_HOUR_S):
             clock.set(ahead_s)
             await collect()
-            assert await client.can("doc:1#view@user:young", snap_token=young)
-            assert not await client.can("doc:1#view@user:old", snap_token=young)
+            assert await past.can("doc:1#view@user:young", snap_token=young)
+            assert not await past.can("doc:1#view@user:old", snap_token=young)
             assert not await client.can("doc:1#view@user:young")
-            assert not await client.can("doc:1#view@user:old", snap_token=old)  # whose state is collected
+            assert not await past.can("doc:1#view@user:old", snap_token=old)  # whose state is collected
 
 
 @asynccontextmanager

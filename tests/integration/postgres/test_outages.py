@@ -34,7 +34,9 @@ async def test_read_only_database_answers_only_checks_that_need_no_head(server: 
             assert await failure_of(client.write("doc:1#viewer@user:1")) is UNAVAILABLE
             before = len(account.kept)
             assert await failure_of(client.can("doc:0#view@user:1")) is UNAVAILABLE
-            assert await client.can("doc:0#view@user:1", snap_token=token, schema_version=version)
+            pinned = {"snap_token": token, "schema_version": version}
+            assert await failure_of(client.can("doc:0#view@user:1", **pinned)) is UNAVAILABLE
+            assert await client.at_snapshot().can("doc:0#view@user:1", **pinned)
             assert len(account.kept) == before
             server.execute("ALTER SYSTEM RESET default_transaction_read_only", database="template1")
             server.execute("SELECT pg_reload_conf()")

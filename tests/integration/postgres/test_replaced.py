@@ -50,7 +50,7 @@ async def test_a_running_node_refuses_until_the_repair_and_goes_on_after_it(
             f"DO $$ BEGIN FOR _ IN 1..{IDS_BEFORE} LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$"
         )
         async with open_node(settings_of(server)) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
-            client = Client(channel)
+            client = Client(channel).at_snapshot()
             version = await client.write_schema(SCHEMA)
             token = await client.write("doc:1#viewer@user:1")
             pinned = {"snap_token": token, "schema_version": version}  # needs no head

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from itertools import product
 
 import grpc
 import pytest
@@ -60,7 +61,7 @@ async def test_a_read_only_server_calls_no_token_lost() -> None:
             read = pb.RelationshipReadRequest(tenant_id="t1", metadata={"snap_token": token}, filter={})
             calls = [("Permission.Check", check), ("Permission.Check", pinned), ("Data.ReadRelationships", read)]
             for method, request in calls:
-                for max_staleness in (None, "0"):
+                for asker, max_staleness in product((client, client.at_snapshot()), (None, "0")):
                     with pytest.raises(grpc.aio.AioRpcError) as failure:
-                        await client.answer(method, request, max_staleness=max_staleness)
+                        await asker.answer(method, request, max_staleness=max_staleness)
                     assert failure.value.code() is grpc.StatusCode.UNAVAILABLE, (method, max_staleness)

@@ -18,6 +18,7 @@ from ringward.storage.postgres.admin.repair import Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, Wanted
+from tests.support.current_call import in_call
 from tests.support.documented_sql import statements_with
 from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
@@ -73,7 +74,8 @@ async def ensure_reset(site):
         await tuples_at(store, old)
     with pytest.raises(SnapshotExpired):
         await store.feed.commits_since("t1", old, 1)
-    assert await node.can("ann", snap_token=site.token) == [False]
+    with in_call(asks_for_snapshot=True):
+        assert await node.can("ann", snap_token=site.token) == [False]
 
     after = await head_of(store)
     token = await write(store, BEN)

@@ -140,6 +140,8 @@ class TokenCheck:
             async with turns:
                 if self.token.first_page:
                     await self._exact_or_refused(self._page)
+                    if self.token.source == "lookup" and self.node.snap_tokens == "at-least-as-new":
+                        await once_available(self._newest_page)
                     return
                 await once_available(self._questions)
                 await self._exact_or_refused(self._read)
@@ -183,15 +185,22 @@ class TokenCheck:
 
     async def _page(self):
         token = self.token
-        rest, _ = await PAGES[token.source](self.client, token.tenant, token.sent_with, continuous_token=token.text)
+        client = self.client.at_snapshot()
+        rest, _ = await PAGES[token.source](client, token.tenant, token.sent_with, continuous_token=token.text)
         assert sorted([*token.first_page, *rest]) == self.then, (rest, self.then)
+
+    async def _newest_page(self):
+        token = self.token
+        rest, _ = await lookup(self.client, token.tenant, token.sent_with, continuous_token=token.text)
+        assert rest == [user for user in self.now if user > max(token.first_page)], (rest, self.now)
 
     async def _read(self):
         found, _ = await read(self.client, self.token.tenant, self.token.text)
         assert found == self.then, (found, self.then)
 
     async def _explain(self):
-        response = await self.client.call("Insight.Explain", ExplainRequest(**self.at, **_question(self.user)))
+        request = ExplainRequest(**self.at, **_question(self.user))
+        response = await self.client.at_snapshot().call("Insight.Explain", request)
         assert _allows(response) == (self.user in self.then), (self.user, self.then)
 
     async def _watch(self):

@@ -50,7 +50,12 @@ async def version(store):
 
 @pytest.fixture
 def node(store, version):  # noqa: ARG001 - it needs the schema
-    return Pipeline(store)
+    return at_snapshot(store)
+
+
+def at_snapshot(store):
+    """A node that answers at the snapshots of tokens, since only such a token could outlive a start or an end."""
+    return Pipeline(store, advances_tokens=False)
 
 
 def lose_writer(node):
@@ -81,7 +86,7 @@ async def test_a_token_keeps_no_grant_alive(store, clock, node, version):
     assert await node.can("ann", "ben", snap_token=token) == [True, False]
     clock.set(10)
     assert await node.can("ann", "ben", snap_token=token) == [False, True]
-    assert await Pipeline(store).can("ann", snap_token=token, schema_version=version) == [False]
+    assert await at_snapshot(store).can("ann", snap_token=token, schema_version=version) == [False]
     assert await rows_snapshot(node.invoker, token, use=TokenUse.CURRENT_ROWS) == (await store.head("t1")).snapshot
     assert (await node.resolve("t1", token)).snapshot == decode_snap_token(token)  # as Explain does
 
@@ -107,12 +112,12 @@ async def test_a_write_whose_start_or_end_has_come_outdates_tokens(store, clock,
     clock.set(5)
     own_token = await grant(store, row, **times)
     assert await node.can("ann", snap_token=token) == [False]
-    assert await Pipeline(store).can("ann", snap_token=token, schema_version=version) == [False]
+    assert await at_snapshot(store).can("ann", snap_token=token, schema_version=version) == [False]
     assert await rows_snapshot(node.invoker, token, use=TokenUse.CURRENT_ROWS) == (await store.head("t1")).snapshot
     assert (await node.resolve("t1", token)).snapshot == decode_snap_token(token)  # as Explain does
     await grant(store, BEN)
     assert await node.can("ben", snap_token=own_token) == [False]
-    cut_off = Pipeline(store)
+    cut_off = at_snapshot(store)
     lose_writer(cut_off)
     with pytest.raises(Unavailable):
         await cut_off.can("ann", snap_token=token, schema_version=version)
@@ -336,7 +341,9 @@ class History:
                 found = await node.can(*USERS)
             else:
                 wanted = SubjectsRequest("t1", EntityRef("doc", "1"), "view", "user", "")
-                async with aclosing(node.invoker.lookups.subjects(wanted, await node.at(wanted), about=10).ids) as ids:
+                async with aclosing(
+                    (await node.invoker.lookups.subjects(wanted, await node.at(wanted), about=10)).ids
+                ) as ids:
                     listed = [one async for one in ids]
                 found = [user in listed for user in USERS]
             assert found in self._states[first:]

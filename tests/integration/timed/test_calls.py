@@ -53,12 +53,13 @@ async def client(channel):
 async def test_replayed_responses_and_tokens_end_with_the_grant(client, clock):
     token = await apply(client, timed(ANN, end=10))
     read = pb.RelationshipReadRequest(tenant_id="t1", metadata={"snap_token": token}, filter={})
+    past = client.at_snapshot()
     for now, expected in ((9.9, (True, None)), (10, (False, "replaced"))):
         clock.set(now)
         for _ in range(4):
-            response, headers = await client.with_headers("Permission.Check", check_request(VIEW, snap_token=token))
+            response, headers = await past.with_headers("Permission.Check", check_request(VIEW, snap_token=token))
             assert (response.can == base.CHECK_RESULT_ALLOWED, headers.get("ringward-snap-token")) == expected
-            assert await client.can(VIEW) == expected[0]
+            assert await client.can(VIEW) == await client.can(VIEW, snap_token=token) == expected[0]
         response, headers = await client.with_headers("Data.ReadRelationships", read)
         assert (bool(response.tuples), headers.get("ringward-snap-token")) == expected
 
@@ -75,7 +76,8 @@ async def test_a_further_page_continues_at_the_head(client, clock):
     )
     request.continuous_token = (await client.call("Permission.LookupSubject", request)).continuous_token
     clock.set(10)
-    page, headers = await client.with_headers("Permission.LookupSubject", request)
+    assert (await client.call("Permission.LookupSubject", request)).subject_ids == ["cy"]
+    page, headers = await client.at_snapshot().with_headers("Permission.LookupSubject", request)
     assert (page.subject_ids, headers["ringward-snap-token"]) == (["cy"], "replaced")
 
 
@@ -121,7 +123,8 @@ async def test_explain_shows_the_end_and_still_sees_the_past(client, clock):
     clock.set(4000)
     assert f"Expired: {ANN} on 18 May 2033 04:33 UTC" in (await client.call("Insight.Explain", request)).text
     request.metadata.snap_token = token
-    assert (await client.call("Insight.Explain", request)).can == base.CHECK_RESULT_ALLOWED
+    assert (await client.call("Insight.Explain", request)).can == base.CHECK_RESULT_DENIED
+    assert (await client.at_snapshot().call("Insight.Explain", request)).can == base.CHECK_RESULT_ALLOWED
 
 
 async def test_replay_answers_as_of_the_record_even_after_the_end(client, clock):

@@ -36,6 +36,10 @@ async def by_token(caller, doc, user):
     return await caller.client.can(f"doc:{doc}#view@user:{user}", snap_token=caller.token)
 
 
+async def by_snapshot(caller, doc, user):
+    return await caller.client.at_snapshot().can(f"doc:{doc}#view@user:{user}", snap_token=caller.token)
+
+
 async def by_stale_check(caller, doc, user):
     request = check_request(f"doc:{doc}#view@user:{user}")
     answer = await caller.client.answer("Permission.Check", request, max_staleness="60")
@@ -66,7 +70,7 @@ async def by_authzen(caller, doc, user):
         return (await response.json())["decision"]
 
 
-CASES = list(product((by_check, by_token, by_stale_check, by_bulk_check, by_lookup, by_authzen), "abc"))
+CASES = list(product((by_check, by_token, by_snapshot, by_stale_check, by_bulk_check, by_lookup, by_authzen), "abc"))
 
 
 @pytest.fixture

@@ -128,13 +128,13 @@ scenarios:
     - {expand: {<<: *plan, permission: view}, faults: [empty], fails: {code: $any}}
 
   cursors:
-    - write: {facts: {repeat: 3, of: {<<: *ann_owns, entity: "document:$n"}}}
+    - write: {facts: {repeat: 4, of: {<<: *ann_owns, entity: "document:$n"}}}
     - write: {facts: {repeat: 3, of: {<<: *ann_owns, subject: "user:$n"}}}
     - {entities_page: {<<: *documents, size: 2}, gives: {ids: ["00000", "00001"]}, save: $cursor, calls: 1}
     - {subjects_page: {<<: *viewers, size: 2}, gives: {ids: ["00000", "00001"], everyone: false}, save: $subjects}
     - delete: {selections: [{match: {entity: "document:00002"}}]}
     - connect: {}
-    - {entities_page: {<<: *documents, size: 2, cursor: $cursor}, gives: {ids: ["00002"], cursor: ""}}
+    - {entities_page: {<<: *documents, size: 2, cursor: $cursor}, gives: {ids: ["00003"], cursor: ""}}
     - {subjects_page: {<<: *viewers, size: 2, cursor: $subjects}, gives: {ids: ["00002"], cursor: ""}}
     - {entities_page: {<<: *documents, size: 2, cursor: nonsense}, fails: {code: INVALID_ARGUMENT}}
     - write: {facts: [*all_view, {<<: *bob_owns, relation: blocked}]}

@@ -42,7 +42,7 @@ def form(request, monkeypatch):
 async def test_a_type_that_was_crowded_out_by_deleted_rows_returns_once_they_are_collected(storage):
     await write(storage, *rows_of("folder", range(30)), *rows_of("doc", range(5_000)))
     await write(storage, deleted=rows_of("doc", range(4_800)))
-    pipeline = Pipeline(storage, index_bytes=200_000)
+    pipeline = Pipeline(storage, index_bytes=200_000, advances_tokens=False)  # loads old versions
     await pipeline.load()
     assert held(pipeline) == {"folder"}
     assert pipeline.indexes.needed_bytes < 2**23
@@ -51,7 +51,8 @@ async def test_a_type_that_was_crowded_out_by_deleted_rows_returns_once_they_are
     assert await pipeline.load()
 
 
-async def test_a_load_that_fails_among_deleted_rows_leaves_no_estimate(storage, pipeline, monkeypatch):
+async def test_a_load_that_fails_among_deleted_rows_leaves_no_estimate(storage, monkeypatch):
+    pipeline = Pipeline(storage, advances_tokens=False)  # loads old versions
     force_packing(monkeypatch, rows=100)
     monkeypatch.setattr("ringward.cluster.tenants.index.building._MIN_BATCH_BYTES", 1)
     await write(storage, *rows_of("doc", range(3_200)))

@@ -17,6 +17,7 @@ from ringward.cluster.tenants.index.packed.packed_index import PackedIndex
 from ringward.model.errors import Unavailable
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from tests.support.current_call import in_call
 from tests.support.packing import force_packing
 from tests.support.patience import PATIENCE_S
 from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, Pipeline, write
@@ -41,7 +42,8 @@ async def test_a_tenant_that_grows_is_packed_and_then_merged_without_the_store(s
     pipeline.store.calls.clear()
     await write(storage, *viewers(140, "new"), deleted=[MEMBERSHIP])
     assert (await pipeline.load()).part_of("doc").index.changes.size_bytes == 0
-    assert await pipeline.can("ann") + await pipeline.can("ann", snap_token=token) == [False, True]
+    with in_call(asks_for_snapshot=True):
+        assert await pipeline.can("ann") + await pipeline.can("ann", snap_token=token) == [False, True]
     assert await pipeline.can(139, 1, member="doc:new139#view") == [True, False]
     assert (pipeline.indexes.loader.loads, pipeline.indexes.loader.merges, pipeline.indexes.budget.relationships) == (
         1,

@@ -20,6 +20,11 @@ def little_room(monkeypatch):
     monkeypatch.setattr(tenant_index, "MIN_EXPIRED_ROWS", ROOM)
 
 
+@pytest.fixture
+def pipeline(storage):
+    return Pipeline(storage, advances_tokens=False)
+
+
 @pytest.fixture(params=["records", "packed"])
 def any_form(request, monkeypatch):
     if request.param == "packed":

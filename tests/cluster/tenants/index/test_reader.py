@@ -78,7 +78,8 @@ async def test_reads_and_paged_listings_equal_those_of_the_store(storage, monkey
         if not keeps_history:
             monkeypatch.setattr(versioned_records, "MAX_EXPIRED", 32 if seed % 2 else 2)
             monkeypatch.setattr(tenant_index, "MIN_EXPIRED_ROWS", 0)
-        chance, tenant, pipeline, heads = seeded(seed), f"tenant{seed}", Pipeline(storage), []
+        chance, tenant, heads = seeded(seed), f"tenant{seed}", []
+        pipeline = Pipeline(storage, advances_tokens=False)  # loads old versions
         await storage.schemas.write(tenant, SCHEMA)
         for number in range(10):
             await write_to(storage, tenant, [changeset(chance) for _ in range(chance.randint(1, 4))])
