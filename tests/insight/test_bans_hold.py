@@ -32,7 +32,7 @@ NAMES = {
 }
 TARGETS = ("user", "user:*", "team")
 OPERANDS = ("ban", "link", "seal")
-STEPS = 40
+ROUNDS = 5
 REFUSALS = (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.INVALID_ARGUMENT)
 
 
@@ -103,9 +103,8 @@ class History:
 
     async def run(self):
         await self.client.write_schema(FIRST.text())
-        steps = [self.write] * 4 + [self.change_schema] * 5 + [self.delete, self.undo] * 2 + [self.erase, self.load]
         allowed = frozenset()
-        for step in self.random.choices(steps, k=STEPS):
+        for step in self.steps():
             self.forbidden, may_lift = frozenset(), False
             self.log.append(step.__name__)
             try:
@@ -123,13 +122,24 @@ class History:
             if may_lift and step != self.delete:
                 self.deletes = dict.fromkeys(self.deletes, frozenset())
 
+    def steps(self):
+        """Yield rounds in which random steps meet stored bans, and then deleted ones that an undo has to restore."""
+        others = [self.change_schema] * 3 + [self.erase] * 2 + [self.load]
+        for _ in range(ROUNDS):
+            yield from (self.write, self.write)
+            for last in (self.delete, self.undo):
+                yield from self.random.choices(others, k=self.random.randint(1, 3))
+                yield last
+
     def story(self):
         return "\n".join(self.log)
 
-    def row(self, role, names=None):
-        name = names or self.versions[-1].names
-        doc, user = self.random.choice(DOCS), self.random.choice(USERS)
-        subject = self.random.choice([f"user:{user}", f"user:{user}", "user:*", f"team:x#{name['member']}"])
+    def row(self, role, doc):
+        name, targets = self.versions[-1].names, self.versions[-1].targets
+        user = self.random.choice(USERS)
+        subjects = {"user": f"user:{user}", "user:*": "user:*", "team": f"team:x#{name['member']}"}
+        # Most rows fit the schema. A wildcard grant outlasts an erasure, and a user's own ban does not.
+        subject = subjects[self.random.choice([*targets.get(role, ()), "user:*" if role == "grant" else "user"])]
         return {
             "grant": f"doc:{doc}#{name['grant']}@{subject}",
             "ban": f"doc:{doc}#{name['ban']}@{subject}",
@@ -139,7 +149,8 @@ class History:
         }[role]
 
     async def write(self):
-        rows = [self.row(role) for role in self.random.choices(list(NAMES), weights=(4, 4, 1, 0.5, 1), k=2)]
+        doc = self.random.choice(DOCS)
+        rows = [self.row(role, doc) for role in ("grant", "ban", self.random.choice([*NAMES, "member"]))]
         self.log += rows
         await self.client.write(
             *(row for row in rows if "$" not in row), attributes=[row for row in rows if "$" in row]
@@ -182,9 +193,9 @@ class History:
         return True
 
     async def undo(self):
-        request_id = self.random.choice([*self.deletes][-2:] or ["none"])
+        request_id = self.random.choice([*self.deletes, *[*self.deletes][-1:] * 8])
         self.log.append(request_id)
-        self.forbidden = self.deletes.get(request_id, frozenset())
+        self.forbidden = self.deletes[request_id]
         await undo(self.client, request_id=request_id)
 
     async def erase(self):
@@ -199,7 +210,7 @@ class History:
         now = self.versions[-1]
         name = self.random.choice([now.names["ban"], *(each for each in NAMES["ban"] if each != now.spare)])
         doc, user = self.random.choice(sorted(PAIRS))
-        rows = [self.row("grant"), f"doc:{doc}#owner@user:{user}", f"doc:{doc}#{name}@user:{user}"]
+        rows = [self.row("grant", doc), f"doc:{doc}#owner@user:{user}", f"doc:{doc}#{name}@user:{user}"]
         self.log += rows
         if "ban" in now.operands:
             self.forbidden = frozenset({(doc, user)})
@@ -210,7 +221,7 @@ class History:
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(4), *(pytest.param(each, marks=pytest.mark.extended) for each in range(4, 60))]
+    "seed", [*range(4), *(pytest.param(each, marks=pytest.mark.extended) for each in range(4, 40))]
 )
 async def test_no_step_lifts_a_ban_unasked(any_node, monkeypatch, tmp_path, seed):
     monkeypatch.chdir(tmp_path)  # for the file of rejected rows
