@@ -93,7 +93,7 @@ class History:
             if name not in self.cut_off or error.code() is not grpc.StatusCode.UNAVAILABLE:
                 raise
             return
-        if token and name not in "ac" and method != "Filter":
+        if token and name in "bd" and method != "Filter":
             possible = [pinned]
         else:
             required = [
