@@ -7,9 +7,7 @@ size.
     permission.py, reads.py                        checks, lookups and expansions; reads at one state
     peer_calls.py                                  the calls that other nodes forward
     data.py, relationships.py, bundle.py           writes, reads and deletes of data; bundles
-    write_schemas.py                               the schema versions of a change, and the rows that they admit
-    unmatched_deletes.py, grant_deletes.py         deletes that can match nothing; those of conditional relationships
-    earlier_repairs.py                             refuses the repairs of earlier releases that would delete a twin
+    writes/                                        validates and completes a change of data
     schema.py, tenancy.py, backup.py               schema versions, tenants, and their export and restore
     schema_guard.py                                refuses a version that would lift bans or revive grants
     watch.py, commit_messages.py, feed_options.py  the streams of changes

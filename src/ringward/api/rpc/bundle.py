@@ -12,8 +12,8 @@ from ringward.api.bundle_changes import check_bundle, clipped, delete_templates,
 from ringward.api.headers import allowances, note_warning
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import copying, fill_page, page_request
-from ringward.api.rpc.unmatched_deletes import UnmatchedDeletes
-from ringward.api.rpc.write_schemas import schemas_at
+from ringward.api.rpc.writes.unmatched_deletes import UnmatchedDeletes
+from ringward.api.rpc.writes.write_schemas import schemas_at
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.convert import bundle_from_proto, bundle_to_proto
 from ringward.model.allowances import Allowance

@@ -23,12 +23,12 @@ from ringward.api.bundle_changes import changes_of, count_changes, delete_templa
 from ringward.api.headers import WRITE_LOCKS
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.bundle import find_bundle, report_skipped, warn_of_lists
-from ringward.api.rpc.earlier_repairs import ensure_no_twin_deleted
-from ringward.api.rpc.grant_deletes import GrantDeletes
 from ringward.api.rpc.pages import copying, fill_page, page_request
 from ringward.api.rpc.reads import read_rows
-from ringward.api.rpc.unmatched_deletes import UnmatchedDeletes
-from ringward.api.rpc.write_schemas import WriteSchemas, under_schemas
+from ringward.api.rpc.writes.earlier_repairs import ensure_no_twin_deleted
+from ringward.api.rpc.writes.grant_deletes import GrantDeletes
+from ringward.api.rpc.writes.unmatched_deletes import UnmatchedDeletes
+from ringward.api.rpc.writes.write_schemas import WriteSchemas, under_schemas
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.state import TokenUse
 from ringward.convert import (

@@ -13,9 +13,9 @@ from dataclasses import replace
 from functools import partial
 
 from ringward.api.atomic_change import filters_to_delete
-from ringward.api.rpc.grant_deletes import GrantDeletes
-from ringward.api.rpc.unmatched_deletes import UnmatchedDeletes
-from ringward.api.rpc.write_schemas import schemas_at
+from ringward.api.rpc.writes.grant_deletes import GrantDeletes
+from ringward.api.rpc.writes.unmatched_deletes import UnmatchedDeletes
+from ringward.api.rpc.writes.write_schemas import schemas_at
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.engine.plan import Plan
 from ringward.insight.bans import BanFinder, FoundBan

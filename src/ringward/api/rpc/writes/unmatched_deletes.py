@@ -14,8 +14,8 @@ from hashlib import blake2b
 from cachetools import LRUCache
 
 from ringward.api.atomic_change import mismatch, unmatched_in_any_version
-from ringward.api.rpc.grant_deletes import GrantDeletes
-from ringward.api.rpc.write_schemas import WriteSchemas
+from ringward.api.rpc.writes.grant_deletes import GrantDeletes
+from ringward.api.rpc.writes.write_schemas import WriteSchemas
 from ringward.model.errors import NotFound
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.storage.base import Storage

@@ -15,7 +15,7 @@ from dataclasses import replace
 from itertools import product
 
 from ringward.api.headers import allowances
-from ringward.api.rpc.write_schemas import WriteSchemas
+from ringward.api.rpc.writes.write_schemas import WriteSchemas
 from ringward.engine.plan import Plan
 from ringward.model.allowances import Allowance
 from ringward.model.attributes import EntityAttribute

@@ -137,7 +137,8 @@ async def schemas_at(invoker: Invoker, head: TenantHead, *, version: str = "") -
     """Return the versions at a tenant's head, or raise NotFound if it lacks the pinned one or has none."""
     tenant = head.name
     # The head may advance while a plan is read, so take both values from it now.
-    newest, renames = head.schema_version, head.renames
+    newest = head.schema_version
+    renames = head.renames
     pinned = await invoker.resolver.plan(tenant, version or latest_version(tenant, head))
     if not version:
         return WriteSchemas(tenant, pinned, pinned, pinned.schema, renames, RequiredSchema(newest))
