@@ -130,7 +130,8 @@ class ErasureService:
         mentions = await self._mentions_of(tenant, subject, plan)
         facts = await _find(FactReader.at(self._storage, tenant, head.snapshot), request, mentions, plan, head)
         author = _author_of(mentions)
-        deletion, deleted = head.snapshot, len(facts.deleted)
+        deletion = head.snapshot
+        deleted = len(facts.deleted)
         if not request.dry_run:
             deletion, deleted, facts = await self._delete(request, mentions, facts, author)
         erasure = Erasure(tenant, mentions, request.dry_run, facts.kept)

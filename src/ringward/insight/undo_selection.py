@@ -201,7 +201,8 @@ async def history_gaps(
 async def plans_of_changes(storage: Storage, invoker: Invoker, tenant: str, selection: SelectedChanges) -> list[Plan]:
     """Return the plans of the versions that were the latest at some time during the selected changes."""
     stored = await storage.schemas.stored_times(tenant)
-    since, until = selection.since, selection.until
+    since = selection.since
+    until = selection.until
     versions = {version_at(stored, since), *(each.version for each in stored if since < each.time <= until)}
     plans = {}
     for version in sorted(versions - {""}):

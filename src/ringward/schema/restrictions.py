@@ -128,7 +128,8 @@ class Restrictions:
     def granted_by(self, *, added: Iterable[MemberKind] = (), removed: Iterable[MemberKind] = ()) -> set[MemberKind]:
         """Return the permissions that someone may gain if rows of some members are added, and of others removed."""
         stack = [*((member, True) for member in added), *((member, False) for member in removed)]
-        edges, arrows = self._reverse.edges, self._reverse.arrows
+        edges = self._reverse.edges
+        arrows = self._reverse.arrows
         stack += [(edge.kind, grows != edge.negates) for member, grows in stack for edge in arrows.get(member, ())]
         seen = set(stack)
         while stack:

@@ -25,7 +25,8 @@ def lifted_bans(before: CompiledSchema, after: CompiledSchema) -> Iterator[DataK
     orphaned = [kind for kind in orphaned_kinds(before, after) if kind.attribute not in kind.after.attributes]
     if not orphaned:
         return
-    old, new = Restrictions(before), Restrictions(after)
+    old = Restrictions(before)
+    new = Restrictions(after)
     change = SchemaPair(before, after)
     for kind in orphaned:
         if old.may_deny(kind.member) and (new.may_deny(change.name(kind.member)) or change.is_replaced(kind.member)):
