@@ -5,6 +5,7 @@ snapshot, and errors are never cached. Start at invoker.py, which has the steps 
 
     state/                       chooses the database, snapshot and schema version
     routing/                     finds the node that owns a check
+    fitted_requests.py           validates the contextual tuples and attributes of a request
     renamed_requests.py          translates the names of a request during a rename
     cache.py                     caches answers and sub-checks
     single_flight.py             lets equal requests share one evaluation

@@ -43,8 +43,8 @@ class Context:
     """The data that a request adds to the snapshot, for its own evaluation only.
 
     Attributes:
-        tuples: Overlay the stored tuples. They are not validated against the schema.
-        attributes: Overlay the stored attributes, likewise without validation.
+        tuples: Overlay the stored tuples. The engine needs them to fit the schema, which the invoker ensures.
+        attributes: Overlay the stored attributes.
         data: JSON values, with numbers as floats. Only rules can read them.
     """
 

@@ -139,7 +139,8 @@ def contextual_misfits(schema: CompiledSchema, restrictions: Restrictions, conte
     For any other row that could not be written, this raises what a write would raise, and names the row.
     """
     misfits = []
-    for row in (*context.tuples, *context.attributes):
+    rows: list[RelationTuple | Attribute] = [*context.tuples, *context.attributes]
+    for row in rows:
         try:
             admit_row(schema, row)
             ensure_effective(schema, restrictions, row)

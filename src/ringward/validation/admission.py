@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest, NotFound
+from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_row, ensure_effective
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
@@ -23,7 +24,9 @@ def admit_data(file: ValidationFile) -> CompiledSchema:
     schema = file.composed.compile() if file.composed else compile_schema(file.schema)
     restrictions = Restrictions(schema)
     problems = []
-    for row in (*dict.fromkeys(key for key, _ in file.all_relationships), *file.attributes):
+    relationships = dict.fromkeys(key for key, _ in file.all_relationships)
+    rows: list[RelationTuple | Attribute] = [*relationships, *file.attributes]
+    for row in rows:
         try:
             admit_row(schema, row)
             ensure_effective(schema, restrictions, row)
