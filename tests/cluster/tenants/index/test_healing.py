@@ -90,7 +90,7 @@ async def test_only_attempts_that_are_slow_again_lengthen_the_pause(storage, mon
 
     await write(storage, *rows_of("folder", range(30)), *rows_of("doc", range(5_000)))
     await write(storage, deleted=rows_of("doc", range(4_800)))
-    pipeline = Pipeline(storage, index_bytes=200_000)
+    pipeline = Pipeline(storage, index_bytes=200_000, advances_tokens=False)  # loads old versions
     with monkeypatch.context() as patch:
         patch.setattr(pipeline.store, "count_versions", count_slowly)
         for _ in range(slow_attempts):
