@@ -27,7 +27,7 @@ from ringward.schema.admission import Misfit, contextual_misfits, is_only_a_gran
 _MAX_SHAPES = 10_000
 
 
-class _RowShape(NamedTuple):
+class _MisfitShape(NamedTuple):
     """A contextual row without its ids and value, and the tenant's latest version when it was judged."""
 
     tenant: str
@@ -40,8 +40,8 @@ class RequestFitter:
 
     def __init__(self, tenants: Tenants) -> None:
         self._tenants = tenants
-        self._is_grant: LRUCache[_RowShape, bool] = LRUCache(_MAX_SHAPES)
-        self._judging: ThreadJobs[_RowShape, bool] = ThreadJobs()
+        self._is_grant: LRUCache[_MisfitShape, bool] = LRUCache(_MAX_SHAPES)
+        self._judging: ThreadJobs[_MisfitShape, bool] = ThreadJobs()
 
     def fit_now(self, request: R, at: ResolvedRequest) -> R | None:
         """Return a request as the engine needs it; None if other versions must be read first.
@@ -74,14 +74,14 @@ class RequestFitter:
                 raise misfit.error
         return _without(misfits, request)
 
-    def _shape_of(self, misfit: Misfit, request: R, at: ResolvedRequest) -> _RowShape:
+    def _shape_of(self, misfit: Misfit, request: R, at: ResolvedRequest) -> _MisfitShape:
         row = misfit.row
         if isinstance(row, Attribute):
             row = row._replace(entity_id="", value=row.value._replace(value=row.value.kind.zero))
         else:
             row = row._replace(entity_id="", subject_id=WILDCARD if row.subject_id == WILDCARD else "any")
         head = self._tenants.head(request.tenant)
-        return _RowShape(request.tenant, head.schema_version if head else at.state.schema_version, row)
+        return _MisfitShape(request.tenant, head.schema_version if head else at.state.schema_version, row)
 
 
 def _misfits_of(request: R, at: ResolvedRequest) -> Sequence[Misfit]:

@@ -17,8 +17,7 @@ from functools import lru_cache
 from ringward.api.ignored_input import warn_ignored
 from ringward.cluster.invoker.state.state import State
 from ringward.engine.decisions import Reason
-from ringward.model.allowances import ALLOW, Allowance, parse_allowances
-from ringward.model.caller import Role
+from ringward.model.caller import ALLOW, Allowance, Role, parse_allowances
 from ringward.model.current_call import CurrentCall, StalenessBound, current_call
 from ringward.model.errors import InvalidRequest
 from ringward.model.history import CHANGE_REASON

@@ -12,7 +12,7 @@ from time import monotonic
 
 import structlog
 
-from ringward.model.allowances import ALLOW
+from ringward.model.caller import ALLOW
 from ringward.model.history import CHANGE_REASON
 from ringward.model.suggestions import closest_name
 

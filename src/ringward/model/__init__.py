@@ -8,7 +8,6 @@ This package imports no other layer.
     snapshot.py                                            snapshots and snap tokens
     errors.py                                              the tree of errors
     caller.py, current_call.py                             the caller and the state of the current call
-    allowances.py                                          the risky effects that a call may ask for
     history.py, decision_log.py                            entries and queries of the two audit trails
     erasure.py, undo.py                                    erasing a subject, and what an undo does with a row
     renames/                                               renamed relations and attributes

@@ -1,4 +1,4 @@
-"""Defines the authenticated caller of an RPC: its name, its roles, and the tenants it may use."""
+"""Defines what the caller of an RPC may do: its roles, its tenants, and the risky effects that it asks for."""
 
 from __future__ import annotations
 
@@ -10,6 +10,10 @@ from typing import NoReturn
 
 from ringward.model.errors import ErrorCode, InvalidRequest, PermissionDenied, Unauthenticated
 
+ALLOW = "ringward-allow"
+"""The header that lists allowances, with commas between them."""
+
+_MAX_QUOTED = 100
 _TENANT_PATTERN = re.compile(r"[a-zA-Z0-9_\-@.:+]{1,128}\*?|\*", re.ASCII)
 
 
@@ -22,6 +26,22 @@ class Role(StrEnum):
     WRITE_SCHEMA = "write-schema"
     INSIGHT = "insight"
     ADMIN = "admin"
+
+
+class Allowance(StrEnum):
+    """An effect that a node refuses, unless the call asks for it in the header ``ringward-allow``."""
+
+    LIFTED_BANS = "lifted-bans"
+    """A schema version may orphan stored bans."""
+
+    REVIVED_GRANTS = "revived-grants"
+    """A schema version may make orphaned grants count again."""
+
+    INEFFECTIVE_ROWS = "ineffective-rows"
+    """A write may store what has no effect, such as a ban that bans nobody. Restores and copies ask for it."""
+
+    KEPT_GRANTS = "kept-grants"
+    """A delete leaves the grant of a relationship with a condition. Copies ask for it, since they name every row."""
 
 
 ALL_ROLES = frozenset(Role)
@@ -150,3 +170,11 @@ class Caller:
 
 ANONYMOUS = Caller("", roles=ALL_ROLES)
 """Every caller of a node without authentication, and calls made inside the process."""
+
+
+def parse_allowances(text: str) -> frozenset[Allowance]:
+    """Return the allowances that a value of the header names, or raise InvalidRequest for an unknown one."""
+    names = {name.strip() for name in text.lower().split(",")} - {""}
+    if unknown := names.difference(Allowance):
+        raise InvalidRequest(f"{ALLOW}: expected some of {', '.join(Allowance)}, got {min(unknown)[:_MAX_QUOTED]!r}")
+    return frozenset(map(Allowance, names))

@@ -15,8 +15,8 @@ import grpc
 from google.protobuf.message import Message
 from grpc_health.v1 import health_pb2
 
-from ringward.model.allowances import Allowance
 from ringward.model.backoff import Backoff
+from ringward.model.caller import Allowance
 from ringward.node_access.pace import JobPace
 from ringward.sdk.connection import (
     DEFAULT_ADDRESS,

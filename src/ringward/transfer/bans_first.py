@@ -76,12 +76,12 @@ class StagedImport:
     def write_grants(self, source: ImportSource, run: RunImport, log: ProgressLog) -> None:
         """Write the other items, and record the outcome of every row in the log."""
         if self._order.has_bans:
-            source = _Selection(source, self._rest_of)
+            source = _FilteredSource(source, self._rest_of)
         run(source, log, part_name(self._order, Stage.GRANTS))
 
     def _write_stage(self, stage: Stage, source: ImportSource, run: RunImport) -> None:
         log = self._logs[stage]
-        selection = _Selection(source, partial(self._parts_of, stage))
+        selection = _FilteredSource(source, partial(self._parts_of, stage))
         run(selection, log, part_name(self._order, stage))
         log.progress.position = max(log.progress.position, selection.last)
 
@@ -139,7 +139,7 @@ def _part_of(row: Row, stages: Sequence[Stage], stage: Stage) -> Row:
     return RowPart(row.position, items, row.cells, row.line)
 
 
-class _Selection:
+class _FilteredSource:
     """An ``ImportSource`` that passes the rows of another through a function.
 
     Attributes:

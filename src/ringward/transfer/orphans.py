@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Literal, NamedTuple
 
-from ringward.model.allowances import Allowance
+from ringward.model.caller import Allowance
 from ringward.model.identifiers import MAX_NAME_LENGTH
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataPattern, without_times

@@ -27,7 +27,7 @@ class Stage(IntEnum):
     GRANTS = 2
 
 
-class Phase(IntEnum):
+class RepairPhase(IntEnum):
     """When a repair makes a change."""
 
     BAN_OR_REVOKE = 0
@@ -75,7 +75,7 @@ class WriteOrder:
             return max(self._stages.get(member_of(item), self._undeclared), Stage.MIXED)
         return Stage.GRANTS
 
-    def phase_of(self, kind: MemberKind, *, is_added: bool) -> Phase:
+    def phase_of(self, kind: MemberKind, *, is_added: bool) -> RepairPhase:
         """Return the phase of a change.
 
         Args:
@@ -83,10 +83,10 @@ class WriteOrder:
         """
         stage = self._stages.get(kind, self._undeclared)
         if stage is Stage.MIXED:
-            return Phase.MIXED
+            return RepairPhase.MIXED
         if stage is Stage.BANS:
-            return Phase.BAN_OR_REVOKE if is_added else Phase.LIFT
-        return Phase.GRANT if is_added else Phase.BAN_OR_REVOKE
+            return RepairPhase.BAN_OR_REVOKE if is_added else RepairPhase.LIFT
+        return RepairPhase.GRANT if is_added else RepairPhase.BAN_OR_REVOKE
 
     def may_be_meant_as_ban(self, item: RowItem) -> bool:
         """Return whether an item of a rejected row may stand for a ban, as it may if its name is unknown."""

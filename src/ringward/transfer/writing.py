@@ -9,8 +9,8 @@ from typing import NamedTuple, TypeVar
 
 import grpc
 
-from ringward.model.allowances import Allowance
 from ringward.model.attributes import Attribute
+from ringward.model.caller import Allowance
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.node_access.change_request import ADD, APPLY, PatternChange, add_request, apply_request, write_request
 from ringward.node_access.connection import CallFailed, NodeClient

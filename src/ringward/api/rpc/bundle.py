@@ -16,8 +16,8 @@ from ringward.api.rpc.writes.unmatched_deletes import UnmatchedDeletes
 from ringward.api.rpc.writes.write_schemas import schemas_at
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.convert import bundle_from_proto, bundle_to_proto
-from ringward.model.allowances import Allowance
 from ringward.model.attributes import MISTYPED_LIST
+from ringward.model.caller import Allowance
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.turns import give_way
 from ringward.proto.base.v1 import service_pb2 as pb

@@ -18,7 +18,7 @@ from ringward.api.headers import allowances, note_warning
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.stored_orphans import filter_of
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.model.allowances import ALLOW, Allowance
+from ringward.model.caller import ALLOW, Allowance
 from ringward.model.errors import FailedPrecondition, InvalidSchema, LimitExceeded
 from ringward.model.tuples import WILDCARD
 from ringward.model.turns import give_way

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from ringward.api.rest.json_form import to_object
 from ringward.cli.terminal import say
-from ringward.model.allowances import Allowance
+from ringward.model.caller import Allowance
 from ringward.node_access.schema_diff import SchemaChange
 from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
 from ringward.transfer.orphans import CopiedRows, Orphans

@@ -35,7 +35,7 @@ from ringward.cli.schema_commands.rollout.run import Rollout
 from ringward.cli.schema_commands.sources import compile_or_exit, load_schema, schema_argument
 from ringward.cli.schema_commands.types import types
 from ringward.cli.terminal import give_up, say, warn
-from ringward.model.allowances import Allowance
+from ringward.model.caller import Allowance
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient

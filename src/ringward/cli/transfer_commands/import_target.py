@@ -8,8 +8,8 @@ from contextlib import suppress
 from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.node_commands.command import FAILED
 from ringward.cli.terminal import give_up, say
-from ringward.model.allowances import Allowance
 from ringward.model.attributes import AttributeKind
+from ringward.model.caller import Allowance
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import NodeClient

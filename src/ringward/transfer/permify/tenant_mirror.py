@@ -40,7 +40,7 @@ from ringward.transfer.permify.definitions import (
 )
 from ringward.transfer.permify.tenant_rows import COPIED, PermifyRows, deleted_items, describe_outdated_rows, live_items
 from ringward.transfer.source import ImportSource, Rejected, Row, RowRules, Writable
-from ringward.transfer.write_order import Phase, WriteOrder
+from ringward.transfer.write_order import RepairPhase, WriteOrder
 from ringward.transfer.writing import BatchOutcome, BatchWriter, NoWriter
 
 _log = logging.getLogger(__name__)
@@ -174,7 +174,7 @@ class TenantMirror:
             return
         writer = BatchWriter(self._node, rules.version_for)
 
-        def delete(*phases: Phase) -> None:
+        def delete(*phases: RepairPhase) -> None:
             # An item with an invalid name or id was never stored, so there is nothing to delete.
             syntax = RowRules(None)
             deleted = (
@@ -192,13 +192,13 @@ class TenantMirror:
         log = _ChangeLog(self.log)
         source = PermifyRows.written(snapshot, self.tenant, since)
         stages = StagedImport(self._order, rules, after=0, stops_at_rejected_ban=False)
-        delete(Phase.BAN_OR_REVOKE)
+        delete(RepairPhase.BAN_OR_REVOKE)
         stages.write_bans(source, run)
         if self._order.has_bans:
-            delete(Phase.MIXED)
+            delete(RepairPhase.MIXED)
         stages.write_grants(source, run, log)
         if self._order.has_bans:
-            delete(Phase.LIFT)
+            delete(RepairPhase.LIFT)
         self.written += stages.written + log.progress.written
 
     def copy(
@@ -339,13 +339,13 @@ class TenantMirror:
         # An attribute with another value is both missing and surplus. Writing it is enough, and leaves no gap.
         replaced = {item.key for item in found.missing if isinstance(item, Attribute)}
         surplus = (item for item in found.surplus if not (isinstance(item, Attribute) and item.key in replaced))
-        deleted: defaultdict[Phase, list[Stored]] = defaultdict(list)
-        written: defaultdict[Phase, list[DataItem]] = defaultdict(list)
+        deleted: defaultdict[RepairPhase, list[Stored]] = defaultdict(list)
+        written: defaultdict[RepairPhase, list[DataItem]] = defaultdict(list)
         for item in surplus:
             deleted[self._order.phase_of(member_of(item), is_added=False)].append(without_times(item))
         for item in found.missing:
             written[self._order.phase_of(member_of(item), is_added=not is_default(item))].append(item)
-        for phase in Phase:
+        for phase in RepairPhase:
             for start in range(0, len(deleted[phase]), BATCH_SIZE):
                 writer.delete(deleted[phase][start : start + BATCH_SIZE])
             self.deleted += len(deleted[phase])

@@ -26,7 +26,7 @@ from typing import NamedTuple
 from ringward.sdk.rows import TIMED, Comparison, Difference, StoredRows, comparison
 from ringward.transfer.reconcile.ended_grants import EndedGrants
 from ringward.transfer.reconcile.sides import AMBIGUOUS, INVALID, ApplicationSide, TenantSide
-from ringward.transfer.write_order import Phase, WriteOrder
+from ringward.transfer.write_order import RepairPhase, WriteOrder
 
 MAX_DELETIONS = 1000
 
@@ -200,12 +200,12 @@ class Reconciler:
     def _in_order(self, candidates: Comparison) -> Iterator[Sequence[Difference]]:
         """Yield the candidates in batches, in the order in which to repair them."""
         # Without bans, the changes of an entity stay together, so that replacing its owner leaves no gap.
-        for phase in Phase if self._options.repair and self._order.has_bans else (None,):
+        for phase in RepairPhase if self._options.repair and self._order.has_bans else (None,):
             own = (each for each in candidates if each.wanted != INVALID and phase in (None, self._phase_of(each)))
             while found := [*islice(own, _BATCH_SIZE)]:
                 yield found
 
-    def _phase_of(self, found: Difference) -> Phase:
+    def _phase_of(self, found: Difference) -> RepairPhase:
         return self._order.phase_of((found.entity_type, found.name), is_added=found.wanted not in (None, "false"))
 
     def _batches(self, candidates: Comparison, due_at: float) -> Iterator[_RepairBatch]:
@@ -245,7 +245,7 @@ class Reconciler:
         if self._ended is None:
             return confirmed
         missing = (each for each in confirmed if each.subject_type and each.stored is None)
-        grants = [each for each in missing if self._phase_of(each) is not Phase.BAN_OR_REVOKE]
+        grants = [each for each in missing if self._phase_of(each) is not RepairPhase.BAN_OR_REVOKE]
         ended = dict(self._ended.among(grants, may_be_recent=may_be_recent))
         for each, end in ended.items():
             self._refuse(

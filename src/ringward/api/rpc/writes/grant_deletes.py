@@ -17,8 +17,8 @@ from itertools import product
 from ringward.api.headers import allowances
 from ringward.api.rpc.writes.write_schemas import WriteSchemas
 from ringward.engine.plan import Plan
-from ringward.model.allowances import Allowance
 from ringward.model.attributes import EntityAttribute
+from ringward.model.caller import Allowance
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.model.turns import give_way, in_slices
 from ringward.schema.compiled import RelationTarget

@@ -19,8 +19,8 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import latest_version
 from ringward.cluster.tenants import TenantHead
 from ringward.engine.plan import Plan
-from ringward.model.allowances import Allowance
 from ringward.model.attributes import Attribute
+from ringward.model.caller import Allowance
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.renames.log import RenameLog
 from ringward.model.renames.names import Rename
