@@ -110,9 +110,9 @@ def test_the_ban_of_an_excluded_permission_grants():
     assert patterns(revived_grants, before, after) == ["shed#barred@user"]
 
 
-def test_a_late_clause_asks_for_the_rows_of_its_old_name():
+def test_a_late_clause_revives_the_rows_of_its_old_name():
     forgotten = changed(("painter", "decorator"))
     late = changed(("decorator @user", "decorator @user renamed from painter"), text=forgotten)
-    assert patterns(revived_grants, forgotten, late) == []
+    assert patterns(revived_grants, forgotten, late) == ["shed#painter"]
     wider = changed(("decorator @user", "decorator @user @bot"), text=late)
-    assert patterns(revived_grants, forgotten, wider) == ["shed#decorator@bot"]
+    assert patterns(revived_grants, forgotten, wider) == ["shed#painter", "shed#decorator@bot"]

@@ -260,7 +260,7 @@ class NodeClient(_WaitingConnection):
     def _read_headers(self, call: Call, headers: Mapping[str, Any]) -> None:
         self._pace.record_answer(headers)
         if warning := headers.get("ringward-warning"):
-            _log.warning(warning)
+            _log.warning(f"{self.tenant}: {warning}")
         if is_token_replaced(call, headers) and not self.deviations.is_token_replaced:
             self.deviations.is_token_replaced = True
             _log.warning(

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from ringward.model.attributes import Attribute, AttributeKind
 from ringward.model.check import Context
 from ringward.model.errors import ErrorCode, InvalidRequest, LimitExceeded, NotFound
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
 from ringward.schema.compiler import compile_schema
 from ringward.schema.restrictions import Restrictions
@@ -75,17 +75,15 @@ def admit_row(schema: CompiledSchema, row: RelationTuple | Attribute) -> None:
 
 
 def ensure_effective(schema: CompiledSchema, restrictions: Restrictions, row: RelationTuple | Attribute) -> None:
-    """Raise InvalidRequest (VALIDATION) for a value with NaN, and for a ban of ``type:*`` that is no wildcard.
+    """Raise InvalidRequest (VALIDATION) for a value with NaN, and for a ban whose subject ``*`` is no wildcard.
 
     Args:
         restrictions: Those of ``schema``.
     """
     if isinstance(row, Attribute):
         ensure_not_nan(row)
-    elif row.looks_like_wildcard and restrictions.may_be_ban(row):
-        row = schema.new_names.relation_tuple(row)
-        if is_undeclared_wildcard(schema, row):
-            raise InvalidRequest(f"this ban would ban nobody: {plain_id_warning(row)}", ErrorCode.VALIDATION)
+    if WILDCARD in row and restrictions.may_be_ban(row) and (reason := _why_star_is_plain(schema, row)):
+        raise InvalidRequest(f"this ban would ban nobody: {reason}", ErrorCode.VALIDATION)
 
 
 def has_nan(attribute: Attribute) -> bool:
@@ -166,6 +164,20 @@ def is_only_a_grant(row: RelationTuple | Attribute, texts: Iterable[str]) -> boo
             return False
         is_admitted = True
     return is_admitted
+
+
+def _why_star_is_plain(schema: CompiledSchema, row: RelationTuple | Attribute) -> str:
+    """Return why a ``*`` that seems to stand for all subjects of a type does not; empty if there is no such ``*``."""
+    if isinstance(row, Attribute):
+        kind = row.entity_type
+        is_subject = kind in schema.subject_arrow_types
+        return f"{row.key} is of one {kind} with the id *, not of every {kind}" if is_subject else ""
+    if row.subject_id != WILDCARD:
+        return ""
+    if row.subject_relation:
+        return f"{row} names one {row.subject_type} with the id *, since a userset is never a wildcard"
+    row = schema.new_names.relation_tuple(row)
+    return plain_id_warning(row) if is_undeclared_wildcard(schema, row) else ""
 
 
 def _definition(schema: CompiledSchema, entity_type: str) -> EntityDefinition:

@@ -38,11 +38,27 @@ def revived_grants(before: CompiledSchema, after: CompiledSchema) -> Iterator[Da
 
     A relation that no permission uses counts, since the next version may use it without reviving anything.
     """
-    # A clause that comes after its new name asks for the rows of the old name, which are orphans by then.
-    clauses = tuple(each for each in after.renames if each.declared_in(before) != [each.new])
-    if revived := list(revived_kinds(before, replace(after, renames=clauses))):
+    kinds = [*revived_kinds(before, after)]
+    # If the new name was declared before its clause, rows may be stored under either name.
+    timely = tuple(each for each in after.renames if each.declared_in(before) != [each.new])
+    if timely != after.renames:
+        kinds += revived_kinds(before, replace(after, renames=timely))
+    if kinds:
         may_grant = Restrictions(after).may_grant
-        yield from (kind for kind in revived if may_grant((kind.entity_type, after.new_names.name(*kind.member))))
+        distinct = {kind.pattern: kind for kind in kinds}.values()
+        yield from (kind for kind in distinct if may_grant((kind.entity_type, after.new_names.name(*kind.member))))
+
+
+def dropped_exclusion(before: CompiledSchema, after: CompiledSchema) -> tuple[MemberKind, MemberKind] | None:
+    """Return a permission of both versions and a member that restricts it only in the first, if there is one."""
+    name = SchemaPair(before, after).name
+    for entity in before.entities.values():
+        for permission in ((entity.name, each) for each in entity.permissions):
+            if permission in after.reach:
+                excluded = exclusions_of(before, [permission]).members
+                if dropped := set(map(name, excluded)) - exclusions_of(after, [permission]).members:
+                    return permission, min(dropped)
+    return None
 
 
 class SchemaPair:

@@ -72,6 +72,16 @@ async def test_an_ineffective_row_is_written_only_if_that_is_asked_for(client, w
     await write(client.allowing("ineffective-rows"), text)
 
 
+@pytest.mark.parametrize("text", ["shed:s1#barred@crew:*#member", "user:*$away|boolean:true"])
+async def test_a_star_that_can_be_no_wildcard_bans_nobody(client, text):
+    schema = SCHEMA.replace("user {}", "user { attribute away boolean }").replace(
+        "not barred", "not @user.away not barred"
+    )
+    await client.write_schema(schema.replace("barred @user", "barred @crew#member"))
+    assert "would ban nobody" in await refusal(by_write(client, text))
+    await by_write(client, text.replace("*", "k"))
+
+
 @pytest.mark.parametrize("write", [by_write, by_apply, by_add])
 @pytest.mark.parametrize(
     ("latest", "text"),

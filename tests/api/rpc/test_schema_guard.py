@@ -78,6 +78,38 @@ async def test_a_partial_write_is_refused_too(client):
         )
 
 
+async def test_a_partial_write_on_an_older_version_keeps_the_exclusions_of_the_latest(client):
+    def add_painters(client, version):
+        partials = {"shed": {"write": ["relation painter @user"]}}
+        request = pb.SchemaPartialWriteRequest(
+            tenant_id=TENANT, metadata={"schema_version": version}, partials=partials
+        )
+        return client.call("Schema.PartialWrite", request)
+
+    lenient = await client.write_schema(SHEDS.replace(" not barred", ""))
+    strict = await client.write_schema(SHEDS)
+    await client.write_schema(with_more(SHEDS))
+    await client.write(GRANT, BAN)
+    await add_painters(client, strict)
+    async with refused("older version", "would no longer restrict shed#open"):
+        await add_painters(client, lenient)
+    assert not await client.can(ZOE)
+    await add_painters(client.allowing("lifted-bans"), lenient)
+    assert await client.can(ZOE)
+
+
+async def test_a_late_clause_revives_grants_only_if_asked(client):
+    await client.write("shed:s1#guest@user:zoe")
+    forgotten = SHEDS.replace("guest", "visitor")
+    late = forgotten.replace("visitor @user", "visitor @user renamed from guest")
+    await client.write_schema(forgotten)
+    async with refused("revives 1 stored row of shed#guest"):
+        await client.write_schema(late)
+    assert not await client.can(ZOE)
+    await client.allowing("revived-grants").write_schema(late)
+    assert await client.can(ZOE)
+
+
 async def test_a_ban_that_starts_later_counts(client):
     ban = {"tuple": tuple_message(BAN), "starts_at": {"seconds": 4_000_000_000}}
     await client.call("Changes.Apply", changes_pb2.ApplyRequest(tenant_id=TENANT, relationships=[ban]))

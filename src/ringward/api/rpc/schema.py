@@ -59,9 +59,13 @@ class SchemaService:
 
         async def draft(head: Head) -> CompiledSchema:
             latest = latest_version(tenant, head)
-            plan = await self._invoker.resolver.plan_for_write(tenant, request.metadata.schema_version or latest)
+            base = request.metadata.schema_version or latest
+            plan = await self._invoker.resolver.plan_for_write(tenant, base)
             merged = await asyncio.to_thread(apply_partials, plan.schema.text, partials)
-            return await self._invoker.tenants.catalog.compile_new(merged)
+            schema = await self._invoker.tenants.catalog.compile_new(merged)
+            if base != latest:
+                await self._writer.ensure_keeps_exclusions(tenant, schema, head=head)
+            return schema
 
         return pb.SchemaPartialWriteResponse(schema_version=await self._append(tenant, draft))
 

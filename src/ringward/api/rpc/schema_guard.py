@@ -27,7 +27,7 @@ from ringward.schema.declarations import Declaration, DeclarationFinder
 from ringward.schema.orphans import DataKind, rename_hint
 from ringward.schema.renames import ensure_old_names_exist
 from ringward.schema.restrictions import is_default
-from ringward.schema.unsafe_changes import lifted_bans, revived_grants
+from ringward.schema.unsafe_changes import dropped_exclusion, lifted_bans, revived_grants
 from ringward.storage.base import Head, RowGroup, RowGuard, Storage, schema_versions
 
 log = structlog.get_logger(__name__)
@@ -85,6 +85,20 @@ class GuardedSchemaWriter:
         log.warning("a schema went back to the previous version", tenant=tenant, version=version, effects=effects)
         note_warning(f"this version goes back to the previous one; {effects}")
         return version
+
+    async def ensure_keeps_exclusions(self, tenant: str, schema: CompiledSchema, *, head: Head) -> None:
+        """Raise FailedPrecondition if a schema that was derived from an older version lacks a ban of the latest.
+
+        Its author has not removed that ban, and may never have seen it.
+        """
+        if Allowance.LIFTED_BANS in allowances() or not (latest := await self._compiled(tenant, head.schema_version)):
+            return
+        if dropped := await asyncio.to_thread(dropped_exclusion, latest, schema):
+            permission, member = map("#".join, dropped)
+            raise FailedPrecondition(
+                f"the schema was not stored: it is based on an older version, so {member} would no longer restrict"
+                f" {permission}. Change the latest version, or send the header `{ALLOW}: {Allowance.LIFTED_BANS}`"
+            )
 
     async def _store(self, tenant: str, schema: CompiledSchema, head: Head, at_risk: Sequence[_Rows] = ()) -> str:
         guard = RowGuard([filter_of(each.kind) for each in at_risk], partial(_judge, at_risk)) if at_risk else None
@@ -176,7 +190,8 @@ def _refusal(found: Sequence[_Rows]) -> str:
         )
     if len(bans) < len(found):
         sentences.append(
-            f"it {_effect(Allowance.REVIVED_GRANTS, found)}, which an earlier version left behind; delete them first,"
-            f" or ask for them with --revive-grants or the header `{ALLOW}: {Allowance.REVIVED_GRANTS}`"
+            f"it {_effect(Allowance.REVIVED_GRANTS, found)}, which an earlier version left behind. They may have been"
+            " revoked since. Delete them with `ringward data delete` or Data.Delete, or ask for them with"
+            f" --revive-grants or the header `{ALLOW}: {Allowance.REVIVED_GRANTS}`"
         )
     return f"the schema was not stored: {'. Also, '.join(sentences)}"
