@@ -195,13 +195,14 @@ class DataService:
         written = len(writes.tuples_written) + len(writes.attributes_written)
         self._ensure_within_limit(written + sum(map(size_of, filters)), "tuples, attributes and ids of filters")
         not_after = _not_after_of(request)
+        ending = [each.key for each in relationships if each.period.ends_at is not None]
 
         async def commit(schemas: WriteSchemas) -> ApplyResponse:
             with _naming_renames(schemas, change):
                 for where in filters:
                     admit_filter(schemas.names, where)
             ensure_no_twin_deleted(schemas.pinned.schema, change.deletes)
-            whole = await self._with_grants(schemas, change)
+            whole = await self._with_grants(schemas, change, ending=ending)
             # From here on the store enforces not_after, since only it knows whether the commit has begun.
             limit.reschedule(None)
             return await self._apply(schemas, whole, not_after=not_after)
@@ -245,13 +246,19 @@ class DataService:
 
         return await under_schemas(self._invoker, tenant, commit)
 
-    async def _with_grants(self, schemas: WriteSchemas, change: AtomicChange) -> AtomicChange:
-        """Return a change whose filters also delete grants; raise NotFound for a filter that can match nothing."""
-        if not change.deletes:
+    async def _with_grants(
+        self, schemas: WriteSchemas, change: AtomicChange, *, ending: Sequence[RelationTuple] = ()
+    ) -> AtomicChange:
+        """Return a change whose filters also delete grants; raise NotFound for a filter that can match nothing.
+
+        Args:
+            ending: Relationships that the change gives an end. They replace their grants, which would outlast it.
+        """
+        if not (revoked := [*change.deletes, *ending]):
             return change
         with _naming_renames(schemas, change):
             await self._unmatched.ensure_none(schemas, change.deletes)
-        grants = await GrantDeletes(self._storage, schemas).filters(change.deletes, change.tuples_written)
+        grants = await GrantDeletes(self._storage, schemas).filters(revoked, change.tuples_written)
         return replace(change, deletes=[*change.deletes, *grants])
 
     async def _skipped_deletes(

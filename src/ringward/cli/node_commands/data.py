@@ -21,6 +21,7 @@ from ringward.cli.node_commands.output import list_output_option, output_option,
 from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.node_commands.warnings import (
     lifted_warnings,
+    may_match_grants,
     unmatched_wildcards,
     warn_of_wildcards,
     written_warnings,
@@ -248,6 +249,8 @@ def delete(
         raise click.UsageError("--lift-restrictions is for --cascade; a plain delete only warns of restrictions")
     if dry_run:
         _print_stored(node, ((pattern, read_items(node, pattern)) for pattern in patterns), output)
+        if may_match_grants(node, patterns):
+            warn("the deletion also removes matching relationships that have a condition, which are not listed")
         _warn_of_restrictions(node, patterns)
         return
     # A filter without a subject relation also matches that subject's usersets, such as group:staff#member.

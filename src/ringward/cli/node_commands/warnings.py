@@ -14,6 +14,7 @@ from itertools import islice
 import grpc
 
 from ringward.cli.terminal import warn
+from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.node_access.change_request import delete_request
@@ -23,8 +24,11 @@ from ringward.node_access.pages import PAGE_SIZE, read_items, read_schema
 from ringward.node_access.schema_text import declares_wildcard
 from ringward.proto.ringward.v1.cascade_pb2 import LostRestriction, PlanDeleteResponse
 from ringward.schema.compiled import CompiledSchema
+from ringward.schema.compiler import compile_schema
+from ringward.schema.grants import grant_types
 from ringward.schema.warnings import is_undeclared_wildcard, new_wildcard_warning, plain_id_warning
 from ringward.sdk.steps import Call
+from ringward.transfer.backup.catalog import read_latest_version
 
 _MAX_PROBES = 100  # each is a call, and must not hold up the deletion of thousands of percent-encoded ids
 _MAX_SEARCH_S = 10.0  # a revocation must not wait long for a warning
@@ -51,9 +55,18 @@ def unmatched_wildcards(node: NodeClient, patterns: Sequence[DataPattern]) -> li
     # The change itself will report an outage, and must work for a caller that may not read.
     with suppress(CallFailed):
         for pattern in islice((each for each in patterns if wildcard_note(str(each))), _MAX_PROBES):
-            if not any(read_items(node, pattern, page_size=1)):
+            if not (any(read_items(node, pattern, page_size=1)) or may_match_grants(node, [pattern])):
                 return [pattern]
     return []
+
+
+def may_match_grants(node: NodeClient, patterns: Sequence[DataPattern]) -> bool:
+    """Return whether some patterns may match relationships with a condition, which a read by them does not find."""
+    types = {pattern.entity_type for pattern in patterns if pattern.subject_type}
+    with suppress(CallFailed, InvalidSchema, LimitExceeded):
+        if types and (latest := read_latest_version(node)):
+            return any("" in types or each.entity_type in types for each in grant_types(compile_schema(latest.text)))
+    return False
 
 
 def written_warnings(node: NodeClient, items: Sequence[DataItem]) -> Iterator[str]:

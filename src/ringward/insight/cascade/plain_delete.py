@@ -53,7 +53,9 @@ class RestrictionsService:
         (head,) = await self._invoker.tenants.read_heads(tenant)
         schemas = await schemas_at(self._invoker, head)
         await self._unmatched.ensure_none(schemas, filters)
-        filters += await GrantDeletes(self._storage, schemas).filters(filters, ())
+        # A grant's stored values go with its holder, so their loss lifts nothing.
+        grants = await GrantDeletes(self._storage, schemas).filters(filters, ())
+        filters += [each for each in grants if not isinstance(each, AttributeFilter)]
         snapshot = (await self._storage.head(tenant)).snapshot
         bans, is_partial = await first_lifted_bans(
             self._storage, tenant, snapshot, plan=schemas.latest, filters=filters
