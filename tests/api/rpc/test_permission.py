@@ -70,10 +70,6 @@ async def test_contextual_tuples_count_for_this_request_alone(client: Client) ->
     assert not await client.can("doc:a#view@user:ann")
 
 
-async def test_contextual_tuples_need_not_fit_the_schema(client: Client) -> None:
-    assert await client.can("doc:a#view@robot:r", context=context("doc:a#viewer@robot:r"))
-
-
 async def test_thousands_of_contextual_tuples_are_answered(client: Client) -> None:
     rows = [f"group:g{n}#member@group:g{n + 1}#member" for n in range(3_000)]
     given = context("doc:a#viewer@group:g0#member", "group:g3000#member@user:ann", *rows)

@@ -43,7 +43,9 @@ def test_a_pipeline_fails_in_the_chosen_direction(ringward, draft, option, code)
 def test_revived_rows_are_named(ringward, tmp_path):
     ringward("schema", "write", "-", stdin=WITHOUT_TEAMS)
     assert f"revived: {REVIVED}" in ringward("schema", "diff", "-", stdin=SCHEMA).stdout
-    assert ringward("schema", "write", "-", stdin=SCHEMA).stderr == f"warning: revived: {REVIVED}\n"
+    revived, returned = ringward("schema", "write", "-", stdin=SCHEMA).stderr.splitlines()
+    assert revived == f"warning: revived: {REVIVED}"
+    assert "goes back to the previous one; it revives 1 stored row" in returned
     ringward("schema", "write", "-", stdin=WITHOUT_TEAMS)
     (file := tmp_path / "model.yaml").write_text(f"schema: {json.dumps(SCHEMA)}\n")
     assert f"revives {REVIVED}" in ringward("import", str(file), "--schema=force").stderr
