@@ -403,12 +403,16 @@ class Invoker:
     async def require_own_answer(self, request: RoutedRequest, bound: StalenessBound) -> float:
         """Do as ``read_head`` does, for a call that is never forwarded.
 
-        Raises Unavailable if this node has lost the writer, and a peer could answer exactly.
+        Raises Unavailable if this node has lost the writer, and a peer could answer exactly or is ahead.
         """
         arrived = await self.read_head(request.tenant, bound)
         router = self.router
-        if router and router.exact_peers(request, bound) and (peer := await router.connected.find()):
+        if router is None or not router.needs_peers(request, bound):
+            return arrived
+        if peer := await router.connected.find():
             raise Unavailable(f"this node cannot reach the writer, but {peer} can; send the call to that node")
+        if ahead := router.connected.ahead():
+            raise Unavailable(f"this node has lost the writer, and {ahead[0]} has newer data; send the call there")
         return arrived
 
     def rerouting(self, bound: StalenessBound, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:

@@ -151,6 +151,15 @@ class Tenants:
         """Whether the writer has been lost for so long that no call waits for it."""
         return self._heads.outage.is_silent
 
+    @property
+    def failed_at(self) -> float:
+        """See ``WriterOutage``."""
+        return self._heads.outage.failed_at
+
+    def record_missed_write(self) -> None:
+        """Record that a peer's write could not be read back."""
+        self._heads.outage.record_failure()
+
     def wait_for_outage(self) -> Awaitable[None]:
         """Return once the writer is lost."""
         return self._heads.outage.wait_until_lost()

@@ -63,7 +63,7 @@ class TwoStacks:
         self.store, self.peer_store = Heads(storage), Heads(storage)
         self.local = CheckStack.over(self.store, NodeSettings(**settings))
         self.peer = CheckStack.over(self.peer_store, NodeSettings())
-        self.local.heads.now = self.peer.heads.now = self._now
+        self.local.heads.now = self.local.heads.outage._now = self.peer.heads.now = self._now
         self.local.resolver.has_peers = self.peer.resolver.has_peers = True
         self.pacer = self.local.tenants.pacer = SimpleNamespace(is_busy=False, note_wait=lambda _: None)
         handover = Handover(self, ME, self.local.tenants)

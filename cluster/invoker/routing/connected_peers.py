@@ -6,6 +6,10 @@ first, and is answered from memory only if none of them answers exactly.
 In a real outage that would cost each call a round trip to each peer. So the node polls its peers while the writer is
 lost, and calls skip those that are *disconnected*: their last poll found them without the writer, or got no answer.
 A peer that has not been polled yet is asked, and so is one whose release has no such poll.
+
+If the peers lose the writer too, those that are *ahead* still answer first: they have read the head after this node
+first failed to. That is so for a peer that has acknowledged a write which this node could not read back, because it
+reads the head once more before it does (``../own_writes.py``). It is not so if all nodes lose the writer at once.
 """
 
 from __future__ import annotations
@@ -52,8 +56,9 @@ class ConnectedPeers:
         return [each for each in self._addresses() if each not in self._disconnected]
 
     def ahead(self) -> list[str]:
-        """Return the peers that have read the head well after this node lost the writer, the latest first."""
-        since = self._tenants.read_at + MAX_LAG_S
+        """Return the peers that have read the head after this node lost the writer, the latest first."""
+        # A node that was paused fails long after it has stopped following the database.
+        since = min(self._tenants.failed_at, self._tenants.read_at + MAX_LAG_S)
         later = [address for address, read_at in self._read_at.items() if read_at > since]
         return sorted(later, key=self._read_at.__getitem__, reverse=True)
 
@@ -75,6 +80,9 @@ class ConnectedPeers:
                     # A poll may have ended while the peer before was asked.
                     if peer not in self._disconnected and (answer := await peer_answer(call(peer), share_s)):
                         return answer
+                    # It may have lost the writer just now. The caller's fallback needs to know whether it is ahead.
+                    if peer not in self._disconnected:
+                        await self._poll(peer, inf)
         return None
 
     async def find(self) -> str | None:
@@ -99,13 +107,22 @@ class ConnectedPeers:
         self._disconnected = set()
         self._read_at.clear()
 
-    async def _poll(self, address: str) -> bool:
-        """Record whether a peer reaches the writer, and return whether it has confirmed that."""
+    async def _poll(self, address: str, left_s: float | None = None) -> bool:
+        """Record whether a peer reaches the writer, and return whether it has confirmed that.
+
+        Args:
+            left_s: See ``peer_answer``.
+        """
         disconnected = self._disconnected
-        status = await peer_answer(self._peers.writer_status(address, exact_offer(self._tenants)))
+        sent_at = self._tenants.now()
+        status = await peer_answer(self._peers.writer_status(address, exact_offer(self._tenants)), left_s)
         if status is None or status.is_connected is False:
             disconnected.add(address)
         else:
             self._disconnected.discard(address)
-        self._read_at[address] = self._tenants.now() - (status.head_age_s if status else inf)
+        age_s = status.head_age_s if status else inf
+        read_at = self._tenants.now() - age_s
+        known = self._read_at.get(address, -inf)
+        # A slow reply makes a read seem later than it was. So keep the earliest time, unless there was another read.
+        self._read_at[address] = read_at if known < sent_at - age_s else min(known, read_at)
         return status is not None and status.is_connected is True

@@ -86,15 +86,16 @@ async def _newest_answer(
 ) -> T:
     """Send one call after another until an answer is recent, and return the newest, which may be this node's."""
     newest = None
-    own = tenants.head(tenant) if tenants.residency(tenant) is Residency.CURRENT else None
-    newest_at = own.reading.read_at if own else -inf
+    own = tenants.head(tenant)
+    newest_at = own.reading.read_at if own and tenants.residency(tenant) is Residency.CURRENT else -inf
     for call in calls:
         answer = await peer_answer(call)
         if answer is None:
             continue
         read_at = tenants.now() - (answer.state.age_s or 0.0)
         if read_at > newest_at:
-            if read_at >= tenants.read_at - MAX_LAG_S:
+            has_known_changes = own is None or answer.state.snapshot.covers(own.changed_at)
+            if has_known_changes and read_at >= tenants.read_at - MAX_LAG_S:
                 return answer
             newest = answer
             newest_at = read_at

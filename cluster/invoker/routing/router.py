@@ -157,17 +157,22 @@ class Router:
             return Route("hot")
         return Route(reason, (node,), self._tries_cheaply_first(request.tenant))
 
-    def exact_peers(self, request: RoutedRequest, bound: StalenessBound) -> Sequence[str]:
-        """Return the peers to ask for an exact answer, in order; none unless this node has lost the writer."""
+    def needs_peers(self, request: RoutedRequest, bound: StalenessBound) -> bool:
+        """Return whether this node has lost the writer, and a peer may have a better answer than its memory."""
         tenants = self._tenants
         name = request.tenant
-        if not (tenants.is_writer_lost and (peers := self.connected.candidates())) or has_unread_write(name, tenants):
-            return ()
+        if not tenants.is_writer_lost or has_unread_write(name, tenants):
+            return False
         own = tenants.head(name)
         # Such a call would get the same answer from a node that reaches the writer.
         accepts_own = own and not request.snap_token and own.is_within(bound.usual_s, tenants.now())
-        if accepts_own and tenants.residency(name) is Residency.CURRENT:
+        return not (accepts_own and tenants.residency(name) is Residency.CURRENT)
+
+    def exact_peers(self, request: RoutedRequest, bound: StalenessBound) -> Sequence[str]:
+        """Return the peers to ask for an exact answer, in order; none unless this node has lost the writer."""
+        if not (self.needs_peers(request, bound) and (peers := self.connected.candidates())):
             return ()
+        name = request.tenant
         owner = self.placement.place(name, request.questions[0])[0] if isinstance(request, CheckRequest) else None
         holders = self.placement.usual_holders(name)
         about = _about(request)

@@ -54,7 +54,9 @@ def offer_for(wanted: StateRequest, state: State | None, tenants: Tenants) -> Of
     own_age_s = (
         state.age_s if state and state.database and tenants.residency(wanted.tenant) is Residency.CURRENT else None
     )
-    terms = PeerTerms(tenants.database, None, "", wanted.bound, wanted.use is TokenUse.AT_LEAST)
+    # A peer that kept the writer for longer may have seen a restart or a failover.
+    seen = tenants.last_head.snapshot if tenants.last_head and wanted.bound != EXACT else None
+    terms = PeerTerms(tenants.database, None, "", wanted.bound, wanted.use is TokenUse.AT_LEAST, last_head=seen)
     if own_age_s is not None:
         return Offer(terms, None, own_age_s, has_fallback=True)
     # The tenant has no schema, as after its deletion. An owner that is behind must not answer from before that.

@@ -70,7 +70,7 @@ class PeerTerms(NamedTuple):
             ``bound`` and ``advances_tokens`` (docs/adr/0025).
         advances_tokens: Whether the request's snap token means "at least as new".
         accepts_lease: Whether the owner may use a leased head of its own that is earlier than ``head``.
-        last_head: The called node's last head, if it has lost the writer and asks for an exact answer.
+        last_head: The called node's last head, if it has lost the writer and accepts a later timeline.
     """
 
     database: DatabaseId
@@ -84,7 +84,7 @@ class PeerTerms(NamedTuple):
     @property
     def is_cut_off(self) -> bool:
         """Whether the called node has lost the writer, and asks for an exact answer or the request's error."""
-        return self.last_head is not None
+        return self.last_head is not None and self.bound == EXACT
 
     def accepts(self, database: DatabaseId, head: StoreHead | None) -> bool:
         """Return whether an owner may answer from a database, of which it has read this head."""

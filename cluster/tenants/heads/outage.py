@@ -12,6 +12,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from math import inf
 from typing import TypeVar
 
 import structlog
@@ -44,10 +45,12 @@ class WriterOutage:
 
     Attributes:
         is_lost: True from a failed head read until the next one that succeeds.
+        failed_at: When this node first failed to follow the writer since its last head read; infinity if it has not.
     """
 
     def __init__(self, max_silence_s: float = 0.0, clock: Callable[[], float] = time.monotonic) -> None:
         self.is_lost = False
+        self.failed_at = inf
         self.max_silence_s = max_silence_s
         self._now = clock
         self._replied_at = clock()
@@ -161,10 +164,15 @@ class WriterOutage:
         # A call waits for up to two reads: the one in progress and its own. Each has up to two statements.
         self._slowness_s = 4 * took_s
         self._replied_at = self._now()
+        self.failed_at = inf
         if self.is_lost:
             self.is_lost = False
             self._lost.clear()
             log.info("the writer can be reached again, answers are exact")
+
+    def record_failure(self) -> None:
+        """Record that a read from the writer has failed, or has been given up."""
+        self.failed_at = min(self.failed_at, self._now())
 
     def _silent_in_s(self) -> float:
         # A node reads the head once a second, so a shorter silence means nothing.
@@ -175,6 +183,7 @@ class WriterOutage:
         if self.is_lost:
             return
         self.is_lost = True
+        self.record_failure()
         self._lost.set()
         log.warning("the writer cannot be reached, older answers are given to calls that accept them", reason=reason)
         present = asyncio.current_task()

@@ -334,11 +334,14 @@ async def test_a_peer_on_another_timeline_answers_only_if_it_has_all_that_the_no
     assert (await node.routed.connected.find() == PEER) is has_all_writes
 
 
-async def test_a_call_that_is_never_forwarded_fails_only_while_a_peer_has_the_writer(node):
+async def test_a_call_that_is_never_forwarded_fails_while_a_peer_has_the_writer(node):
     await lose_writer(node)
     with pytest.raises(Unavailable, match=f"but {PEER} can"):
         await node.invoker.require_own_answer(request("ann"), IN_OUTAGE)
-    node.peer_store.trouble = "refuses"
+
+
+async def test_a_call_that_is_never_forwarded_is_answered_in_a_common_outage(node):
+    await lose_writer(node, on_peer_too=True)
     assert await node.invoker.require_own_answer(request("ann"), IN_OUTAGE) <= node.now_s
 
 
@@ -352,3 +355,86 @@ async def test_polls_end_with_the_outage(node, monkeypatch):
         node.store.trouble = ""
         await node.local.heads.read([])
     assert connected.candidates() == [PEER]
+
+
+async def revoke_through_peer(storage, node):
+    await write(storage, deleted=[GRANT])
+    await node.peer.tenants.read_back("t1")
+
+
+@every_method
+@pytest.mark.parametrize("has_denied", [True, False])
+async def test_a_revocation_just_before_the_outage_counts(storage, node, method, has_denied):
+    await lose_writer(node)
+    await revoke_through_peer(storage, node)
+    if has_denied:
+        assert not await views(node, method, IN_OUTAGE)
+    await lose_writer(node, on_peer_too=True)
+    assert [await views(node, method, IN_OUTAGE) for _ in range(2)] == [False, False]
+
+
+async def test_a_write_that_was_not_read_back_counts_though_no_call_has_found_the_outage(storage, node):
+    node.store.trouble = "refuses"
+    node.local.tenants.record_missed_write()
+    await revoke_through_peer(storage, node)
+    await lose_writer(node, on_peer_too=True)
+    assert not await views(node, "check", IN_OUTAGE)
+
+
+async def test_a_revocation_on_a_timeline_that_the_node_has_missed_counts(storage, node):
+    await lose_writer(node)
+    node.local.heads.database = node.local.heads.database._replace(timeline="before the restart")
+    await revoke_through_peer(storage, node)
+    await lose_writer(node, on_peer_too=True)
+    assert not await views(node, "check", IN_OUTAGE)
+
+
+async def test_nodes_that_lose_the_writer_together_answer_from_their_own_memory(node):
+    node.now_s += 1
+    await node.peer.heads.read([])
+    node.now_s += 0.01
+    await lose_writer(node, on_peer_too=True)
+    assert await node.routed.connected.find() is None
+    assert await views(node, "check", IN_OUTAGE)
+    assert not calls_sent(node)
+
+
+async def test_an_earlier_outage_puts_no_peer_ahead(node):
+    await lose_writer(node)
+    node.store.trouble = ""
+    await node.local.heads.read([])
+    await node.peer.heads.read([])
+    node.now_s += 0.01
+    await lose_writer(node, on_peer_too=True)
+    assert await node.routed.connected.find() is None
+    assert not node.routed.connected.ahead()
+
+
+async def test_memory_answers_if_the_peer_that_is_ahead_fails_too(node):
+    await lose_writer(node)
+    assert await node.routed.connected.find() == PEER
+    node.fails = NoAnswer("down")
+    assert await views(node, "check", IN_OUTAGE)
+
+
+async def test_a_call_that_is_never_forwarded_names_the_peer_that_is_ahead(storage, node):
+    await lose_writer(node)
+    await revoke_through_peer(storage, node)
+    await lose_writer(node, on_peer_too=True)
+    with pytest.raises(Unavailable, match=f"{PEER} has newer data"):
+        await node.invoker.require_own_answer(request("ann"), IN_OUTAGE)
+
+
+async def test_a_node_without_the_tenant_skips_an_owner_that_lacks_a_change_that_it_knows_of(storage):
+    async with TwoStacks(storage, staleness=IN_OUTAGE).connected() as called, TwoStacks(storage).connected() as third:
+        third.peer.heads.now = called.local.heads.now
+        called.ring = Ring.of([Member(ME), Member(PEER), Member(THIRD)])
+        called.routed.placement.place = lambda *_: (PEER, "owner")
+        called.at = {PEER: called, THIRD: third}.get
+        await load_tenant(called.peer)
+        await load_tenant(third.peer)
+        await revoke_through_peer(storage, third)
+        await called.local.tenants.read_back("t1")
+        third.peer_store.trouble = "refuses"
+        await lose_writer(called, on_peer_too=True)
+        assert not await views(called, "check", IN_OUTAGE)

@@ -221,7 +221,7 @@ async def test_refusals_in_a_common_outage_do_not_cut_off_a_holder(lacking):
     for _ in range(2 * BreakerSettings().strikes):
         with pytest.raises(Unavailable):
             await views(lacking, "check", IN_OUTAGE, tenant="unknown")
-    assert set(failures(lacking)) == {"it cannot reach the writer"}
+    assert set(filter(None, failures(lacking))) == {"it cannot reach the writer"}
     assert await views(lacking, "check", IN_OUTAGE)
 
 

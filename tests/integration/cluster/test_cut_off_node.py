@@ -11,7 +11,6 @@ import grpc
 import pytest
 
 from ringward.bench.node_metrics import read_metric
-from ringward.cluster.invoker.routing.connected_peers import MAX_LAG_S
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import insight_pb2, inspect_pb2, lookup_pb2
@@ -205,26 +204,26 @@ async def test_a_real_outage_fails_no_call_even_without_peers(server, tmp_path, 
         await a.assert_allows(0)
 
 
-async def test_a_revocation_outlasts_the_last_link_to_the_database(server, tmp_path):
+@pytest.mark.parametrize(("trouble", "has_denied"), [("refuses", True), ("refuses", False), ("hangs", False)])
+async def test_a_revocation_outlasts_the_last_link_to_the_database(server, tmp_path, trouble, has_denied):
     async with ring(server, tmp_path) as (a, b, c):
-        cut("refuses", a)
+        cut(trouble, a)
         await b.revoke()
-
-        async def is_far_behind():
-            return await a.node.metric("ringward_follower_lag_seconds") > 2 * MAX_LAG_S
-
-        await eventually(is_far_behind)
+        if has_denied:
+            assert not await a.client.can("doc:plan#view@user:u0")
         cut("refuses", b, c)
         await a.assert_allows(0)
 
 
 async def test_a_member_that_misses_a_restart_of_the_database_asks_its_peers(server, tmp_path):
-    async with ring(server, tmp_path) as (a, b, _):
+    async with ring(server, tmp_path) as (a, b, c):
         cut("refuses", a)
         server.stop("fast")
         await asyncio.to_thread(server.start)
         await b.node.tells("a node is kept out", peer=a.node.address)
         await b.revoke()
+        await a.assert_allows(0)
+        cut("refuses", b, c)
         await a.assert_allows(0)
 
 

@@ -221,6 +221,7 @@ class _IncomingCall(BatchedCall):
                     await tenants.read_back(tenant)
             self._end(b"", None)
         except (AuthzError, DecodeError, TimeoutError):
+            tenants.record_missed_write()
             details = pb.AnswerDetails(refusal="it could not read the write back")
             # Make the called node avoid this one, or each write would wait for it for as long as it is cut off.
             if tenants.is_writer_lost:

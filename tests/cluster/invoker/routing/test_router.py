@@ -237,8 +237,8 @@ async def test_an_owner_with_an_older_head_never_undoes_an_acknowledged_revocati
     node.store.trouble, node.peer_store.trouble = own_trouble, "refuses"
     with in_call(bound=bound):
         assert await may_view(node, user) == [False]
-    asks_for_exact_answer = bool(own_trouble and bound.outage_s)
-    assert (len(node.sent), node.routed.counts.unanswered) == (2 + asks_for_exact_answer, 1)
+    in_outage = 2 if own_trouble and bound.outage_s else 0  # a call for an exact answer, and a poll
+    assert (len(node.sent), node.routed.counts.unanswered) == (2 + in_outage, 1)
 
 
 @pytest.mark.usefixtures("version")
