@@ -113,6 +113,32 @@ def test_a_row_is_a_ban_if_any_of_its_items_is(tenant: Run) -> None:
     assert stored(tenant) == []
 
 
+@pytest.mark.parametrize(("column", "template"), [("barred", "#barred@user:{barred}"), ("risk", "$risk|{risk}")])
+def test_a_short_row_may_lack_a_ban(tenant: Run, column: str, template: str) -> None:
+    templates = ("--row=shed:{id}#opener@user:{opener}", f"--row=shed:{{id}}{template}")
+    report = tenant("import", file(f"id,opener,{column}\ns1,zoe\n"), *templates, code=2).stderr
+    assert f"ends before the column {column!r}" in report
+    assert stored(tenant) == []
+    tenant("import", file(f"id,opener,{column},note\ns1,zoe,\n"), *templates, "--ignore-column=note")
+    assert stored(tenant) == [GRANT]
+
+
+def test_a_short_row_is_padded_if_the_schema_has_no_bans(empty: Run) -> None:
+    empty("schema", "write", "-", stdin=SCHEMA.replace(" not barred not risky(risk)", ""))
+    templates = ("--row=shed:{id}#opener@user:{opener}", "--row=shed:{id}#barred@user:{barred}")
+    empty("import", file("id,opener,barred\ns1,zoe\n"), *templates)
+    assert stored(empty) == [GRANT]
+
+
+@pytest.mark.parametrize("end", ["\n", "\r"])
+@pytest.mark.parametrize(("first", "last"), [('"user:bob,', 'user:x",'), ('user:1.2E+11,"5', 'user:x,6"')])
+def test_a_rejected_row_that_spans_lines_may_hide_a_ban(tenant: Run, first: str, last: str, end: str) -> None:
+    rows = ("shed:s1,opener,user:zoe,", f"shed:s2,opener,{first}", "shed:s1,barred,user:zoe,", f"shed:s3,opener,{last}")
+    table = lines("entity,relation,subject,note", *rows).replace("\n", end)
+    assert ALLOW in tenant("import", file(table), "--ignore-column=note", code=2).stderr
+    assert stored(tenant) == []
+
+
 def test_a_ban_that_only_the_node_refuses_holds_back_the_grants_of_a_resumed_run_too(tenant: Run, writes) -> None:
     tenant("data", "write", f"{BAN} {ENDING}")
     rows = file(lines(GRANT, f"{BAN} {LATER}", OTHER_BAN, "shed:s3#barred@user:zoe"))

@@ -15,7 +15,16 @@ from typing import Protocol
 
 from ringward.transfer.import_log import ImportProgress
 from ringward.transfer.importing import ProgressLog
-from ringward.transfer.source import ALREADY_WRITTEN, ImportSource, Rejected, Row, RowPart, RowRules, has_ended
+from ringward.transfer.source import (
+    ALREADY_WRITTEN,
+    ImportSource,
+    Rejected,
+    Row,
+    RowPart,
+    RowRules,
+    SpanningCells,
+    has_ended,
+)
 from ringward.transfer.write_order import Stage, WriteOrder
 
 
@@ -95,7 +104,7 @@ class StagedImport:
             if not (is_first or stage in stages):
                 continue
             if fault := next(filter(None, map(fault_of, row.items)), ""):
-                if is_first and any(map(self._order.may_be_meant_as_ban, row.items)):
+                if is_first and self._may_hold_ban(row):
                     self._note_rejected_ban(row, fault)
                 continue
             if Stage.MIXED in stages:
@@ -117,6 +126,9 @@ class StagedImport:
                 yield _part_of(row, stages, Stage.GRANTS)
             else:
                 yield Row(row.position, ALREADY_WRITTEN, row.cells, row.line)
+
+    def _may_hold_ban(self, row: Row) -> bool:
+        return isinstance(row.cells, SpanningCells) or any(map(self._order.may_be_meant_as_ban, row.items))
 
     def _note_refused(self, row: Row, reason: str) -> None:
         self._refused[row.position] = reason

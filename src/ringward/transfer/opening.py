@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -48,7 +48,13 @@ _SCHEMA_START = re.compile(
 
 
 def open_source(
-    place: str | TextFile, options: FileOptions, kind_of: KindOf, *, encoding: str = "", tenant: str = ""
+    place: str | TextFile,
+    options: FileOptions,
+    kind_of: KindOf,
+    *,
+    encoding: str = "",
+    tenant: str = "",
+    has_bans: Callable[[], bool] = lambda: False,
 ) -> FileSource:
     """Open a file in any format but that of exports.
 
@@ -56,11 +62,12 @@ def open_source(
         place: The file; ``-`` is standard input.
         kind_of: Returns the kind that the schema declares for an attribute.
         tenant: The tenant that gets the rows.
+        has_bans: See ``ReadContext``.
 
     Raises:
         UnusableFile: The file cannot be read, or is in no known format.
     """
-    context = ReadContext(options, kind_of, tenant=tenant)
+    context = ReadContext(options, kind_of, tenant=tenant, has_bans=has_bans)
     reader = _open_reader(place, context=context, encoding=encoding)
     return FileSource(reader, context, is_native=isinstance(reader, ScenarioFile | _SchemaAlone))
 

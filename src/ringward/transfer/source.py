@@ -81,6 +81,12 @@ class Row(NamedTuple):
     line: int | str = ""
 
 
+class SpanningCells(tuple[str, ...]):
+    """The cells of a table's row that spans several lines. A stray quote may have made it swallow other rows."""
+
+    __slots__ = ()
+
+
 class RowPart(Row):
     """A row with only those of its items that one stage of an import writes."""
 

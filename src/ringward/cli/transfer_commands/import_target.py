@@ -22,6 +22,7 @@ from ringward.transfer.backup.catalog import read_latest_version, read_versions,
 from ringward.transfer.backup.rename_history import may_rename
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.orphans import report_orphans
+from ringward.transfer.write_order import WriteOrder
 
 
 class ImportTarget:
@@ -30,11 +31,13 @@ class ImportTarget:
     Attributes:
         schema: The tenant's latest schema, compiled here; None before ``prepare``, or if its text cannot be recovered.
         version_ids: The schema versions that ``prepare`` has found or written.
+        has_bans: Whether a row may be a ban under that schema; False before ``prepare``.
     """
 
     def __init__(self, node: NodeClient) -> None:
         self.schema: CompiledSchema | None = None
         self.version_ids: list[str] = []
+        self.has_bans = False
         self._node = node
 
     def kind_of(self, entity_type: str, attribute: str) -> AttributeKind | None:
@@ -91,6 +94,7 @@ class ImportTarget:
             give_up(*causes, problem, code=FAILED)
         if text and self.schema is None:
             self.schema = _compiled(text)
+        self.has_bans = WriteOrder(self.schema).has_bans
 
 
 def _compiled(text: str) -> CompiledSchema:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import tzinfo
@@ -132,6 +132,7 @@ class ReadContext:
         renamed: The new name for each name that the translation of the input's schema has changed.
         is_checked: Whether ``check_columns`` has seen all rows, so that they need not be examined again.
         tenant: The tenant that gets the rows, if any.
+        has_bans: Returns whether its schema has bans; False until that is settled.
     """
 
     options: FileOptions
@@ -142,6 +143,7 @@ class ReadContext:
     is_checked: bool = False
     shape: InputShape = field(default_factory=InputShape)
     tenant: str = ""
+    has_bans: Callable[[], bool] = lambda: False
 
 
 class FileReader(ImportSource):

@@ -43,7 +43,7 @@ class RowMapper:
         templates: The templates of the options, else those for well-known columns; empty if there are neither.
         unmapped: The indexes of the columns that may stop the import.
         has_times: Whether a column holds a start or an end.
-        min_cells: A row with fewer cells lacks one that may limit it.
+        min_cells: A row with fewer cells lacks one that may limit access.
 
     Raises:
         InvalidRequest: A template or an option does not fit the columns.
@@ -78,6 +78,8 @@ class RowMapper:
         self._repeated = {place: first for place, first in firsts.items() if first in used | settled}
         self.unmapped = [place for place in unused if place not in self._repeated]
         limiting = [*self._bounds, *self._conditions.parts, *(place for place, _ in self._filters)]
+        if context.has_bans():  # any cell may be a ban, or a part of one
+            limiting += used
         self.min_cells = max((place + 1 for place in limiting if place is not None), default=0)
 
     def items(self, cells: Cells, line: int) -> Sequence[RowItem]:  # noqa: C901, PLR0912 - runs for every row

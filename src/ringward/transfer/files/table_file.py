@@ -20,7 +20,7 @@ from ringward.transfer.files.json_file import JsonMapper
 from ringward.transfer.files.reading import FileReader, ReadContext
 from ringward.transfer.files.row_mapping import RowMapper
 from ringward.transfer.files.unmapped_columns import UnmappedColumn, unmapped_errors
-from ringward.transfer.source import Rejected, Row, RowItem, new_tuple
+from ringward.transfer.source import Rejected, Row, RowItem, SpanningCells, new_tuple
 
 _DELIMITERS = (",", ";", "\t", "|")
 _NO_DELIMITER = "\x1f"
@@ -40,7 +40,7 @@ _COLUMNS_HELP = (
     "or say with --row what a row means, such as --row 'document:{id}#owner@user:{owner}'"
 )
 
-_Record = tuple[int, list[str], str]  # the line in which a row ends, its cells, and why it is malformed, if it is
+_Record = tuple[int, Cells, str]  # the line in which a row ends, its cells, and why it is malformed, if it is
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +182,7 @@ class TableFile(FileReader):
         line = 0
         for text in lines:
             line += 1
+            begins = line
             self._last_line = text
             # Splitting is several times as fast as the csv module, which is needed only for quotes.
             if '"' not in text and len(text) < max_cell:
@@ -196,7 +197,7 @@ class TableFile(FileReader):
             if line > after and line != layout.header_line:
                 record = self._record(line, cells, layout, header_word)
                 if record:
-                    yield record
+                    yield record if line == begins else (line, SpanningCells(record[1]), record[2])
 
     def _lines_for_reader(self, handed: list[str], lines: Iterator[str]) -> Iterator[str]:
         """Yield each line that is handed over, and the following lines for as long as a quoted cell goes on."""
@@ -204,7 +205,7 @@ class TableFile(FileReader):
             self._last_line = line
             yield line
 
-    def _read_quoted(self, reader: Any, begins: int) -> _Record:
+    def _read_quoted(self, reader: Any, begins: int) -> tuple[int, list[str], str]:
         """Read the row that begins in a line, or raise UnusableFile."""
         before = reader.line_num
         try:
@@ -238,7 +239,8 @@ class TableFile(FileReader):
                 return line, cells, "the file ends within this row; is it whole?"
             needed = layout.mapper.min_cells if isinstance(layout.mapper, RowMapper) else 0
             if len(cells) < needed and line > layout.header_line:
-                return line, cells, f"ends before the column {layout.columns[needed - 1]!r}, which may limit access"
+                column = layout.columns[needed - 1]
+                return line, cells, f"ends before the column {column!r}, which may limit access; write empty cells too"
             cells += [""] * (width - len(cells))  # Excel leaves out empty cells at the end
         if line < layout.header_line:
             return self._row_above_header(line, cells, layout)
