@@ -24,9 +24,11 @@ from .values import Attribute, Everyone, Relationship, SubjectSet
 Row = tuple[str, str, str, str, str, str, str]
 """Entity type and id; relation or attribute; subject type, id and relation, all empty for an attribute; and the value.
 
-The value of an attribute is JSON. That of a relationship is empty, or ``TIMED`` if it has a start or an end.
+The value of an attribute is JSON. That of a relationship is empty, ``PENDING`` before its start, or else ``TIMED``
+if it has an end.
 """
 
+PENDING = "pending"
 TIMED = "timed"
 
 _PAGE_SIZE = 10_000
@@ -63,9 +65,23 @@ class Difference(NamedTuple):
         """The entity, as ``type:id``."""
         return f"{self.entity_type}:{self.entity_id}"
 
+    @property
+    def has_times(self) -> bool:
+        """Whether Ringward has the relationship with a start or an end."""
+        return self.stored in (PENDING, TIMED)
+
+    @property
+    def is_removal(self) -> bool:
+        """Whether its repair deletes a row, or writes a false value."""
+        return self.wanted in (None, "false")
+
+    def is_of(self, members: Collection[str]) -> bool:
+        """Return whether it is a row of some members, given as ``type.name``."""
+        return f"{self.entity_type}.{self.name}" in members
+
     def sets(self, members: Collection[str]) -> bool:
-        """Return whether its repair writes a row of some members, given as ``type.name``, other than a false value."""
-        return self.wanted not in (None, "false") and f"{self.entity_type}.{self.name}" in members
+        """Return whether its repair writes a row of some members, other than a false value."""
+        return not self.is_removal and self.is_of(members)
 
     def __str__(self) -> str:
         """Return a text such as ``missing document:1#owner@user:ann``; others begin with ``extra`` or ``differs``."""
@@ -77,9 +93,17 @@ class Difference(NamedTuple):
             word = "differs"
         if self.subject_type:
             subject = f"{self.subject_type}:{self.subject_id}{self.subject_relation and '#'}{self.subject_relation}"
-            return f"{word} {self.entity}#{self.name}@{subject}{' (has a start or an end)' * (self.stored == TIMED)}"
+            return f"{word} {self.entity}#{self.name}@{subject}{' (has a start or an end)' * self.has_times}"
         values = ", stored as ".join(value for value in (self.wanted, self.stored) if value is not None)
         return f"{word} {self.entity}${self.name} = {values}"
+
+
+def held_back_repair(*, bans: int, changes: int) -> str:
+    """Return the error of a repair that has only taken access away, since it has rejected possible bans."""
+    return (
+        f"{bans} rejected rows may be bans, so {changes} changes that may allow access were not made. Correct those"
+        " rows and repair again, or pass --allow-rejected-bans to make the changes without them"
+    )
 
 
 def differences(wanted: Iterable[Row], stored: Iterable[Row]) -> list[Difference]:
@@ -228,10 +252,10 @@ class StoredRows:
                 raise
             return ""
 
-    def bans(self) -> Sequence[Collection[str]]:
+    def bans(self) -> tuple[Collection[str], Collection[str]]:
         """Return the members, as ``type.name``, that only deny access, and then those that may also allow it."""
         if not (text := self.schema_text()):
-            return ()
+            return (), ()
         call = self._call("/ringward.v1.Inspect/ValidateSchema", "ringward.v1.ValidateSchema", schema=text)
         response = self._run(retried(call, read_policy))
         return {*response.bans}, {*response.possible_bans}
@@ -242,7 +266,9 @@ class StoredRows:
         for page in self._pages(call, cursor):
             for each in page.relationships:
                 row = each.tuple
-                value = TIMED if each.HasField("ends_at") or each.pending else ""
+                value = TIMED if each.HasField("ends_at") else ""
+                if each.pending:
+                    value = PENDING
                 entity = row.entity
                 subject = row.subject
                 yield entity.type, entity.id, row.relation, subject.type, subject.id, subject.relation, value

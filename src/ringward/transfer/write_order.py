@@ -3,19 +3,24 @@
 An import adds rows in *stages*: bans, then rows that can both deny and allow, then grants. A repair also deletes. It
 first makes the changes that only take access away, and last those that only give it. No order is safe among the rows
 that can do both, such as the members of groups of which some are viewers and others are blocked.
+
+If it rejects a row that may be a ban, an import stops after its first stage, and a repair after its first phase.
 """
 
 from __future__ import annotations
 
 import zlib
+from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
+from typing import NamedTuple
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
 from ringward.node_access.change_request import PatternChange
+from ringward.node_access.data_text import DataItem, Stored
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.dependencies import MemberKind
-from ringward.schema.restrictions import Restrictions, member_of
+from ringward.schema.restrictions import Restrictions, is_default, member_of
 from ringward.transfer.source import Conditional, RowItem
 
 
@@ -34,6 +39,13 @@ class RepairPhase(IntEnum):
     MIXED = 1
     GRANT = 2
     LIFT = 3
+
+
+class PhaseChanges(NamedTuple):
+    """The changes of one phase."""
+
+    deleted: Sequence[Stored]
+    written: Sequence[DataItem]
 
 
 class WriteOrder:
@@ -88,10 +100,24 @@ class WriteOrder:
             return RepairPhase.BAN_OR_REVOKE if is_added else RepairPhase.LIFT
         return RepairPhase.GRANT if is_added else RepairPhase.BAN_OR_REVOKE
 
+    def in_phases(self, deleted: Iterable[Stored], written: Iterable[DataItem]) -> Iterator[PhaseChanges]:
+        """Yield the changes of each phase in turn, even if it has none."""
+        deletions: dict[RepairPhase, list[Stored]] = {phase: [] for phase in RepairPhase}
+        writes: dict[RepairPhase, list[DataItem]] = {phase: [] for phase in RepairPhase}
+        for row in deleted:
+            deletions[self.phase_of(member_of(row), is_added=False)].append(row)
+        for item in written:
+            writes[self.phase_of(member_of(item), is_added=not is_default(item))].append(item)
+        return (PhaseChanges(deletions[phase], writes[phase]) for phase in RepairPhase)
+
+    def may_be_ban(self, kind: MemberKind) -> bool:
+        """Return whether a row of a relation or attribute may be meant as a ban, as it may if the name is unknown."""
+        return self.has_bans and self._stages.get(kind) is not Stage.GRANTS
+
     def may_be_meant_as_ban(self, item: RowItem) -> bool:
         """Return whether an item of a rejected row may stand for a ban, as it may if its name is unknown."""
         if isinstance(item, Relationship | Attribute):
-            return self.has_bans and self._stages.get(member_of(item)) is not Stage.GRANTS
+            return self.may_be_ban(member_of(item))
         if isinstance(item, PatternChange):
             return self.may_be_meant_as_ban(item.write[0])
         if isinstance(item, Conditional):

@@ -19,9 +19,9 @@ def move(run, address, permify, permify_uri, tenant, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     permify.write_schema(tenant, **DEFINITIONS)
 
-    def move(*options):
+    def move(*options, code=0):
         result = run("import", permify_uri, "--address", address, "--tenant", tenant, *options)
-        assert result.exit_code == 0, result.output
+        assert result.exit_code == code, result.output
         return result
 
     return move
@@ -74,3 +74,15 @@ def test_a_repair_begins_with_bans(run, address, permify, tenant, move, calls):
     calls.clear()
     move("--reconcile")
     assert calls == [("delete", OLD_GRANT), ("write", BAN), ("write", GRANT), ("delete", OLD_BAN)]
+
+
+def test_a_repair_that_rejects_a_ban_only_takes_access_away(run, address, permify, tenant, move, calls):
+    permify.write(tenant, GRANT, "shed:1#barred@shed:2")
+    move(code=1)
+    at = ("--address", address, "--tenant", tenant)
+    assert run("data", "delete", GRANT, *at).exit_code == 0
+    assert run("data", "write", OLD_BAN, OLD_GRANT, *at).exit_code == 0
+    calls.clear()
+    assert "--allow-rejected-bans" in move("--reconcile", code=2).stderr
+    assert calls == [("delete", OLD_GRANT)]
+    assert "equal, 1 relationships" in move("--reconcile", "--allow-rejected-bans", code=1).stdout

@@ -124,3 +124,48 @@ def test_a_repair_that_may_not_read_the_history_writes_no_grant(ringward, repair
     assert stored(ringward) == []
     repair(row, options=["--allow-ended-grants"])
     assert stored(ringward) == [ZOE]
+
+
+@pytest.mark.parametrize(
+    "bad",
+    [
+        [{"barred": "eve "}],
+        [{"barred": "*"}],
+        [{"member": "eve "}],
+        [{"locked": "WAHR"}],
+        [{"locked": "true"}, {"locked": "false"}],
+        [{"risk": "0.1"}, {"risk": "0.9"}],
+        [{"barred": "later"}],
+        [{"barred": None}],
+    ],
+    ids=str,
+)
+def test_a_repair_that_refuses_a_ban_only_takes_access_away(ringward, repair, bad):
+    eve, later = "shed:a#barred@user:eve", "shed:a#barred@user:later from 2090-01-01T00:00:00Z"
+    ringward("data", "write", eve, later, "shed:a#opener@user:old")
+    rows = [{"id": "a", **each} for each in ({"opener": "zoe", "barred": "bob", "member": "zoe"}, *bad)]
+    result = repair(*rows, code=2)
+    assert "3 changes that may allow access were not made" in result.stderr
+    assert "--allow-rejected-bans" in result.stderr
+    assert "repaired 1 missing, 1 extra" in result.stdout
+    assert stored(ringward) == ["shed:a#barred@user:bob", eve, later]
+    assert "may allow too much" in repair(*rows, options=["--allow-rejected-bans"], code=1).stderr
+    assert stored(ringward) == ["crew:a#member@user:zoe", "shed:a#barred@user:bob", later, ZOE]
+
+
+def test_a_ban_that_only_the_node_refuses_holds_back_the_grants(ringward, repair, monkeypatch):
+    send = StoredRows.repair
+
+    def refuse_bans(self, found, **more):
+        return [(found[0], "no")] if found[0].name == "barred" else send(self, found, **more)
+
+    monkeypatch.setattr(StoredRows, "repair", refuse_bans)
+    repair({"id": "a", "opener": "zoe", "barred": "zoe"}, code=2)
+    assert stored(ringward) == []
+
+
+def test_a_refused_grant_and_a_temporary_ban_in_effect_hold_back_nothing(ringward, repair):
+    ringward("data", "write", "shed:a#barred@user:bob", "--for=1h")
+    result = repair({"id": "a", "opener": "zoe", "barred": "bob"}, {"id": "a", "opener": "eve "}, code=1)
+    assert "2 refused" in result.stdout
+    assert ZOE in stored(ringward)

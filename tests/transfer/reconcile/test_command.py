@@ -122,7 +122,8 @@ def test_refused_rows_are_named_and_block_no_others(app: App) -> None:
     )
     kept = {"document:3$size|integer:1", "document:2$size|integer:7"}
     app.ringward("data", "write", *kept)
-    result = app.reconcile("--query", "SELECT * FROM docs", "--row", OWNER, "--row", SIZE, "--repair", code=1)
+    repair = ("--repair", "--allow-rejected-bans")  # a rule reads the size
+    result = app.reconcile("--query", "SELECT * FROM docs", "--row", OWNER, "--row", SIZE, *repair, code=1)
     for part in (r"owner='a\x1bb'", "got 'big'", "is a wildcard only", "matches no template", "different values"):
         assert part in result.stderr
     assert "5 refused" in result.stdout

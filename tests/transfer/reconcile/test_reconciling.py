@@ -235,5 +235,5 @@ def test_a_row_that_the_node_refuses_blocks_no_other(world: World) -> None:
     world.on_step = lambda: (
         world.now > SETTLE + 2 and node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse)
     )
-    report = world.reconcile(repair=True)
+    report = world.reconcile(repair=True, allow_rejected_bans=True)  # a rule reads the size
     assert (report.missing, report.refused) == (1, 1)

@@ -48,6 +48,7 @@ def reconcile(
     repair: bool = False,
     max_deletions: int = MAX_DELETIONS,
     allow_mass_deletion: bool = False,
+    allow_rejected_bans: bool = False,
     shard: bool = False,
     using: str = DEFAULT_DB_ALIAS,
 ) -> Reconciliation:
@@ -62,6 +63,7 @@ def reconcile(
         repair=repair,
         max_deletions=max_deletions,
         allow_mass_deletion=allow_mass_deletion,
+        allow_rejected_bans=allow_rejected_bans,
         shard=shard,
     )
 

@@ -14,7 +14,7 @@ from typing import NoReturn
 
 from ..declarations import InvalidDeclaration, ensure_decided
 from ..errors import CallFailed, Unavailable
-from ..rows import Difference
+from ..rows import Difference, held_back_repair
 from .delivery import Delivery
 from .drift import compare_next_page
 from .reconciliation import MAX_DELETIONS, TooManyDeletions, reconcile
@@ -50,6 +50,7 @@ def add_arguments(parser: ArgumentParser) -> None:
         help=f"change nothing beyond (default {MAX_DELETIONS})",
     )
     compare.add_argument("--allow-mass-deletion", action="store_true", help="delete even much or all of a relation")
+    compare.add_argument("--allow-rejected-bans", action="store_true", help="grant even if a refused row may be a ban")
     for each in (deliver, compare):
         each.add_argument("--shard", action="store_true", help="compare only entities with a row in this database")
 
@@ -62,7 +63,7 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
     """
     try:
         if options.command == "reconcile":
-            return _reconcile(delivery, options, out)
+            return _reconcile(delivery, options, out=out, err=err)
         if options.command in ("verify", "install", "uninstall"):
             return _triggers(delivery, options.command, out)
         if options.command == "status":
@@ -139,7 +140,7 @@ def _triggers(delivery: Delivery, command: str, out: Print) -> int:
     return int(bool(found.problem))
 
 
-def _reconcile(delivery: Delivery, options: Namespace, out: Print) -> int:
+def _reconcile(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> int:
     def print_difference(difference: Difference) -> None:
         if not options.repair:
             out(_printable(str(difference)))
@@ -149,6 +150,7 @@ def _reconcile(delivery: Delivery, options: Namespace, out: Print) -> int:
         repair=options.repair,
         max_deletions=options.max_deletions,
         allow_mass_deletion=options.allow_mass_deletion,
+        allow_rejected_bans=options.allow_rejected_bans,
         shard=options.shard,
         on_difference=print_difference,
     )
@@ -156,6 +158,11 @@ def _reconcile(delivery: Delivery, options: Namespace, out: Print) -> int:
     out(f"compared {report.compared}, {'repaired' if options.repair else 'found'} {counts}")
     if report.skipped:
         out(f"not compared, since their rows are in another database: {', '.join(report.skipped)}")
+    if report.held_back:
+        for each in report.rejected_bans:
+            err(f"refused: {_printable(each)}")
+        err(held_back_repair(bans=len(report.rejected_bans), changes=report.held_back))
+        return 2
     if report.refused or report.undelivered:
         out(f"{report.refused} entities were refused, {report.undelivered} wait in the outbox; see the status")
     return int(bool(report.refused or report.undelivered or (report.differences and not options.repair)))

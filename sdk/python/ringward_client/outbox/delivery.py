@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import time
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -36,6 +36,7 @@ class BatchResult(NamedTuple):
         marked: The entities that had marks.
         dependents: Entities with a declared relationship to a deleted entity. This delivery has marked them.
         refused: The reason for each entity that was refused.
+        unwritten: With ``only``, the reason for each row that was refused.
     """
 
     busy: Collection[str]
@@ -43,6 +44,7 @@ class BatchResult(NamedTuple):
     differences: Sequence[Difference] = ()
     dependents: Collection[str] = ()
     refused: Mapping[str, str] = {}
+    unwritten: Mapping[Difference, str] = {}
 
 
 class Delivery:
@@ -75,7 +77,7 @@ class Delivery:
         wait_s: float,
         compares_all: bool = False,
         is_dry: bool = False,
-        only: Collection[str] = (),
+        only: Callable[[Difference], bool] | None = None,
     ) -> Iterator[BatchResult]:
         """Deliver any number of entities, and their dependents, with ``deliver_batch``.
 
@@ -95,14 +97,19 @@ class Delivery:
                     self.database.sleep(_PAUSE_S)
 
     def deliver_batch(
-        self, entities: Collection[str], *, compares_all: bool = False, is_dry: bool = False, only: Collection[str] = ()
+        self,
+        entities: Collection[str],
+        *,
+        compares_all: bool = False,
+        is_dry: bool = False,
+        only: Callable[[Difference], bool] | None = None,
     ) -> BatchResult:
         """Deliver those of the entities that have marks and can be leased.
 
         Args:
             compares_all: Also deliver the entities without marks.
             is_dry: Only compare; write nothing, and keep the marks.
-            only: Write only what ``Difference.sets`` these members, and keep the marks. The result has no refused rows.
+            only: Make only the changes that pass this test, and keep the marks.
         """
         with leased(self.database, entities, timeout_s=self.stored.timeout_s) as lease:
             result = BatchResult({*entities} - lease.entities)
@@ -121,7 +128,7 @@ class Delivery:
             removed, dependents = self._rows_of_deleted(deletions)
             decided = (row for row in stored if row not in hidden)
             found = differences(wanted, self.without_twins([*decided, *removed]))
-            found = [each for each in found if each.sets(only)] if only else found
+            found = [*filter(only, found)] if only else found
             result = result._replace(marked=marked, differences=found)
             if is_dry:
                 return result
@@ -135,7 +142,9 @@ class Delivery:
             if only:
                 lease.finish((), (), entry)
                 unwritten = dict(refusals)
-                return result._replace(differences=[each for each in found if each not in unwritten])
+                return result._replace(
+                    differences=[each for each in found if each not in unwritten], unwritten=unwritten
+                )
             if marks and not tokens:
                 # The rows may be those of a write that is not acknowledged yet, and that checks still lack.
                 self.stored.wait_for_read_lease()

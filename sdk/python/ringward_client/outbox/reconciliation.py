@@ -4,12 +4,13 @@ Both sides are read whole, at different moments, so what differs is only a candi
 compared again as a delivery does it, under a lease. So a change during the run is neither reported nor undone.
 
 A repair writes the bans of all entities first. The other changes of an entity then share one transaction.
+If a ban is refused, it makes only those that take access away.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain, groupby
@@ -46,6 +47,8 @@ class Reconciliation:
         examples: The first 100 differences.
         unseen: With ``shard``, some of the entities that have no row in this database.
         skipped: The types whose rows belong in another database.
+        rejected_bans: The refused rows that may be bans, each with the reason.
+        held_back: The number of changes that a repair has not made because of those.
     """
 
     compared: int = 0
@@ -57,6 +60,8 @@ class Reconciliation:
     examples: list[Difference] = field(default_factory=list)
     unseen: set[str] = field(default_factory=set)
     skipped: list[str] = field(default_factory=list)
+    rejected_bans: list[str] = field(default_factory=list)
+    held_back: int = 0
 
     @property
     def differences(self) -> int:
@@ -72,12 +77,13 @@ class Reconciliation:
             self.examples.append(found)
 
 
-def reconcile(
+def reconcile(  # noqa: PLR0913 - one argument for each option
     delivery: Delivery,
     *,
     repair: bool = False,
     max_deletions: int = MAX_DELETIONS,
     allow_mass_deletion: bool = False,
+    allow_rejected_bans: bool = False,
     shard: bool = False,
     only: str = "",
     on_difference: Callable[[Difference], object] = lambda _: None,
@@ -88,6 +94,7 @@ def reconcile(
 
     Args:
         allow_mass_deletion: Skip the test of ``Comparison.mass_deletion``.
+        allow_rejected_bans: Write grants and lift bans even if a refused row may be a ban.
         shard: Compare only the entities with a row in this database, since others deliver to the tenant too.
         only: Compare only this type.
     """
@@ -118,9 +125,11 @@ def reconcile(
             if reason:
                 raise TooManyDeletions(reason)
         report.compared = candidates.wanted
-        entities = (entity for entity, _ in groupby(each.entity for each in candidates))
-        results = delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=not repair)
-        for result in chain(_repair_bans(delivery, candidates) if repair else (), results):
+        if repair:
+            results = _repair(delivery, candidates, report, allow_rejected_bans=allow_rejected_bans)
+        else:
+            results = _deliver(delivery, candidates, is_dry=True)
+        for result in results:
             # A dry run leaves marks undelivered. Their differences are the outbox's backlog, so they are counted apart.
             waiting = () if repair else result.marked
             report.undelivered += len(result.busy) + len(waiting)
@@ -131,7 +140,7 @@ def reconcile(
                     on_difference(each)
     delivery.stored.wait_for_read_lease()
     # A complete repair has done the work of the marks for whole types, and makes earlier drift reports obsolete.
-    if repair and not (only or report.undelivered):
+    if repair and not (only or report.undelivered or report.held_back):
         done = {mark for kind in database.declarations for mark in comparison_marks(kind, database.watches)}
         with database.transaction() as transaction:
             remove_marks(transaction, [number for number, entity in unresolved.items() if entity in done])
@@ -139,14 +148,48 @@ def reconcile(
     return report
 
 
-def _repair_bans(delivery: Delivery, candidates: Comparison) -> Iterator[BatchResult]:
-    """Write the missing rows that may deny access. What is busy or refused is left to the delivery of the rest."""
+def _repair(
+    delivery: Delivery, candidates: Comparison, report: Reconciliation, *, allow_rejected_bans: bool
+) -> Iterator[BatchResult]:
+    """Write the missing rows that may deny access, and then the rest, unless a refused ban holds that back."""
     if all(each.wanted is None for each in candidates):
+        yield from _deliver(delivery, candidates)
         return
-    for members in delivery.stored.bans():
-        entities = (entity for entity, _ in groupby(each.entity for each in candidates if each.sets(members)))
-        for result in delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, only=members):
-            yield result._replace(busy=())
+    bans, mixed = delivery.stored.bans()
+    rejected: dict[Difference, str] = {}
+
+    def write(test: Callable[[Difference], bool]) -> Iterator[BatchResult]:
+        for result in _deliver(delivery, filter(test, candidates), only=test):
+            rejected.update((each, why) for each, why in result.unwritten.items() if each.sets({*bans, *mixed}))
+            yield result._replace(busy=())  # a busy entity is left to the delivery of the rest
+
+    yield from write(lambda each: each.sets(bans))
+    if allow_rejected_bans or not rejected:
+        yield from write(lambda each: each.sets(mixed))
+    report.rejected_bans = [f"{each}: {why}" for each, why in rejected.items()]
+    if rejected and not allow_rejected_bans:
+        yield from write(lambda each: each.is_removal and not (each.is_of(bans) or each.is_of(mixed)))
+        busy: list[str] = []
+        for result in _deliver(delivery, candidates, is_dry=True):
+            busy += result.busy
+            report.held_back += sum(each not in rejected for each in result.differences)
+        # A delivery of the rest would mark the refused entities, and the worker would then make their other changes.
+        if report.held_back or busy:
+            yield BatchResult(busy, refused={each.entity: why for each, why in rejected.items()})
+            return
+    yield from _deliver(delivery, candidates)
+
+
+def _deliver(
+    delivery: Delivery,
+    candidates: Iterable[Difference],
+    *,
+    is_dry: bool = False,
+    only: Callable[[Difference], bool] | None = None,
+) -> Iterator[BatchResult]:
+    """Compare the entities of some candidates again, as ``Delivery.deliver_batch`` does."""
+    entities = (entity for entity, _ in groupby(each.entity for each in candidates))
+    return delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=is_dry, only=only)
 
 
 def _stored_here(database: Database, only: str, report: Reconciliation) -> list[Declaration]:

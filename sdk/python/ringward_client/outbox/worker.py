@@ -96,7 +96,9 @@ def _compare(delivery: Delivery, kind: str, entity: str) -> None:
     rest = [left._replace(due_at=0.0)]
     try:
         report = reconcile(delivery, repair=True, shard=True, only=kind)
-        if not report.undelivered:
+        if report.held_back:
+            rest = [_refusal_mark(left, f"a refused row may be a ban: {report.rejected_bans[0]}")]
+        elif not report.undelivered:
             orphan = next(_orphans(delivery, report.unseen), None)
             if orphan:
                 rest = [_refusal_mark(left, f"Ringward has entities without a row here, such as {orphan}")]

@@ -105,6 +105,7 @@ class Outbox(_OutboxBase):
         repair: bool = False,
         max_deletions: int = MAX_DELETIONS,
         allow_mass_deletion: bool = False,
+        allow_rejected_bans: bool = False,
         shard: bool = False,
     ) -> Reconciliation:
         """Compare all declared rows with Ringward, and with ``repair`` write the differences.
@@ -116,6 +117,7 @@ class Outbox(_OutboxBase):
             repair=repair,
             max_deletions=max_deletions,
             allow_mass_deletion=allow_mass_deletion,
+            allow_rejected_bans=allow_rejected_bans,
             shard=shard,
         )
 
@@ -145,6 +147,7 @@ class AsyncOutbox(_OutboxBase):
         repair: bool = False,
         max_deletions: int = MAX_DELETIONS,
         allow_mass_deletion: bool = False,
+        allow_rejected_bans: bool = False,
         shard: bool = False,
     ) -> Reconciliation:
         """Compare and repair as ``Outbox.reconcile`` does.
@@ -157,6 +160,7 @@ class AsyncOutbox(_OutboxBase):
             repair=repair,
             max_deletions=max_deletions,
             allow_mass_deletion=allow_mass_deletion,
+            allow_rejected_bans=allow_rejected_bans,
             shard=shard,
         )
 

@@ -36,7 +36,6 @@ from ringward.transfer.backup.restoring import can_resume, remove_example_tenant
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.bans_first import StagedImport
 from ringward.transfer.file_source import FileSource
-from ringward.transfer.files.columns import KindOf
 from ringward.transfer.files.reading import FileOptions, RowFilter
 from ringward.transfer.files.time_columns import parse_date_format, parse_zone
 from ringward.transfer.import_log import ImportLog
@@ -66,7 +65,6 @@ _FILE_OPTIONS = (
     "date_format",
     "where",
     "keep_deletions",
-    "allow_rejected_bans",
 )
 # Even a malformed address must not be taken for a file name: errors would quote it, and it may hold a password.
 _POSTGRES_PREFIX = re.compile(r"postgres(ql)?:", re.IGNORECASE)
@@ -164,6 +162,8 @@ def import_file(
 
         if names := [name.replace("_", "-") for name in _FILE_OPTIONS if given[name]]:
             raise click.UsageError(f"--{names[0]} is for files; the database of a Permify needs none")
+        if given["allow_rejected_bans"] and not given["reconcile"]:
+            raise click.UsageError("--allow-rejected-bans is for files and --reconcile; no rejected row stops a copy")
         is_chosen = click.get_current_context().get_parameter_source("tenant") is not ParameterSource.DEFAULT
         wanted = MirrorOptions(
             tenant=node.tenant if is_chosen else "",
@@ -172,6 +172,7 @@ def import_file(
             calls=calls,
             is_dry_run=dry_run,
             reconciles=given["reconcile"],
+            allows_rejected_bans=given["allow_rejected_bans"],
         )
         import_permify(node, place, wanted, pace=pace, follow=given["follow"], from_start=from_start)
         return
@@ -286,7 +287,7 @@ def _import_one(
     warnings: Iterable[str] = ()
     run = None
     try:
-        source = _open_checked(file, options, kind_of=target.kind_of, encoding=given["encoding"], tenant=node.tenant)
+        source = _open_checked(file, options, target=target, encoding=given["encoding"], tenant=node.tenant)
         if isinstance(source, FileSource) and source.shape.export_problem:
             # Programs rely on the code of rejected rows here, and on FAILED for a tenant without a schema.
             code = REJECTED if schema_versions(node) else FAILED
@@ -384,7 +385,7 @@ def _reading_ahead(source: ExportFile | FileSource) -> Iterator[None]:
 
 
 def _open_checked(
-    file: TextFile, options: FileOptions, *, kind_of: KindOf, encoding: str, tenant: str
+    file: TextFile, options: FileOptions, *, target: ImportTarget, encoding: str, tenant: str
 ) -> ExportFile | FileSource:
     """Open a file, and check that its columns fit the options.
 
@@ -395,7 +396,9 @@ def _open_checked(
         if options.filters:
             raise UnusableFile(f"{file.place} is an export, which has no columns for --where to test")
         return ExportFile(file)
-    source = open_source(file, options, kind_of, encoding=encoding, tenant=tenant)
+    source = open_source(
+        file, options, target.kind_of, encoding=encoding, tenant=tenant, has_bans=lambda: target.has_bans
+    )
     if errors := source.check_columns():
         raise UnusableFile(*filter(None, [source.shape.export_problem]), *errors, "nothing was written")
     return source

@@ -15,7 +15,7 @@ from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
 from ringward.cli.node_commands.undo_id import say_undo_on_write
-from ringward.cli.terminal import give_up, say
+from ringward.cli.terminal import give_up, say, warn
 from ringward.cli.transfer_commands.memory import collect_garbage_rarely
 from ringward.model.errors import AuthzError, FailedPrecondition
 from ringward.model.renames.log import RenameLog
@@ -26,7 +26,7 @@ from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.sdk.operations import Scope
-from ringward.sdk.rows import StoredRows
+from ringward.sdk.rows import StoredRows, held_back_repair
 from ringward.storage.base import SchemaRecord
 from ringward.text.documents import read_document
 from ringward.text.escapes import one_line, printable
@@ -86,6 +86,7 @@ Exit code: 0 all is equal or repaired, 1 something differs or was refused, 2 it 
 @click.option("--allow-empty", is_flag=True, help="Delete even if a template matches no row at all.")
 @click.option("--allow-mass-deletion", is_flag=True, help="Delete even much or all of a relation or attribute.")
 @click.option("--allow-ended-grants", is_flag=True, help="Write temporary grants that have ended, as permanent ones.")
+@click.option("--allow-rejected-bans", is_flag=True, help="Grant and lift bans even if a refused row may be a ban.")
 @click.option(
     "--settle",
     default="5s",
@@ -105,11 +106,12 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
         raise click.UsageError(f"expected one database, got {len(places)} arguments; a file of queries is --queries")
     if not repair:
         for_repairs = ("max_deletions", "allow_empty", "allow_mass_deletion", "allow_ended_grants")
-        warn_of_ignored(*for_repairs, reason="without --repair")
+        warn_of_ignored(*for_repairs, "allow_rejected_bans", reason="without --repair")
     options = ReconcileOptions(
         repair=repair,
         max_deletions=given["max_deletions"],
         allow_mass_deletion=given["allow_mass_deletion"],
+        allow_rejected_bans=given["allow_rejected_bans"],
         settle_s=given["settle"],
         reason=node.access.reason or "reconciliation",
     )
@@ -146,10 +148,19 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
         if report.has_written:
             problems.append("the repair is incomplete and its last writes are not verified; run it again")
         give_up(*problems, code=FAILED)
+    _conclude(report, repair=repair)
+
+
+def _conclude(report: ReconcileReport, *, repair: bool) -> None:
+    """Print the outcome, and end the command with a code unless all is equal or repaired."""
     counts = f"{report.missing} missing, {report.extra} extra, {report.differing} differing"
     say(f"compared {report.compared}, {'repaired' if repair else 'found'} {counts}")
     if report.refused or report.unsettled:
         say(f"{report.refused} refused, {report.unsettled} unsettled")
+    if report.held_back:
+        give_up(held_back_repair(bans=report.rejected_bans, changes=report.held_back), code=FAILED)
+    if report.rejected_bans and repair:
+        warn(f"{report.rejected_bans} refused rows may be bans: until those are stored, checks may allow too much")
     has_differences = report.missing or report.extra or report.differing
     if report.refused or report.unsettled or (has_differences and not repair):
         raise click.exceptions.Exit(DIFFERENT)

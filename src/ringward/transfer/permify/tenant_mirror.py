@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
@@ -12,12 +11,13 @@ from pathlib import Path
 from ringward.model.attributes import Attribute
 from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import NodeClient
-from ringward.node_access.data_text import DataItem, DataPattern, Stored, without_times
+from ringward.node_access.data_text import DataItem, DataPattern, without_times
 from ringward.node_access.pace import JobPace
 from ringward.node_access.pages import current_snap_token, read_items
 from ringward.proto.base.v1.base_pb2 import DataBundle
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.restrictions import is_default, member_of
+from ringward.schema.restrictions import member_of
+from ringward.sdk.rows import held_back_repair
 from ringward.text.documents import UnusableFile
 from ringward.transfer.backup.catalog import read_versions
 from ringward.transfer.backup.rename_history import renames_in
@@ -40,7 +40,7 @@ from ringward.transfer.permify.definitions import (
 )
 from ringward.transfer.permify.tenant_rows import COPIED, PermifyRows, deleted_items, describe_outdated_rows, live_items
 from ringward.transfer.source import ImportSource, Rejected, Row, RowRules, Writable
-from ringward.transfer.write_order import RepairPhase, WriteOrder
+from ringward.transfer.write_order import PhaseChanges, RepairPhase, WriteOrder
 from ringward.transfer.writing import BatchOutcome, BatchWriter, NoWriter
 
 _log = logging.getLogger(__name__)
@@ -58,6 +58,7 @@ class MirrorOptions:
         rejected: The file for rejected rows; None for one in the current folder.
         calls: The number of concurrent writes.
         reconciles: Whether to repair the differences that the final comparison finds.
+        allows_rejected_bans: Whether that repair allows more access even if a rejected row may be a ban.
     """
 
     tenant: str = ""
@@ -66,6 +67,7 @@ class MirrorOptions:
     calls: int = 4
     is_dry_run: bool = False
     reconciles: bool = False
+    allows_rejected_bans: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +75,7 @@ class TenantReport:
     """The result for one tenant.
 
     Attributes:
-        failure: Why its schema was not imported; empty if it was.
+        failure: Why its schema was not imported, or its repair not completed; empty if neither happened.
         rows: The comparison of its rows; None if they were not compared.
     """
 
@@ -114,6 +116,8 @@ class TenantMirror:
         # After a schema change, the rules under which the last copy was completed. What they admit is already stored.
         self._former: RowRules | None = None
         self._order = WriteOrder(None)
+        self._rejected_bans = 0  # the rows that the last comparison has left out, and that may be bans
+        self._refused_bans: set[Writable] = set()  # those that only the node has refused, in a repair
         self._stages: StagedImport | None = None  # of a copy that has begun in this run, and is not complete
 
     @property
@@ -264,7 +268,17 @@ class TenantMirror:
             rows = self._verify_rows(snapshot, self._rules, pace=pace)
         except UnusableFile as error:
             return TenantReport(self.tenant, str(error))
-        return TenantReport(self.tenant, problems=problems, rows=rows)
+        held = 0
+        if self._options.reconciles and self._holds_back:
+            _, *later = self._changes(rows)
+            held = sum(len(deleted) + len(written) for deleted, written in later)
+        failure = held_back_repair(bans=self._rejected_bans + len(self._refused_bans), changes=held) if held else ""
+        return TenantReport(self.tenant, failure, problems, rows)
+
+    @property
+    def _holds_back(self) -> bool:
+        """Whether a repair may only take access away."""
+        return bool(self._rejected_bans or self._refused_bans) and not self._options.allows_rejected_bans
 
     def _update_schemas(self, snapshot: PermifySnapshot) -> None:
         found = find_schemas(self._node, snapshot, self._options.schema)
@@ -321,6 +335,7 @@ class TenantMirror:
         """
         if not self._options.reconciles:
             return pace.repeat_if_expired(lambda: self._compare(snapshot, rules, reader=self._node.paced(pace)))
+        self._refused_bans.clear()
         # A repair may revoke access, so nothing that it waits for gives way.
         writer = BatchWriter(self._node, rules.version_for)
         found = self._compare(snapshot, rules, reader=self._node)
@@ -335,31 +350,36 @@ class TenantMirror:
                 break
         return found
 
-    def _repair(self, found: SetComparison, writer: BatchWriter) -> None:
+    def _changes(self, found: SetComparison) -> Iterator[PhaseChanges]:
         # An attribute with another value is both missing and surplus. Writing it is enough, and leaves no gap.
         replaced = {item.key for item in found.missing if isinstance(item, Attribute)}
         surplus = (item for item in found.surplus if not (isinstance(item, Attribute) and item.key in replaced))
-        deleted: defaultdict[RepairPhase, list[Stored]] = defaultdict(list)
-        written: defaultdict[RepairPhase, list[DataItem]] = defaultdict(list)
-        for item in surplus:
-            deleted[self._order.phase_of(member_of(item), is_added=False)].append(without_times(item))
-        for item in found.missing:
-            written[self._order.phase_of(member_of(item), is_added=not is_default(item))].append(item)
-        for phase in RepairPhase:
-            for start in range(0, len(deleted[phase]), BATCH_SIZE):
-                writer.delete(deleted[phase][start : start + BATCH_SIZE])
-            self.deleted += len(deleted[phase])
-            for start in range(0, len(written[phase]), BATCH_SIZE):
-                batch = written[phase][start : start + BATCH_SIZE]
-                self.written += len(batch) - len(writer.write(batch).refused)
+        return self._order.in_phases(map(without_times, surplus), found.missing)
+
+    def _repair(self, found: SetComparison, writer: BatchWriter) -> None:
+        for deleted, written in self._changes(found):
+            for start in range(0, len(deleted), BATCH_SIZE):
+                writer.delete(deleted[start : start + BATCH_SIZE])
+            self.deleted += len(deleted)
+            for start in range(0, len(written), BATCH_SIZE):
+                batch = written[start : start + BATCH_SIZE]
+                refused = writer.write(batch).refused
+                self.written += len(batch) - len(refused)
+                self._refused_bans.update(filter(self._order.may_be_meant_as_ban, refused))
+            if self._holds_back:
+                return
 
     def _compare(self, snapshot: PermifySnapshot, rules: VersionRules, *, reader: NodeClient) -> SetComparison:
         """Compare Permify's rows, except the rejected ones, with all that the node has."""
         token = current_snap_token(self._node)
 
         def admitted() -> Iterator[DataItem]:
-            items = live_items(snapshot, self.tenant)
-            return (item for item in items if not (isinstance(item, Rejected) or rules.fault_of(item)))
+            self._rejected_bans = 0
+            for item in live_items(snapshot, self.tenant):
+                if isinstance(item, Rejected) or rules.fault_of(item):
+                    self._rejected_bans += self._order.may_be_meant_as_ban(item)
+                else:
+                    yield item
 
         return compare(admitted, lambda: read_items(reader, DataPattern(), snap_token=token, page_size=_PAGE_SIZE))
 

@@ -10,7 +10,8 @@ apart. So a difference that the first full comparison finds is only a candidate.
    If it no longer has what we wrote and Ringward still does, write its present value, and verify that in turn.
 
 If the schema has bans, a repair takes the candidates in the phases of ``write_order.py``. A batch has the candidates of
-one phase, and is written only when the batch before it is.
+one phase, and is written only when the batch before it is. Once a row that may be a ban is refused, only the changes of
+the first phase are still made. Corrections always are, since they restore what the application wrote.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ from dataclasses import dataclass
 from itertools import chain, groupby, islice
 from typing import NamedTuple
 
-from ringward.sdk.rows import TIMED, Comparison, Difference, StoredRows, comparison
+from ringward.schema.dependencies import MemberKind
+from ringward.sdk.rows import PENDING, Comparison, Difference, StoredRows, comparison
 from ringward.transfer.reconcile.ended_grants import EndedGrants
 from ringward.transfer.reconcile.sides import AMBIGUOUS, INVALID, ApplicationSide, TenantSide
 from ringward.transfer.write_order import RepairPhase, WriteOrder
@@ -57,6 +59,7 @@ class ReconcileOptions:
     settle_s: float = 0.0
     reason: str = "reconciliation"
     allow_mass_deletion: bool = False
+    allow_rejected_bans: bool = False
 
 
 @dataclass(slots=True)
@@ -71,6 +74,8 @@ class ReconcileReport:
         extra: Items that only the tenant has.
         differing: Items that both have, with different values.
         refused: Rows that cannot be stored or repaired.
+        rejected_bans: Those of them that may be bans, and are not in effect as the application has them.
+        held_back: Changes that were not made because of those.
         unsettled: Differences that kept changing.
         has_written: Whether a write was sent.
     """
@@ -80,6 +85,8 @@ class ReconcileReport:
     extra: int = 0
     differing: int = 0
     refused: int = 0
+    rejected_bans: int = 0
+    held_back: int = 0
     unsettled: int = 0
     has_written: bool = False
 
@@ -183,7 +190,7 @@ class Reconciler:
                 )
 
         def is_exempt(found: Difference) -> bool:
-            if found.stored == TIMED:  # never deleted
+            if found.has_times:  # never deleted
                 return True
             # The deletions that --allow-empty has permitted do not count towards a mass deletion. Those are the rows
             # that only empty templates cover, and the rows that an empty template could have produced.
@@ -206,7 +213,7 @@ class Reconciler:
                 yield found
 
     def _phase_of(self, found: Difference) -> RepairPhase:
-        return self._order.phase_of((found.entity_type, found.name), is_added=found.wanted not in (None, "false"))
+        return self._order.phase_of((found.entity_type, found.name), is_added=not found.is_removal)
 
     def _batches(self, candidates: Comparison, due_at: float) -> Iterator[_RepairBatch]:
         """Yield the candidates in batches, interleaved with the earlier batches that wait for their next step."""
@@ -238,7 +245,15 @@ class Reconciler:
             raise RepairRefused(f"rows vanished during the run, beyond --max-deletions {self._options.max_deletions}")
         confirmed = self._without_ended(confirmed, may_be_recent=batch.round > 1)
         self._finish_write()  # also if there is nothing to write, so that its verification is not put off
-        self._start_write(batch._replace(differences=confirmed, is_written=True), pool)
+        self._start_write(batch._replace(differences=self._without_held_back(confirmed), is_written=True), pool)
+
+    def _without_held_back(self, confirmed: list[Difference]) -> list[Difference]:
+        """Count the changes that a rejected ban makes unsafe, and return the others."""
+        if self._options.allow_rejected_bans or not self.report.rejected_bans:
+            return confirmed
+        safe = [each for each in confirmed if self._phase_of(each) is RepairPhase.BAN_OR_REVOKE]
+        self.report.held_back += len(confirmed) - len(safe)
+        return safe
 
     def _without_ended(self, confirmed: list[Difference], *, may_be_recent: bool) -> list[Difference]:
         """Refuse the temporary grants that have ended, and return the other differences."""
@@ -284,9 +299,10 @@ class Reconciler:
     def _is_usable(self, found: Difference) -> bool:
         """Return whether a difference can be repaired exactly, and report it as refused if not."""
         if found.wanted in _UNUSABLE:
-            self._refuse(f"{found.entity}${found.name}: {_UNUSABLE[found.wanted]}")
-        elif found.stored == TIMED:
-            self._refuse(f"{found}: queries have no times, so it is left as it is")
+            self._refuse(f"{found.entity}${found.name}: {_UNUSABLE[found.wanted]}", _member_set_by(found))
+        elif found.has_times:
+            lacking = _member_set_by(found) if found.stored == PENDING else ()  # any other is in effect
+            self._refuse(f"{found}: queries have no times, so it is left as it is", lacking)
         else:
             return True
         return False
@@ -316,7 +332,7 @@ class Reconciler:
         self._writing = None
         refused = dict(chain.from_iterable(refusals))
         for each, reason in refused.items():
-            self._refuse(f"{each}: {reason}")
+            self._refuse(f"{each}: {reason}", _member_set_by(each))
         self._requeue(batch._replace(differences=[each for each in batch.differences if each not in refused]))
 
     def _requeue(self, batch: _RepairBatch) -> None:
@@ -337,9 +353,16 @@ class Reconciler:
                 self.report.differing += 1
             self._on_difference(each)
 
-    def _refuse(self, message: str) -> None:
+    def _refuse(self, message: str, lacking: Sequence[MemberKind] = ()) -> None:
+        """Report a row, which the tenant may now lack in one of some relations and attributes."""
         self.report.refused += 1
+        self.report.rejected_bans += any(map(self._order.may_be_ban, lacking))
         self._on_problem(f"refused: {message}")
+
+
+def _member_set_by(found: Difference) -> Sequence[MemberKind]:
+    """Return the relation or attribute that a repair would write a row of; nothing for a deletion."""
+    return () if found.wanted is None else [(found.entity_type, found.name)]
 
 
 def _whole_entities(differences: Sequence[Difference]) -> Iterator[Sequence[Difference]]:

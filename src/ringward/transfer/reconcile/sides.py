@@ -20,6 +20,7 @@ from ringward.model.renames.names import NO_TRANSLATION, NameTranslation
 from ringward.model.tuples import WILDCARD
 from ringward.node_access.data_text import DataItem
 from ringward.schema.compiled import CompiledSchema
+from ringward.schema.dependencies import MemberKind
 from ringward.sdk.rows import Row, StoredRows
 from ringward.storage.renames.twins import names_in
 from ringward.transfer.files.columns import Cells, RowTemplate, template_of
@@ -36,6 +37,9 @@ Key = tuple[str, ...]
 They are 0 entity type, 1 entity id, 2 relation or attribute, 3 subject type, 4 subject id and 5 subject relation. The
 last three are empty for an attribute.
 """
+
+Refuse = Callable[[str, Sequence[MemberKind]], object]
+"""Takes the message for a row that cannot be stored, and the relations and attributes that it may be meant for."""
 
 INVALID = "~invalid"
 """The value of an attribute whose cell cannot be read. It sorts after all JSON, so a comparison keeps it."""
@@ -84,12 +88,8 @@ class ApplicationSide:
             self._sources = [self._source(query) for query in queries]
         self.declared = [each for source in self._sources for each, _ in source.templates]
 
-    def read_all(self, refuse: Callable[[str], object]) -> Iterator[Row]:
-        """Yield the rows of one snapshot.
-
-        Args:
-            refuse: Called with a message for each row that cannot be stored.
-        """
+    def read_all(self, refuse: Refuse) -> Iterator[Row]:
+        """Yield the rows of one snapshot."""
         with self._database.snapshot():
             for source in self._sources:
                 with _naming(source.query):
@@ -135,14 +135,14 @@ class ApplicationSide:
     def _kind_of(self, entity_type: str, attribute: str) -> AttributeKind | None:
         return self.schema.entities[entity_type].attributes.get(self.new_names.name(entity_type, attribute))
 
-    def _read_source(self, source: _QuerySource, refuse: Callable[[str], object]) -> Iterator[Row]:
+    def _read_source(self, source: _QuerySource, refuse: Refuse) -> Iterator[Row]:
         for cells in self._database.rows(source.query.sql, {}):
             is_matched = source.query.skip_unmatched  # with that option, no row is refused as unmatched
             for declared, template in source.templates:
                 try:
                     row = self._checked_row(template, cells)
                 except InvalidRequest as error:
-                    refuse(f"{_described(source, cells)}: {error}")
+                    refuse(f"{_described(source, cells)}: {error}", [(declared.entity_type, declared.name)])
                     yield from _placeholder(source, declared, cells)
                     is_matched = True
                     continue
@@ -152,7 +152,8 @@ class ApplicationSide:
                     if row[6] not in _EMPTY_VALUES:
                         yield row
             if not is_matched:
-                refuse(f"{_described(source, cells)}: matches no template; --skip-unmatched skips such rows")
+                members = [(each.entity_type, each.name) for each, _ in source.templates]
+                refuse(f"{_described(source, cells)}: matches no template; --skip-unmatched skips such rows", members)
 
     def _read_some(self, source: _QuerySource, groups: Mapping[tuple[str, str], Sequence[Key]]) -> Iterator[Row]:
         for declared, template in source.templates:
