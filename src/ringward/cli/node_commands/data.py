@@ -482,10 +482,9 @@ def _copy(
                     if any(response.schema_version for response in batch):
                         for version in copier.copy_schemas():
                             show(FeedResponse(changes={"snap_token": position.token}, schema_version=version))
-                    copier.copy(*(response.changes for response in batch))
-                    for response in batch:
-                        position.advance(response.changes.snap_token)
-                        show(FeedResponse(changes=response.changes))
+                    for copied in copier.copy(*(response.changes for response in batch)):
+                        position.advance(copied.snap_token)
+                        show(FeedResponse(changes=copied))
                     copier.ledger.poll()
         except KeyboardInterrupt:
             _require_no_difference(copier, position, target.address)
@@ -509,6 +508,8 @@ def _batches_to_copy(node: NodeClient, snap_token: str, *, schemas: bool, once: 
 def _require_no_difference(copier: ChangeCopier, position: CopyPosition, address: str) -> None:
     """End the command if the copy may differ from its source, now or once it has stopped."""
     differences = [f"{address} refused {copier.refused} changes, so the two differ"] if copier.refused else []
+    if bans := copier.refused_bans:
+        differences.append(f"{bans} of them may be bans, which have no effect there: its checks may allow too much")
     if position.has_unverified:
         differences.append(f"{address} may lack changes of the last run; confirm the copy with `ringward compare`")
     waiting = copier.waiting.values()

@@ -12,24 +12,30 @@ from contextlib import suppress
 import grpc
 
 from ringward.model.attributes import Attribute
+from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
+from ringward.model.undo import RowKey
+from ringward.node_access.change_request import APPLY, PatternChange, apply_request
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern, Stored, shape_of, without_times
 from ringward.node_access.feed import item_of, stores_times
 from ringward.node_access.pages import read_items, schema_versions
 from ringward.node_access.retries import RetryingCaller
+from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit
 from ringward.transfer.following.renamed_rows import ItemChange, RenamedRows
 from ringward.transfer.following.schema_copier import SchemaCopier
 from ringward.transfer.ledger import WriteLedger, WritesLost, WrittenDefinitions
+from ringward.transfer.write_order import PhaseChanges
 from ringward.transfer.writing import BatchWriter, copying, delete_by_pattern, write_items
 
 _log = logging.getLogger(__name__)
 
 _SEPARATOR = re.compile("[@:|]")  # Permify cannot parse bundle text with one of these in an id
 _REFUSALS = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.OUT_OF_RANGE)
-_DELETIONS_AT_ONCE = 1000
+_NOT_AT_ONCE = (*_REFUSALS, grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.UNIMPLEMENTED)
+_CHANGES_AT_ONCE = 1000
 
 
 class _NamesChanged(Exception):
@@ -48,6 +54,7 @@ class ChangeCopier:
     Attributes:
         ledger: Has the writes to the target.
         refused: The number of items that the target has refused.
+        refused_bans: How many of those may be bans.
         waiting: For a target without times, the relationships that have yet to be written or deleted there.
 
     Raises:
@@ -56,7 +63,9 @@ class ChangeCopier:
 
     def __init__(self, source: NodeClient, target: NodeClient, *, with_schemas: bool = False) -> None:
         self.refused = 0
+        self.refused_bans = 0
         self.waiting: dict[RelationTuple, Relationship] = {}
+        self._skipped: set[RowKey] = set()  # what the target has refused of the current transactions
         self._source = source
         self._target = target = copying(target)
         self._caller = RetryingCaller(target)
@@ -95,9 +104,10 @@ class ChangeCopier:
         self.ledger.expect(self._target.tenant, WrittenDefinitions(self._versions, self._schemas.former_bundles))
         return copied
 
-    def copy(self, *transactions: FeedCommit) -> None:
-        """Apply consecutive transactions as one: first what they leave deleted, then what they leave written.
+    def copy(self, *transactions: FeedCommit) -> Sequence[FeedCommit]:
+        """Apply what consecutive transactions leave deleted or written, and return them without the refused items.
 
+        That takes one transaction if the target accepts it, and else one or more for each phase of ``write_order.py``.
         Copying them twice is harmless.
 
         Raises:
@@ -106,6 +116,7 @@ class ChangeCopier:
         """
         changes = [(item_of(change), change.operation) for each in transactions for change in each.data_changes]
         snap_token = transactions[-1].snap_token
+        self._skipped.clear()
         if changes:
             # Without schemas, the feed does not report the version that drops a name, but only its deletions.
             deletes = FeedChange.OPERATION_DELETE in {item.key: operation for item, operation in changes}.values()
@@ -117,6 +128,11 @@ class ChangeCopier:
             except CallFailed as error:
                 raise CallFailed(f"cannot copy to {self._target.address}: {error}", error.code) from error
         self._renamed.advance(snap_token)
+        return [*map(self._without_skipped, transactions)] if self._skipped else transactions
+
+    def _without_skipped(self, transaction: FeedCommit) -> FeedCommit:
+        changes = [each for each in transaction.data_changes if item_of(each).key not in self._skipped]
+        return FeedCommit(snap_token=transaction.snap_token, data_changes=changes)
 
     def _copy_changes(self, changes: Sequence[ItemChange], snap_token: str) -> None:
         """Apply the changes, and start over if a refusal is due to a rename that had not been noticed."""
@@ -150,16 +166,43 @@ class ChangeCopier:
                 self._wait_for(item)
             else:
                 written.append(self._without_times(item))
-        try:
-            self._delete(deleted, snap_token)
-        except CallFailed as error:
-            if error.code is grpc.StatusCode.NOT_FOUND:
-                self._look_for_rename()
-            raise
-        self._write(written)
+        if not (written and self._try_at_once(deleted, written)):
+            self._apply_in_phases(deleted, written, snap_token)
         if rules := self._renamed.target_rules:
             for item in written:
                 rules.warn_if_ineffective(without_times(item))
+
+    def _try_at_once(self, deleted: Sequence[Stored], written: Sequence[DataItem]) -> bool:
+        """Make the changes in one transaction, and return whether the target has accepted that."""
+        if len(deleted) + len(written) > _CHANGES_AT_ONCE or (deleted and not self._is_ringward):
+            return False
+        if any(shape_of(without_times(item)) in self._pinned for item in written):
+            return False
+        try:
+            if deleted:
+                change = PatternChange(delete=[*map(_pattern_of, deleted)], write=written)
+                self._caller.call(APPLY, apply_request(self._target.tenant, change), ApplyResponse)
+            else:
+                write_items(self._caller, self._target.tenant, written)
+        except (CallFailed, InvalidRequest) as error:
+            if isinstance(error, CallFailed) and error.code not in _NOT_AT_ONCE:
+                raise
+            self._look_for_rename()
+            return False
+        return True
+
+    def _apply_in_phases(self, deleted: Sequence[Stored], written: Sequence[DataItem], snap_token: str) -> None:
+        phases = [*self._renamed.write_order.in_phases(deleted, written)]
+        if self._is_ringward and not written:  # deletions share a transaction, as far as they fit into one
+            phases = [PhaseChanges([item for phase in phases for item in phase.deleted], ())]
+        for phase in phases:
+            try:
+                self._delete(phase.deleted, snap_token)
+            except CallFailed as error:
+                if error.code is grpc.StatusCode.NOT_FOUND:
+                    self._look_for_rename()
+                raise
+            self._write(phase.written)
 
     def _delete(self, items: Sequence[Stored], snap_token: str) -> None:
         bundled = []
@@ -169,8 +212,8 @@ class ChangeCopier:
                 bundled.append(item)
             else:
                 self._delete_by_filter(item, snap_token)
-        for start in range(0, len(bundled), _DELETIONS_AT_ONCE):
-            BatchWriter(self._target).delete(bundled[start : start + _DELETIONS_AT_ONCE])
+        for start in range(0, len(bundled), _CHANGES_AT_ONCE):
+            BatchWriter(self._target).delete(bundled[start : start + _CHANGES_AT_ONCE])
 
     def _delete_by_filter(self, item: Stored, snap_token: str) -> None:
         """Delete an item with Data.Delete, and write back the usersets that its filter also deletes.
@@ -178,8 +221,8 @@ class ChangeCopier:
         The filter for ``group:a`` also matches ``group:a#member``. Such usersets are read from the source, so that a
         run that ends between the two calls does not lose them.
         """
+        pattern = _pattern_of(item)
         if isinstance(item, RelationTuple):
-            pattern = DataPattern(*item)
             found = read_items(self._source, pattern, snap_token=snap_token)
             usersets: list[DataItem] = [
                 Relationship(each.key)
@@ -187,7 +230,6 @@ class ChangeCopier:
                 if isinstance(each, Relationship) and each.key != item and each.period.holds_at(time.time())
             ]
         else:
-            pattern = DataPattern(item.entity_type, item.entity_id, attribute=item.name)
             usersets = []
         delete_by_pattern(self._caller, self._target.tenant, pattern)
         self._write(usersets)
@@ -215,9 +257,13 @@ class ChangeCopier:
                 return
         self.ledger.look_for_loss()  # the version that admits the item may be lost
         self.refused += 1
+        is_ban = self._renamed.may_be_ban(items[0])
+        self.refused_bans += is_ban
+        self._skipped.update(form.key for form in self._renamed.all_forms(items[0]))
         can_follow_schemas = self._is_ringward and not self._schemas
         hint = "; if it needs a newer schema, copy with --schemas" if can_follow_schemas else ""
-        _log.warning(f"{self._target.address} refuses {items[0]}: {refusal}{hint}")
+        effect = ". It may be a ban, and has no effect there" if is_ban else ""
+        _log.warning(f"{self._target.address} refuses {items[0]}: {refusal}{hint}{effect}")
 
     def _try_write(self, items: Sequence[DataItem], version: str) -> str:
         """Write the items, and return why the target refused them, or "" on success."""
@@ -240,3 +286,9 @@ class ChangeCopier:
     def _wait_for(self, item: Relationship) -> None:
         self.waiting[item.key] = item
         _log.warning(f"{self._target.address} cannot keep the times of {item}: they apply only while this copy runs")
+
+
+def _pattern_of(item: Stored) -> DataPattern:
+    if isinstance(item, RelationTuple):
+        return DataPattern(*item)
+    return DataPattern(item.entity_type, item.entity_id, attribute=item.name)

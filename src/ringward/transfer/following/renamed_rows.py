@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import product
@@ -37,6 +37,7 @@ from ringward.transfer.backup.catalog import read_versions, versions_up_to
 from ringward.transfer.backup.rename_history import renames_in, renames_of
 from ringward.transfer.backup.schema_versions import VersionRules
 from ringward.transfer.refusals import if_implemented
+from ringward.transfer.write_order import Stage, WriteOrder
 
 ItemChange = tuple[DataItem, FeedChange.Operation]
 
@@ -53,6 +54,7 @@ class _CopySide:
         snap_token: A state at which ``version`` was the latest; empty for a node without the Backup service.
         renames: All that the tenant has ever had.
         rules: Those of its versions; None without the Backup service, or if its rules cannot be compiled here.
+        order: That of its latest version; None without ``rules``.
     """
 
     node: NodeClient
@@ -61,6 +63,7 @@ class _CopySide:
     text: str = ""
     renames: Collection[Rename] = field(default_factory=set)
     rules: VersionRules | None = None
+    order: WriteOrder | None = None
 
     def refresh(self) -> bool:
         """Read the head, and return whether the latest version is another one."""
@@ -77,6 +80,7 @@ class _CopySide:
             self.renames = renames_of(renames_in(versions))
             with suppress(RulesUnavailable):
                 self.rules = VersionRules(versions, self.node.tenant)
+                self.order = WriteOrder(self.rules.latest)
             return True
         return False
 
@@ -111,6 +115,20 @@ class RenamedRows:
     def target_rules(self) -> VersionRules | None:
         """The rules of the target's versions, as they were last read."""
         return self._target.rules
+
+    @property
+    def write_order(self) -> WriteOrder:
+        """The order for the target's schema; for the source's if that is unknown."""
+        return self._target.order or self._source.order or WriteOrder(None)
+
+    def may_be_ban(self, item: DataItem) -> bool:
+        """Return whether an item may be a ban at the source."""
+        order = self._source.order or self.write_order
+        return any(order.stage_of(form) is not Stage.GRANTS for form in self.all_forms(item))
+
+    def all_forms(self, item: DataItem) -> Iterable[DataItem]:
+        """Return an item under all names that it has had on either side."""
+        return self._names.all_forms(item) if self._names else [item]
 
     def refresh(self) -> bool:
         """Read both schemas again; return whether one has changed, and a rename matters to the copy."""
@@ -204,6 +222,7 @@ class _NameMap:
         for entity_type, old, new, _ in renames:
             names = related.get((entity_type, old), {old}) | related.get((entity_type, new), {new})
             related |= {(entity_type, name): names for name in names}
+        self._related = related
         self._target_twins = target.new_names.names.keys()
         self._at_target: dict[_Member, Collection[str]] = {}
         self.is_identity = source.renames == target.renames
@@ -225,11 +244,19 @@ class _NameMap:
 
     def at_target(self, item: DataItem) -> Iterable[DataItem]:
         """Return the forms in which the target needs an item of the source."""
-        choices = [self._at_target.get(member, member[1:]) for member in _members(item)]
-        if isinstance(item, Attribute):
-            return [item._replace(name=name) for name in choices[0]]
-        keys = (item.key._replace(relation=one, subject_relation=other) for one, other in product(*choices))
-        return [Relationship(key, item.period) for key in keys]
+        return _forms(item, self._at_target)
+
+    def all_forms(self, item: DataItem) -> Iterable[DataItem]:
+        """Return an item under all names that its members have had."""
+        return _forms(item, self._related)
+
+
+def _forms(item: DataItem, names: Mapping[_Member, Collection[str]]) -> Iterable[DataItem]:
+    choices = [names.get(member, member[1:]) for member in _members(item)]
+    if isinstance(item, Attribute):
+        return [item._replace(name=name) for name in choices[0]]
+    keys = (item.key._replace(relation=one, subject_relation=other) for one, other in product(*choices))
+    return [Relationship(key, item.period) for key in keys]
 
 
 def _declared(schema: CompiledSchema, entity_type: str, names: Iterable[str]) -> set[str]:
