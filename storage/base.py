@@ -113,13 +113,13 @@ class RequiredSchema(NamedTuple):
 
     Attributes:
         names: Given with ``era`` for a version that the caller has pinned, which a rename may then have retired.
-        allows_detached: Whether rows may have the old name of that version's clause after the rename has ended.
+        is_copy: Whether that version may be retired, and rows may have the old name of its clause after the rename.
     """
 
     version: str
     names: SchemaNames = NO_NAMES
     era: int = 0
-    allows_detached: bool = False
+    is_copy: bool = False
 
     def not_found(self, tenant: str) -> NotFound:
         """Return the error for a tenant that does not meet the requirement."""

@@ -131,11 +131,10 @@ def with_twins(changes: Changeset, log: RenameLog) -> Changeset:
 def _expanded(change: AtomicChange, schema: RequiredSchema | None, log: RenameLog) -> AtomicChange:
     """Return a change for both names of each live rename; raise NotFound if it has a name that was dropped."""
     log.ensure_not_dropped(names_in_change(change))
-    if schema is not None:
+    if schema is not None and not schema.is_copy:
         if error := log.retirement(schema.names, schema.era):
             raise error
-        if not schema.allows_detached:
-            log.ensure_not_detached(schema.names, names_in_change(change))
+        log.ensure_not_detached(schema.names, names_in_change(change))
     # Preconditions stay as they are, since a row exists exactly if its twins do.
     deletes = [form for where in change.deletes for form in _filter_forms(where, log)]
     return AtomicChange(change.preconditions, deletes, [with_twins(changes, log) for changes in change.writes])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterable, Sequence
+from dataclasses import replace
 
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidSchema
 from ringward.model.renames.log import RenameLog
@@ -19,6 +20,23 @@ def renames_of(schema: SchemaNode, faults: Faults) -> tuple[Rename, ...]:
     """Return the renames of a schema, sorted."""
     renames = [rename for entity in schema.entities for rename in _in_entity(entity, schema.source, faults)]
     return tuple(sorted(renames))
+
+
+def with_other_names(schema: CompiledSchema, log: RenameLog, *, has_ended_too: bool = False) -> CompiledSchema:
+    """Return a schema that takes the name that it lacks of each live rename for an old name.
+
+    Args:
+        has_ended_too: Whether it takes all names that a member has had. A rename moves orphaned rows too, so a copy
+            has rows that only an earlier version admits, under a name that this version does not know.
+    """
+    clauses = set(schema.renames)
+    renames = {each for step in log.steps for each in step.live} if has_ended_too else log.live
+    for entity_type, old, new, is_attribute in renames:
+        names = log.all_names_of(entity_type, old) if has_ended_too else {old, new}
+        declared = [name for name in names if schema.declares(entity_type, name, is_attribute=is_attribute)]
+        if len(declared) == 1:
+            clauses |= {Rename(entity_type, name, declared[0], is_attribute) for name in names if name != declared[0]}
+    return replace(schema, renames=tuple(sorted(clauses))) if len(clauses) > len(schema.renames) else schema
 
 
 async def ensure_old_names_exist(

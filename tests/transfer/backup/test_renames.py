@@ -10,8 +10,8 @@ from ringward.node_access.pages import schema_versions
 from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.schema_versions import is_same_schema
 from ringward.transfer.following import change_copier
-from ringward.transfer.writing import write_items
-from tests.support.filled_nodes import clear, command, create, rows_of
+from ringward.transfer.writing import copying, write_items
+from tests.support.filled_nodes import command, create, rows_of
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until, started
 from tests.support.renamed_schemas import BOTH, LIVE, NEW, OLD
@@ -143,18 +143,19 @@ def test_a_restore_does_not_stop_at_a_version_that_ignores_the_bans_of_the_tenan
     assert set(rows_of(target)) > set(map(renamed, ROWS))
 
 
-def test_an_orphan_of_a_retired_version_is_rejected_and_all_else_is_restored(source, target, tmp_path):
+@pytest.mark.parametrize("versions", ["live", "live new"])
+@pytest.mark.parametrize("sides", [("source", "target"), ("target", "source")])
+def test_orphans_from_before_a_rename_are_restored(request, tmp_path, sides, versions):
+    source, target = map(request.getfixturevalue, sides)
     fill(source)
-    write_version(source, f"{OLD}entity log {{ relation reader @user }}")
-    command(source, "data", "write", orphan := "log:1#reader@user:ann")
-    go_through(source, "live")
+    wider = OLD.replace("relation blocked @user", "relation blocked @log @user")
+    write_version(source, f"{wider}entity log {{ relation reader @user @team#member }}")
+    command(source, "data", "write", "log:1#reader@user:ann", "log:1#reader@team:x#member", "doc:1#blocked@log:1")
+    write_version(copying(source), OLD)
+    go_through(source, versions)
     exported(source, target, tmp_path)
     assert_equal(source, target)
-    go_through(source, "new")
-    command(source, "export", tmp_path / "after.jsonl")
-    command(clear(target), "import", tmp_path / "after.jsonl", code=1)
-    assert set(rows_of(target)) == set(rows_of(source)) - {orphan}
-    assert "a rename has retired" in (tmp_path / "after.rejected.csv").read_text()
+    assert {"log:1#reader@user:ann", "log:1#reader@team:x#people", "doc:1#banned@log:1"} < set(rows_of(target))
 
 
 def test_a_clause_is_not_the_same_as_declaring_both_names(source, tmp_path):

@@ -18,7 +18,7 @@ from functools import lru_cache
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.model.attributes import Attribute
-from ringward.model.errors import AuthzError, InvalidSchema, LimitExceeded
+from ringward.model.errors import AuthzError, InvalidSchema, LimitExceeded, NotFound
 from ringward.model.renames.names import Rename
 from ringward.model.tuples import RelationTuple
 from ringward.node_access.cel_text import NotPrintable
@@ -28,9 +28,11 @@ from ringward.node_access.schema_text import print_definition
 from ringward.schema.admission import admit_row, ensure_effective, ensure_effective_in_latest, has_nan
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.renames import with_other_names
 from ringward.schema.restrictions import Restrictions, is_default
 from ringward.schema.rules.cel_library import HAS_CEL
 from ringward.storage.base import SchemaRecord
+from ringward.storage.renames.twins import names_in
 from ringward.transfer.backup.rename_history import renames_in
 from ringward.transfer.source import Conditional, Rejected, RowRules, with_placeholder_ids
 
@@ -49,7 +51,8 @@ def _restrictions(text: str) -> Restrictions:
 class VersionRules(RowRules):
     """Accepts the rows that any of a tenant's schema versions admits; a fault is in terms of the latest.
 
-    A version that a rename has retired admits nothing, since no write can pin it. The class is thread-safe.
+    A version admits a row under any name that a rename has given it since, and under no name that one has dropped. The
+    class is thread-safe.
 
     Args:
         versions: The versions, oldest first, with the ids that they have at the target. Older ones are compiled only if
@@ -93,11 +96,11 @@ class VersionRules(RowRules):
         version, _ = self._admission(item)
         if not (version and (latest := self.latest)):
             return ""
-        pinned = next(record.text for record in self._versions if record.version == version)
+        pinned = self._with_all_names(next(each.text for each in self._versions if each.version == version))
         restrictions = _restrictions(self._versions[-1].text)
         try:
             ensure_effective(latest, restrictions, item)
-            ensure_effective_in_latest(item, pinned=_restrictions(pinned), latest=latest, restrictions=restrictions)
+            ensure_effective_in_latest(item, pinned=Restrictions(pinned), latest=latest, restrictions=restrictions)
         except AuthzError as error:
             return str(error)
         return ""
@@ -130,21 +133,23 @@ class VersionRules(RowRules):
         return found
 
     def _search(self, item: Stored) -> tuple[str, str]:
+        row = item if isinstance(item, Attribute) else with_placeholder_ids(item)
+        try:
+            self.renames.ensure_not_dropped(names_in(row))
+        except NotFound as error:
+            return "", str(error)
         fault = ""
-        era = len(self.renames.steps)
         for record in reversed(self._versions):
-            own_era = era
-            if era and self.renames.steps[era - 1].version == record.version:
-                era -= 1
             try:
-                admit_row(_compile(record.text), item if isinstance(item, Attribute) else with_placeholder_ids(item))
+                admit_row(self._with_all_names(record.text), row)
             except AuthzError as error:
                 fault = fault or str(error)
             else:
-                if self.renames.retirement(_compile(record.text), own_era):
-                    return "", f"{fault}; only versions that a rename has retired admit it, such as {record.version}"
                 return record.version, ""
         return "", fault or "the tenant has no schema"
+
+    def _with_all_names(self, text: str) -> CompiledSchema:
+        return with_other_names(_compile(text), self.renames, has_ended_too=True)
 
 
 def require_rule_support(versions: Sequence[SchemaRecord]) -> None:

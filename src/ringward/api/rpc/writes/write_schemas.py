@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple, TypeVar
 
@@ -23,12 +22,12 @@ from ringward.model.attributes import Attribute
 from ringward.model.caller import Allowance
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.renames.log import RenameLog
-from ringward.model.renames.names import Rename
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.model.turns import in_slices
 from ringward.schema.admission import admit_attribute, admit_tuple, ensure_effective, ensure_effective_in_latest
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.dependencies import MemberKind
+from ringward.schema.renames import with_other_names
 from ringward.schema.restrictions import member_of
 from ringward.schema.unsafe_changes import SchemaPair
 from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
@@ -144,18 +143,9 @@ async def schemas_at(invoker: Invoker, head: TenantHead, *, version: str = "") -
         return WriteSchemas(tenant, pinned, pinned, pinned.schema, renames, RequiredSchema(newest))
     latest = await invoker.resolver.plan(tenant, newest or latest_version(tenant, head))
     is_copy = Allowance.INEFFECTIVE_ROWS in allowances()
-    required = RequiredSchema(newest, names=pinned.schema, era=pinned.era, allows_detached=is_copy)
-    return WriteSchemas(tenant, latest, pinned, _with_both_names(pinned.schema, renames), renames, required)
-
-
-def _with_both_names(schema: CompiledSchema, renames: RenameLog) -> CompiledSchema:
-    """Return a schema that takes the name that it lacks of each live rename for an old name."""
-    clauses = [
-        Rename(each.entity_type, each.other(declared[0]), declared[0], each.is_attribute)
-        for each in renames.live
-        if len(declared := each.declared_in(schema)) == 1
-    ]
-    return replace(schema, renames=tuple(sorted({*schema.renames, *clauses}))) if clauses else schema
+    required = RequiredSchema(newest, names=pinned.schema, era=pinned.era, is_copy=is_copy)
+    names = with_other_names(pinned.schema, renames, has_ended_too=is_copy)
+    return WriteSchemas(tenant, latest, pinned, names, renames, required)
 
 
 @lru_cache(1024)
