@@ -123,6 +123,12 @@ def test_a_short_row_may_lack_a_ban(tenant: Run, column: str, template: str) -> 
     assert stored(tenant) == [GRANT]
 
 
+def test_a_row_of_one_relationship_may_end_before_its_subject_relation(tenant: Run) -> None:
+    header = "entity_type,entity_id,relation,subject_type,subject_id,subject_relation"
+    tenant("import", file(lines(header, "shed,s1,opener,user,zoe")))
+    assert stored(tenant) == [GRANT]
+
+
 def test_a_short_row_is_padded_if_the_schema_has_no_bans(empty: Run) -> None:
     empty("schema", "write", "-", stdin=SCHEMA.replace(" not barred not risky(risk)", ""))
     templates = ("--row=shed:{id}#opener@user:{opener}", "--row=shed:{id}#barred@user:{barred}")

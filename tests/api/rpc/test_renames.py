@@ -394,7 +394,7 @@ async def test_a_late_clause_needs_an_old_name_that_some_version_had(channel):
     late = forgotten.replace("reader @user @team#member", "reader @user @team#member renamed from viewer")
     async with refused(Status.FAILED_PRECONDITION, "no version has had the relation doc#veiwer"):
         await client.write_schema(late.replace("from viewer", "from veiwer"))
-    await client.write_schema(late)
+    await client.allowing("revived-grants").write_schema(late)
     assert await client.can(EVE)
 
 

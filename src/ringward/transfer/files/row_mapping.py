@@ -78,7 +78,7 @@ class RowMapper:
         self._repeated = {place: first for place, first in firsts.items() if first in used | settled}
         self.unmapped = [place for place in unused if place not in self._repeated]
         limiting = [*self._bounds, *self._conditions.parts, *(place for place, _ in self._filters)]
-        if context.has_bans():  # any cell may be a ban, or a part of one
+        if len(given) > 1 and context.has_bans():  # one template may grant, while another lacks the cell of its ban
             limiting += used
         self.min_cells = max((place + 1 for place in limiting if place is not None), default=0)
 
