@@ -90,7 +90,8 @@ def run(program, *, release, home, addresses):
     variables = {
         "HOME": str(home),
         "PATH": os.pathsep.join(map(str, path)),
-        "PYTHONPATH": str(sdk / "python"),
+        # A release's command starts some processes of its own, which must run the same release.
+        "PYTHONPATH": os.pathsep.join(map(str, (sdk / "python", *([sdk.parent / "src"] if release else ())))),
         **client_variables(program, sdk, home),
     }
     command = ["bash", "-euo", "pipefail", "-c", script, HERE / program]

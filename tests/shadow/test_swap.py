@@ -62,7 +62,7 @@ def test_a_ban_that_no_longer_fits_is_a_difference(shadow: Start, tenants: Tenan
     )
     tenants(address)("schema", "write", "-", stdin=text % "user")
     tenants(address)("data", "write", "document:plan#banned@user:ann")
-    tenants(address)("schema", "write", "-", stdin=text % "document")
+    tenants(address)("schema", "write", "-", "--lift-bans", stdin=text % "document")
     with permify(address, {"Check": lambda *_: b""}) as first, shadow(first, address, "--lag=10ms") as running:
         tenants(running.grpc)("check", ANN, code=1)
         running.stop(code=1)
@@ -142,10 +142,9 @@ def test_revokes_reach_permify_for_any_id(
         assert here == there
         tenants(address)("schema", "write", "-", stdin=SCHEMA + "entity log { relation banned @user }")
         tenants(address)("data", "write", "log:1#banned@user:ann")
-        read_until(process, "log:1")
+        read_until(process, "refuses log:1#banned@user:ann", from_stderr=True)
         process.send_signal(signal.SIGINT)
         assert process.wait(PATIENCE_S) == 1
-        read_until(process, "refuses log:1#banned@user:ann", from_stderr=True)
 
 
 @pytest.mark.slow

@@ -22,6 +22,7 @@ from ringward.storage.postgres.write.history import author_statement, authors_se
 from ringward.storage.postgres.write.locks import locks_on_schemas, locks_on_tenant_and_schemas
 from ringward.storage.postgres.write.permits import TransactionKind
 from ringward.storage.postgres.write.renames import apply_step, read_rename_log
+from ringward.storage.postgres.write.schedule import MAINTAINS_TIMES
 from ringward.storage.postgres.write.transaction_record import TransactionRecord, finish_long, record_transaction
 from ringward.storage.postgres.write.writer import PostgresWriter
 from ringward.storage.renames.rows import author_of_rows
@@ -86,7 +87,8 @@ class _Appender:
             return record
         step = (await read_rename_log(connection, self._tenant)).step_to(version, new.names)
         if new.guard:
-            await connection.execute(PLAN_FOR_FILTERS)
+            # The history's trigger fails a recorded transaction that ignores the tenant's times. This one changes none.
+            await connection.execute(PLAN_FOR_FILTERS + (MAINTAINS_TIMES if record.has_times else ""))
             new.guard.judge([await read_groups(connection, self._tenant, where) for where in new.guard.filters])
         if step is not None:
             step = step._replace(xid=record.id + record.id_offset, time=record.created_at.timestamp())

@@ -117,6 +117,13 @@ async def test_a_ban_that_starts_later_counts(client):
         await client.write_schema(LOCKED)
 
 
+async def test_a_guarded_version_is_stored_beside_temporary_relationships(client):
+    grant = {"tuple": tuple_message(GRANT), "ends_at": {"seconds": 4_000_000_000}}
+    await client.call("Changes.Apply", changes_pb2.ApplyRequest(tenant_id=TENANT, relationships=[grant]))
+    await client.write_schema(LOCKED)
+    assert await client.can(ZOE)
+
+
 async def test_only_attributes_that_are_set_count(client):
     closed = SHEDS.replace("sealed", "closed")
     await client.write(attributes=["shed:s1$sealed|boolean:true", "shed:s2$sealed|boolean:false"])

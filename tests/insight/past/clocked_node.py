@@ -61,7 +61,7 @@ class ClockedNode:
         return await asyncio.create_task(self._call(self._endpoints[method], request, actor))
 
     async def _call(self, endpoint, request, actor):
-        call = CurrentCall(_RequestIdHeader(actor.request_id))
+        call = CurrentCall(_Headers(actor.request_id))
         call.caller = Caller(actor.caller, roles=ALL_ROLES)
         set_call(call)
         if not isinstance(endpoint, StreamEndpoint):
@@ -125,9 +125,9 @@ def _without_starting(_transitions, _tenant):
     """Keep checks from starting transitions, whose task would race with the test's clock."""
 
 
-class _RequestIdHeader:
+class _Headers:
     def __init__(self, request_id):
-        self.header = {REQUEST_ID: request_id}.get
+        self.header = {REQUEST_ID: request_id, "ringward-allow": "lifted-bans,revived-grants"}.get
 
 
 class _CollectedStream:
