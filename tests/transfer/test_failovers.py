@@ -173,12 +173,14 @@ def test_nodes_of_earlier_releases_show_the_loss(stack, tmp_path, table, release
 
 @pytest.mark.extended
 def test_progress_without_a_journal_resumes_with_a_warning_and_begins_anew_after_a_loss(site, table):
+    grants = tuple(row.replace("banned", "viewer") for row in ROWS)  # the position advances only in their stage
+    table.write_text("\n".join(grants))
     imported(site, table, {1: site.lag, 3: interrupt}, code=130)
     next(Path.home().rglob("*.batches")).unlink()  # as 0.6.0 leaves it
     sent, messages = imported(site, table, {1: site.fail_over}, code=2)
     assert (sent, "saved only its position" in messages) == ("4567", True)
     imported(site, table)
-    assert rows_of(site.node) == ROWS
+    assert rows_of(site.node) == grants
 
 
 def test_a_lost_schema_fails_the_import(site, tmp_path):

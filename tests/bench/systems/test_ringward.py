@@ -200,7 +200,7 @@ async def test_a_deletion_follows_the_stored_token_and_a_budget_of_zero_leaves_n
         assert running.restart is not None
         await running.restart(0)
         await agrees(endpoint, [check], [False])
-        await agrees(endpoint.with_style(RequestStyle(snapshot="entity")), [check], [True])
+        await agrees(endpoint.with_style(RequestStyle(snapshot="entity", is_at_snapshot=True)), [check], [True])
         assert await read_metric(running.metrics[0], "ringward_index_tenants") == 0
 
 

@@ -45,7 +45,7 @@ async def test_tokens_cursors_and_watches_do_not_outlive_their_writes(language, 
         client.delete("document:a#owner@user:kim")
 
         assert "were lost" in ask(driver, "next_commit")["error"]["text"]
-        assert "error" in ask(driver, "entities_page", **lookup, cursor=cursor)
+        assert not ask(driver, "entities_page", **lookup, cursor=cursor)["result"]["ids"]
         assert "were lost" in ask(driver, "relationships", snap_token=lost)["error"]["text"]
         assert ask(driver, "check", **question, entity="document:a", snap_token=lost) == {"result": False}
         ask(driver, "watch", snap_token=kept)

@@ -53,6 +53,7 @@ def old_driver(tmp_path_factory):
 def test_the_driver_of_0_4_0_passes_its_scenarios(old_driver, secured_node, names):
     file = source_of("0.4.0") / "tests" / "sdk" / "languages" / "scenarios.yaml"
     scenarios = yaml.safe_load(file.read_text("utf-8"))["scenarios"]
+    del scenarios["snap tokens"]  # expects a token to hide a later revocation
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with (
         grpc_proxy(secured_node, faults := Faults()) as address,

@@ -163,6 +163,7 @@ def test_the_programs_of_0_4_compile_and_pass(packed, node, secured_node, tmp_pa
     for name in "arguments", "transport":
         assert_file_passes(project / "test" / f"{name}.test.js")
     file = yaml.safe_load((source_of("0.4.0") / "tests/sdk/languages/scenarios.yaml").read_text("utf-8"))
+    del file["scenarios"]["snap tokens"]  # expects a token to hide a later revocation
     for steps in file["scenarios"].values():
         play(steps, driver=project / "test" / "driver.js", node=secured_node)
 
