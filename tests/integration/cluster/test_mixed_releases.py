@@ -91,7 +91,9 @@ async def test_old_nodes_fail_on_a_schema_with_wildcards(mixed: Fleet) -> None:
     pages = SCHEMA + PAGES % "viewer not editor"
     async with client_of(mixed["a"].client_address) as new, client_of(mixed["o"].client_address) as old:
         await new.write_schema(pages)
-        await new.allowing("ineffective-rows").write("page:1#editor@user:*", *(f"page:1#viewer@{user}" for user in USERS))
+        await new.allowing("ineffective-rows").write(
+            "page:1#editor@user:*", *(f"page:1#viewer@{user}" for user in USERS)
+        )
         await ensure_viewers(mixed, "ao", "page:1", USERS)
         await new.write_schema(pages.replace("editor @user", "editor @user:*"))
         outcomes = [{await outcome(client, user) for user in USERS} for client in (new, old)]
