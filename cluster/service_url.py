@@ -11,7 +11,7 @@ from urllib.parse import unquote
 
 from ringward.model.client_tls import client_context
 from ringward.model.errors import Misconfigured
-from ringward.text.encoding import in_plain_utf8
+from ringward.text.encoding import decode_text
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +116,8 @@ def tls_context(ca: str, *, shown: str) -> ssl.SSLContext:
     if not ca:
         return client_context()
     try:
-        return client_context(cadata=in_plain_utf8(Path(ca).read_bytes()).decode("ascii", "ignore"))
+        # ssl takes only ASCII, but the comments between certificates may have other characters.
+        return client_context(cadata=decode_text(Path(ca).read_bytes()).encode("ascii", "ignore").decode())
     except (OSError, ValueError) as error:
         raise Misconfigured(f"{shown}: the CA in {ca!r} cannot be read: {error}") from error
 

@@ -143,7 +143,7 @@ def test_a_file_that_cannot_be_read_is_one_problem(tmp_path: Path) -> None:
     assert "not valid YAML" in from_file(write(tmp_path, "a: [")).problems[0]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_file_encoding_is_detected_by_byte_order_mark(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "config.yaml"
     path.write_bytes("distributed:\r\n  zone: Köln\r\n".encode(encoding))

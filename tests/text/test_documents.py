@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gzip
 import select
+import socket
 import threading
 import time
 from collections.abc import Iterator
@@ -21,11 +23,12 @@ class Shelf(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         texts = {"/a/file.yaml": b"schema: beside.perm", "/a/beside.perm": b"entity user {}", "/latin": b"\xe4"}
+        texts["/authorization"] = self.headers.get("Authorization", "").encode()
         redirections = {
             "/moved": "/a/file.yaml",
             "/circle": "/circle",
-            "/home": "file:///etc/hostname",
-            "/ftp": "ftp://x/",
+            "/home": Path(__file__).as_uri(),
+            "/ftp": f"ftp://{self.headers['Host']}/",
         }
         if self.path in redirections:
             self.send_response(302)
@@ -36,6 +39,11 @@ class Shelf(BaseHTTPRequestHandler):
             self.send_header("Content-Length", "10")
             self.end_headers()
             self.wfile.write(b"half")
+        elif self.path == "/compressed":
+            self.send_response(200)
+            self.send_header("Content-Encoding", "gzip")
+            self.end_headers()
+            self.wfile.write(gzip.compress(b"#" * 1000))
         elif self.path in ("/silent", "/trickle"):
             self._never_finish(is_silent=self.path == "/silent")
         else:
@@ -91,16 +99,35 @@ def test_a_read_failure_is_reported_with_the_reason(tmp_path: Path, web: str) ->
         (f"{tmp_path}/latin", "not UTF-8 text"),
         (f"{web}/latin", "not UTF-8 text"),
         (f"{web}/missing", "404 Not Found"),
-        (f"{web}/broken", "ended before the whole text was there"),
-        (f"{web}/circle", "302, redirected in a circle"),
-        (f"{web}/home", "away from the web"),
-        (f"{web}/ftp", "unknown url type: ftp"),
+        (f"{web}/broken", "4 bytes read, 6 more expected"),
+        (f"{web}/circle", "Exceeded 30 redirects"),
+        (f"{web}/home", "No connection adapters"),
+        (f"{web}/ftp", "No connection adapters"),
         ("http://[x", "Invalid IPv6 URL"),
         ("file://x.yaml", "with three slashes"),
-        ("http://127.0.0.1:1/x", "Connection refused"),
     ]:
         with pytest.raises(UnusableFile, match=reason):
             read_document(source)
+
+
+def test_a_refused_connection_is_reported_in_plain_words() -> None:
+    with socket.socket() as not_listening:
+        not_listening.bind(("127.0.0.1", 0))
+        with pytest.raises(UnusableFile, match=r"cannot read: \[\w+ \d+\] Connection refused$"):
+            read_document(f"http://127.0.0.1:{not_listening.getsockname()[1]}/x")
+
+
+def test_no_password_of_netrc_is_sent(web: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "netrc").write_text("default login ann password hush")
+    monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
+    assert read_document(f"{web}/authorization").text == ""
+
+
+def test_the_size_limit_applies_after_decompression(web: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert read_document(f"{web}/compressed").text == "#" * 1000
+    monkeypatch.setattr(documents, "MAX_DOCUMENT_BYTES", 100)
+    with pytest.raises(UnusableFile, match="larger than"):
+        read_document(f"{web}/compressed")
 
 
 def test_a_redirection_is_followed(web: str) -> None:

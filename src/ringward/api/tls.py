@@ -31,7 +31,7 @@ from cryptography.x509 import Certificate, load_pem_x509_certificates
 
 from ringward.api.settings import TlsSettings
 from ringward.model.errors import Misconfigured
-from ringward.text.encoding import in_plain_utf8
+from ringward.text.encoding import decode_text
 
 CertificateSubscriber = Callable[[bytes, bytes, bytes | None], None]
 """Takes certificates, key and client CA, all in PEM."""
@@ -250,9 +250,9 @@ def _read(path: Path) -> bytes:
     if len(text) > _MAX_BYTES:
         raise Misconfigured(f"{path} is longer than {_MAX_BYTES} bytes")
     try:
-        return in_plain_utf8(text)
+        return decode_text(text).encode()
     except ValueError as error:
-        raise Misconfigured(f"{path}: {error}") from error
+        raise Misconfigured(f"{path} is not in PEM form, since it is {error}") from error
 
 
 def _certificates(path: Path, text: bytes) -> list[Certificate]:

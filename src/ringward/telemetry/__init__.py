@@ -11,7 +11,7 @@ counted (ADR 0013).
     settings   settings.py and destinations.py; otel_environment.py reads ``OTEL_*``
     export     pipelines.py runs one pipeline for each signal; exporters.py wraps OpenTelemetry's exporters,
                replies.py reads the collector's replies, counted_exporter.py counts what is sent and lost;
-               https.py verifies certificates, and google_cloud.py signs requests;
+               google_cloud.py signs requests;
                log_records.py and metric_points.py convert to OpenTelemetry's types;
                export_queue.py queues and retries the records of the decision log
 

@@ -13,8 +13,8 @@ from google.auth.exceptions import GoogleAuthError
 from google.auth.transport.requests import Request
 
 from ringward.model.errors import Misconfigured
+from ringward.model.https_session import HttpsSession
 from ringward.telemetry.destinations import Destination
-from ringward.telemetry.https import HttpsSession
 
 _SCOPES = ("https://www.googleapis.com/auth/cloud-platform",)
 

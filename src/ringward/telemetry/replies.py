@@ -23,9 +23,9 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTrace
 from urllib3.exceptions import InvalidHeader
 from urllib3.util import Retry
 
+from ringward.model.https_session import HttpsSession
 from ringward.telemetry.destinations import Signal
 from ringward.telemetry.export_queue import ExportFailed, RejectedItems
-from ringward.telemetry.https import HttpsSession
 
 _MAX_BYTES = 64 * 1024  # of a reply over HTTP
 _RETRYABLE_HTTP = frozenset({429, 502, 503, 504})

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import http.client
 import os
+import ssl
 import sys
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from urllib.parse import unquote, urljoin, urlsplit
 
-from ringward.model.client_tls import client_context
 from ringward.model.errors import InvalidRequest
 from ringward.text.encoding import decode_text
 from ringward.text.limits import MAX_DOCUMENT_BYTES, read_limited
@@ -150,68 +147,42 @@ def _raw_address(address: str) -> str:
 
 
 def _fetch(address: str) -> bytes:
-    try:
-        with _web().open(_raw_address(address), timeout=_FETCH_TIMEOUT_S) as answer:
-            return _read_in_time(answer)
-    except urllib.error.HTTPError as error:
-        error.close()
-        raise UnusableFile(f"{address}: cannot read: {_describe_status(error)}") from error
-    except (OSError, http.client.HTTPException, ValueError) as error:
-        raise UnusableFile(f"{address}: cannot read: {_describe(error)}") from error
+    """Download a text within the time limit, stopping once it exceeds the size limit."""
+    # These take long to import, and few commands download anything.
+    from requests.utils import get_environ_proxies  # noqa: PLC0415
+    from urllib3.exceptions import HTTPError  # noqa: PLC0415
 
+    from ringward.model.https_session import HttpsSession  # noqa: PLC0415
 
-def _web() -> urllib.request.OpenerDirector:
-    """Return an opener that accepts only http and https addresses, also after a redirect."""
-    opener = urllib.request.OpenerDirector()
-    for handler in (
-        urllib.request.ProxyHandler(),
-        urllib.request.HTTPHandler(),
-        urllib.request.HTTPSHandler(context=client_context()),
-        urllib.request.HTTPRedirectHandler(),
-        urllib.request.HTTPErrorProcessor(),
-        urllib.request.HTTPDefaultErrorHandler(),
-        urllib.request.UnknownHandler(),
-    ):
-        opener.add_handler(handler)
-    return opener
-
-
-def _read_in_time(answer: http.client.HTTPResponse) -> bytes:
-    """Read the body within the time limit, stopping once it exceeds the size limit.
-
-    The socket's timeout is not enough, since it applies to each read separately.
-    """
+    system = ssl.get_default_verify_paths()
     end = time.monotonic() + _FETCH_TIMEOUT_S
     content = bytearray()
-    while piece := answer.read1(_PIECE_BYTES):
-        content += piece
-        if len(content) > MAX_DOCUMENT_BYTES:
-            return bytes(content)
-        if time.monotonic() > end:
-            raise TimeoutError
-    # read1() returns no error if the connection ends before Content-Length bytes have arrived.
-    if answer.length:
-        raise http.client.IncompleteRead(b"", answer.length)
+    try:
+        url = _raw_address(address)
+        with HttpsSession() as session:
+            session.trust_env = False  # or it would send the passwords in ~/.netrc
+            session.proxies = get_environ_proxies(url)
+            session.verify = system.cafile or system.capath or True
+            with session.get(url, timeout=_FETCH_TIMEOUT_S, stream=True) as response:
+                if not 200 <= response.status_code < 300:
+                    raise UnusableFile(f"{address}: cannot read: {response.status_code} {response.reason}")
+                # The timeout applies to each read, so a slow server could hold ``iter_content`` for ever.
+                while piece := response.raw.read1(_PIECE_BYTES, decode_content=True):
+                    content += piece
+                    if len(content) > MAX_DOCUMENT_BYTES:
+                        break
+                    if time.monotonic() > end:
+                        raise TimeoutError
+    except (OSError, HTTPError, ValueError) as error:
+        raise UnusableFile(f"{address}: cannot read: {_root_cause(error)}") from error
     return bytes(content)
 
 
-def _describe_status(error: urllib.error.HTTPError) -> str:
-    if 300 <= error.code < 400:
-        return f"{error.code}, redirected in a circle or away from the web"
-    return f"{error.code} {error.reason}"
-
-
-def _describe(error: OSError | http.client.HTTPException | ValueError) -> str:
-    reason = error.reason if isinstance(error, urllib.error.URLError) else error
-    match reason:
-        case TimeoutError():
-            return f"no whole answer within {_FETCH_TIMEOUT_S:g} s"
-        case http.client.IncompleteRead() | http.client.RemoteDisconnected() | ConnectionResetError():
-            return "the connection ended before the whole text was there"
-        case OSError(strerror=str(text)):
-            return text
-        case _:
-            return str(reason)
+def _root_cause(error: BaseException) -> str:
+    """Describe the innermost error, since ``requests`` wraps it in several others."""
+    while inner := error.__cause__ or error.__context__:
+        error = inner
+    return f"no whole answer within {_FETCH_TIMEOUT_S:g} s" if isinstance(error, TimeoutError) else str(error)
 
 
 def _decode(content: bytes, source: str) -> str:

@@ -1,35 +1,15 @@
-"""Decodes text files in UTF-8, or in the encoding that their byte-order mark (BOM) names."""
+"""Decodes text files in UTF-8, or in UTF-16 if their byte-order mark (BOM) says so."""
 
 from __future__ import annotations
 
-import codecs
 import re
 
-# The order matters: the little-endian mark of UTF-32 begins with that of UTF-16.
-_BOMS = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),  # as PowerShell 5 writes
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
-_BOM_BYTES = tuple(bom for bom, _ in _BOMS)
-_UTF16_WITHOUT_BOM = re.compile(rb"\0?(?:[^\0]\0){3}")  # ASCII characters, each with a zero byte
+import webencodings
 
 LINE_BREAK = re.compile(r"\r\n?|\n")
 """What ends a line. ``str.splitlines`` also splits at characters that a value may have, such as U+2028."""
 
-
-def encoding_of(head: bytes) -> str:
-    """Return Python's codec for a file that begins with these bytes; decoding with it removes the BOM.
-
-    Raises:
-        ValueError: The file is UTF-16 without a BOM, or has a NUL in its first line, as binary formats do. A NUL in a
-            later line is not refused here, so that an import can reject only that row.
-    """
-    bom, encoding = _bom_of(head)
-    _refuse_nul(LINE_BREAK.split(head[len(bom) :].decode(encoding, "replace"), maxsplit=1)[0])
-    return "utf-8-sig" if bom == codecs.BOM_UTF8 else encoding.removesuffix("-le").removesuffix("-be")
+SAVE_AS_UTF8 = "save the file as UTF-8"
 
 
 def decode_text(content: bytes) -> str:
@@ -38,39 +18,28 @@ def decode_text(content: bytes) -> str:
     Raises:
         ValueError: It has a NUL, or bytes that are invalid in its encoding. The message names the line.
     """
-    bom, encoding = _bom_of(content)
-    if b"\0" in content:
-        _refuse_nul(content[len(bom) :].decode(encoding, "replace"))
     try:
-        return content[len(bom) :].decode(encoding)
+        text, _ = webencodings.decode(content, webencodings.UTF8, errors="strict")
     except UnicodeDecodeError as error:
-        line = error.object[: error.start].decode(encoding, "replace").count("\n") + 1
-        name = encoding.removesuffix("-le").removesuffix("-be").upper()
-        raise ValueError(f"not {name} text: see line {line}, and save the file as UTF-8") from error
+        raise ValueError(f"{decoding_problem(error, error.encoding)}; {SAVE_AS_UTF8}") from error
+    if problem := nul_problem(text):
+        raise ValueError(f"{problem}; {SAVE_AS_UTF8}")
+    return text
 
 
-def _bom_of(content: bytes) -> tuple[bytes, str]:
-    """Return the BOM with which the content begins, empty if there is none, and the encoding."""
-    bom, encoding = next(((bom, name) for bom, name in _BOMS if content.startswith(bom)), (b"", "utf-8"))
-    if not bom and _UTF16_WITHOUT_BOM.match(content):
-        raise ValueError("not UTF-8 text, but UTF-16 without a byte-order mark, it seems; save the file as UTF-8")
-    return bom, encoding
+def decoding_problem(error: UnicodeDecodeError, encoding: str, *, lines_before: int = 0) -> str:
+    """Name the line that could not be decoded. It is not quoted, since it may hold a secret."""
+    line = lines_before + error.object[: error.start].decode(encoding, "replace").count("\n") + 1
+    return f"not {encoding.upper()} text: see line {line}"
 
 
-def _refuse_nul(text: str) -> None:
-    """Raise ValueError with the position of the first NUL, if there is one.
+def nul_problem(text: str) -> str:
+    """Name the position of the first NUL; empty if there is none.
 
-    The line is not quoted, since it may hold a secret.
+    A node would cut a schema off there. Binary formats, UTF-32, and UTF-16 without a BOM have NULs too.
     """
     before, nul, _ = text.partition("\0")
-    if nul:
-        lines = LINE_BREAK.split(before)
-        raise ValueError(f"not text: line {len(lines)} has a NUL character (U+0000) in column {len(lines[-1]) + 1}")
-
-
-def in_plain_utf8(content: bytes) -> bytes:
-    """Convert a text with a BOM to UTF-8 without one, as most libraries expect it.
-
-    Content without a BOM is returned unchanged. Raises ValueError as ``decode_text`` does.
-    """
-    return decode_text(content).encode() if content.startswith(_BOM_BYTES) else content
+    if not nul:
+        return ""
+    lines = LINE_BREAK.split(before)
+    return f"not text: line {len(lines)} has a NUL character (U+0000) in column {len(lines[-1]) + 1}"

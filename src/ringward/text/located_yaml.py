@@ -83,7 +83,7 @@ def read_yaml(text: str, *, name: str) -> YamlNode:
         root = loader.get_single_node()
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
-        raise InvalidRequest(f"{name}:{line}: not valid YAML: {error.problem}{_likely_cause(text, line)}") from error
+        raise InvalidRequest(f"{name}:{line}: not valid YAML: {error.problem}") from error
     except yaml.YAMLError as error:
         raise InvalidRequest(f"{name}:1: not valid YAML: {error}") from error
     finally:
@@ -150,19 +150,6 @@ def _exceeded_limit(*, values: int, characters: int, depth: int) -> str:
     if characters > MAX_CHARACTERS:
         return f"more than {MAX_CHARACTERS >> 20} MiB of text; do anchors repeat each other?"
     return TOO_DEEP if depth > MAX_DEPTH else ""
-
-
-def _likely_cause(text: str, line: int) -> str:
-    """Return a hint at a common mistake up to this line that the parser's message does not name, if there is one."""
-    lines = text.split("\n")[:line]
-    if re.match(r" *\t", lines[-1]):
-        return "; the line begins with a tab, indent with blanks"
-    if lines[-1].startswith("```"):
-        return "; leave out the ``` of Markdown"
-    for number, before in enumerate(lines, 1):
-        if "\u00a0" in before:
-            return f"; line {number} has a no-break space, write an ordinary one"
-    return ""
 
 
 def plain(node: YamlNode) -> Plain:

@@ -16,7 +16,7 @@ from ringward.schema.source import with_line_feeds
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, refuse_secrets
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
 from ringward.text.secret_files import has_only_bare_keys
-from ringward.text.text_file import NO_TEXT, TextFile, is_text
+from ringward.text.text_file import TextFile
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.files.columns import KindOf
 from ringward.transfer.files.json_file import JsonFile
@@ -73,7 +73,7 @@ def open_source(
 
 
 def open_store(
-    document: SourceDocument, root: YamlNode, context: ReadContext, *, encoding: str = ""
+    document: SourceDocument, root: YamlNode, context: ReadContext, *, encoding: str | None = None
 ) -> FileReader | None:
     """Return a reader of the unchecked rows of a SpiceDB or OpenFGA store file; None if it may be a validation file."""
     return store_file_of(document, root, context, open_file=partial(_open_reader, context=context, encoding=encoding))
@@ -95,7 +95,7 @@ def store_of_schema(document: SourceDocument, key: str) -> YamlMap:
     return YamlMap({key: YamlScalar(text, text, 0)}, {key: 0}, 0)  # a text begins in the line after its key
 
 
-def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) -> FileReader:
+def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str | None) -> FileReader:
     file = TextFile(place, encoding) if isinstance(place, str) else place
     head = with_line_feeds(file.head())
     # With --row or --columns, long words or any JSON can be data. TableFile refuses words that do not fit them.
@@ -117,8 +117,6 @@ def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) 
         if is_described or not _YAML.search(head):
             return TableFile(file, context)
     document = SourceDocument(file.place, file.read())
-    if not is_text(document.text):
-        raise UnusableFile(f"{file.place} {NO_TEXT}")
     if is_schema:
         return _SchemaAlone(document, context)
     root = store_of_schema(document, key) if key else parse_yaml(document)

@@ -95,7 +95,7 @@ def test_a_rotated_file_is_read_or_named(read, tmp_path):
         ("", "no questions"),
         (record(tenant_id="other"), "no questions for tenant 'acme'.*such as other"),
         (QUESTIONS + "\ndoc#view@user:ann", "input:5"),
-        (b"doc:\xe4#view@user:ann", "input:1"),
+        (b"doc:\xe4#view@user:ann", "input: not UTF-8 text: see line 1"),
         (record() + "rubbish\n" + record(), "input:2"),
         (record() + record(entity="doc"), "record 2"),
     ],

@@ -34,7 +34,7 @@ def test_links_and_modes_stay(file):
     assert (link.is_symlink(), file.stat().st_mode & 0o777, file.read_text("utf-8")) == (True, 0o640, TIDY)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
 def test_a_windows_file_keeps_its_encoding_and_line_ends(file, encoding):
     file.write_text(f"\ufeff{UNTIDY}", encoding, newline="\r\n")
     assert (run(file).exit_code, run(file, "--check").exit_code) == (0, 0)

@@ -110,14 +110,13 @@ def test_unreadable_rows_are_rejected_with_a_reason(read: Read) -> None:
 
     assert reasons(ROWS[0], "document,1,owner,us") == [TEXTS[0], "[the file ends within this row; is it whole?]"]
     assert reasons("document,1,,user,ann,\n") == ["[has no relation]"]
-    assert "no text in the file's encoding" in read(f"{HEADER}\ndocument,1,owner,user,\xe4,\n".encode("latin-1"))[0]
     assert "has a condition" in reasons("document,1,owner,user,ann,,at_night\n", header=f"{HEADER},condition_name")[0]
 
 
 def test_an_encoding_can_be_named(read: Read) -> None:
     content = "entity,attribute,value\ndocument:1,title,Käse\n".encode("cp1252")
     assert read(content, encoding="cp1252") == ["document:1$title|string:Käse"]
-    with pytest.raises(UnusableFile, match="there is no encoding 'cp12'"):
+    with pytest.raises(UnusableFile, match="unknown encoding 'cp12'"):
         read(content, encoding="cp12")
 
 

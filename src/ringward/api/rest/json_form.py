@@ -15,6 +15,7 @@ from enum import Enum, auto
 from functools import cache
 from typing import Any, NamedTuple, TypeVar
 
+import webencodings
 from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import Message
@@ -24,7 +25,6 @@ from ringward.api.rest.field_policy import FieldPolicy
 from ringward.api.rest.json_printer import print_value, printer_of
 from ringward.api.rest.json_reader import fill_plain
 from ringward.model.errors import InvalidRequest
-from ringward.text.encoding import in_plain_utf8
 
 M = TypeVar("M", bound=Message)
 _ANY = "google.protobuf.Any"
@@ -61,10 +61,10 @@ def from_json(body: bytes, kind: type[M], policy: FieldPolicy | None = None) -> 
         InvalidRequest: If the body is not the JSON of such a message; it says what is wrong, and where.
     """
     message = kind()
-    body = _without_bom(body)
-    if not body:
+    text = _decoded(body)
+    if not text:
         return message
-    read = _load(body)
+    read = _load(text)
     if fill_plain(message, read, is_strict=True):
         return message
     policy = policy or FieldPolicy(type_of(message))
@@ -93,22 +93,23 @@ def load_json(body: bytes) -> Any:
 
     Raises InvalidRequest, also for a name that occurs twice in one object.
     """
-    return _load(_without_bom(body))
+    return _load(_decoded(body))
 
 
-def _without_bom(body: bytes) -> bytes:
-    """Return the body as UTF-8 without a byte-order mark, since clients send files as editors save them."""
+def _decoded(body: bytes) -> str:
+    """Decode a body, which may have a byte-order mark, since clients send files as editors save them."""
     try:
-        return in_plain_utf8(body)
-    except ValueError as error:
-        raise InvalidRequest(f"the body is {error}") from error
-
-
-def _load(body: bytes) -> Any:
-    try:
-        return _DECODER.decode(body.decode())
+        return webencodings.decode(body, webencodings.UTF8, errors="strict")[0]
     except UnicodeDecodeError as error:
-        raise InvalidRequest(f"the body is not UTF-8: byte {error.start} is {body[error.start]:#04x}") from error
+        position = len(body) - len(error.object) + error.start  # the error does not count the mark
+        raise InvalidRequest(
+            f"the body is not {error.encoding.upper()}: byte {position} is {body[position]:#04x}"
+        ) from error
+
+
+def _load(text: str) -> Any:
+    try:
+        return _DECODER.decode(text)
     except json.JSONDecodeError as error:
         raise InvalidRequest(f"the body is not JSON: {error}") from error
     except RecursionError as error:

@@ -25,7 +25,7 @@ from ringward.config.default_file import choose_file
 from ringward.config.setting import Value
 from ringward.config.settings_table import SETTINGS_BY_KEY
 from ringward.config.sources import from_environment, from_file
-from ringward.text.encoding import in_plain_utf8
+from ringward.text.encoding import decode_text
 from ringward.text.value_forms import parse_duration
 from ringward.transport.addresses import is_every_interface
 
@@ -247,7 +247,7 @@ def _name_in(cert: bytes) -> str:
 
 def _read(file: Path) -> bytes:
     try:
-        content = in_plain_utf8(file.read_bytes())
+        content = decode_text(file.read_bytes()).encode()
     except OSError as error:
         _give_up(f"cannot read {file}: {(error.strerror or '').lower()}")
     except ValueError as error:

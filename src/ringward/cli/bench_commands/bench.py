@@ -16,6 +16,7 @@ from click.core import ParameterSource
 from ringward.cli.bench_commands.bench_cluster import checks, load
 from ringward.cli.bench_commands.extra import give_up_without
 from ringward.cli.terminal import give_up
+from ringward.text.encoding import decode_text
 from ringward.text.limits import read_limited
 
 _EPILOG = """\b
@@ -386,8 +387,8 @@ def compare(before: Path, after: Path) -> None:
     for path in (before, after):
         file = path / "results.json" if path.is_dir() else path
         try:
-            runs.append(from_json(read_limited(file).decode()))
-        except (InvalidResults, OSError, UnicodeDecodeError) as error:
+            runs.append(from_json(decode_text(read_limited(file))))
+        except (InvalidResults, OSError, ValueError) as error:
             problems.append(f"{file}: {error}")
     if problems:
         give_up(*problems)

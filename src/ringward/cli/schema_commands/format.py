@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import os
 import shutil
 import sys
@@ -12,6 +11,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import click
+import webencodings
 
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.terminal import give_up, say_line
@@ -20,7 +20,7 @@ from ringward.schema.composition import SchemaFile
 from ringward.schema.faults import schema_problems
 from ringward.schema.syntax.formatter import format_schema
 from ringward.text.documents import STANDARD_INPUT, UnusableFile, read_document
-from ringward.text.encoding import decode_text, encoding_of
+from ringward.text.encoding import decode_text
 from ringward.text.limits import read_limited
 from ringward.text.secret_files import secret_problem
 from ringward.validation.schema_files import schema_paths
@@ -88,12 +88,9 @@ def _format(path: str) -> tuple[bytes, bytes]:
     source = decode_text(content)
     if problem := secret_problem(source):
         raise UnusableFile(problem)
-    text = format_schema(source)
-    encoding = encoding_of(content)
-    # Python's "utf-16" and "utf-32" write the machine's byte order, so keep a big-endian file's order by hand.
-    if content.startswith((codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)):
-        return content, f"\ufeff{text}".encode(f"{encoding}-be")
-    return content, text.encode(encoding)
+    _, encoding = webencodings.decode(content, webencodings.UTF8)
+    byte_order_mark = content.removesuffix(webencodings.encode(source, encoding))
+    return content, byte_order_mark + webencodings.encode(format_schema(source), encoding)
 
 
 def _replace_all(contents: Mapping[str, bytes]) -> None:

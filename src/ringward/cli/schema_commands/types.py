@@ -12,6 +12,8 @@ from ringward.cli.schema_commands.sources import compile_or_exit, load_schema, s
 from ringward.cli.terminal import give_up
 from ringward.model.errors import InvalidRequest
 from ringward.schema.codegen import NOTICE, go, python, typescript
+from ringward.schema.source import with_line_feeds
+from ringward.text.encoding import decode_text
 from ringward.text.text_file import open_text_writer
 
 OUT_OF_DATE = 1
@@ -57,12 +59,15 @@ def types(
         _update(output, code, is_check=check)
     except OSError as error:
         give_up(f"{output}: {error.strerror}", code=FAILED)
+    except ValueError as error:
+        give_up(f"{output}: {error}", code=FAILED)
 
 
 def _update(output: str, code: str, *, is_check: bool) -> None:
     """Write the code to the output if it differs, or with ``is_check`` end the command instead."""
     # Ignore the line ends and the byte-order mark that a checkout on Windows may add.
-    present = Path(output).read_text("utf-8-sig", "replace") if output != "-" and Path(output).is_file() else ""
+    exists = output != "-" and Path(output).is_file()
+    present = with_line_feeds(decode_text(Path(output).read_bytes())) if exists else ""
     if present == code:
         return
     if is_check:

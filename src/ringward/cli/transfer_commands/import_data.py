@@ -90,7 +90,7 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
 @click.option("--row", multiple=True, metavar="TEMPLATE", help="What a row means. May be given often.")
 @click.option("--columns", default="", metavar="NAMES", help="The columns, if the file has no header: a,b,c.")
 @click.option("--delimiter", default="", metavar="SIGN", help="Between cells; else found out.")
-@click.option("--encoding", default="", help="Of the file, such as cp1252; else UTF-8 or what its first bytes say.")
+@click.option("--encoding", default="", help="Of the file, such as cp1252; else UTF-8. A byte-order mark wins.")
 @click.option(
     "--ignore-column", multiple=True, metavar="NAME", help="Leave out this unused column. May be given often."
 )
@@ -100,7 +100,6 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
     type=TextForm(RowFilter.parse, "column=value"),
     help="Import only rows with this value; column!= means not empty. May be given often.",
 )
-@click.option("--strict", is_flag=True, hidden=True)  # asks for what always holds
 @click.option("--start-column", default="", metavar="NAME", help="The column that says when a relationship starts.")
 @click.option("--end-column", default="", metavar="NAME", help="The column that says when it ends.")
 @click.option(
@@ -309,9 +308,9 @@ def _import_one(
             source.use_schema(target.schema, target.versions())
             rules = RowRules(target.schema)
             definitions = WrittenDefinitions(target.version_ids)
-        # The progress is saved under a digest of this text. Keep the class's former name and last field in it, so that
-        # an import that an earlier release left unfinished is resumed.
-        options_text = f"ReadOptions{str(options).removeprefix('FileOptions')[:-1]}, strict={given['strict']})"
+        # The progress of an unfinished import is saved under a digest of this text. It has the form that releases up
+        # to 0.9.0 saved, so that their imports are resumed.
+        options_text = f"ReadOptions{str(options).removeprefix('FileOptions')[:-1]}, strict=False)"
         # A run resumes only the progress of an import that is the same in all of these.
         subject = (_absolute_place(place), node.address, node.tenant, options_text, rejected.absolute(), dry_run)
         # A stream cannot be resumed: nothing shows that it has the same content as last time.

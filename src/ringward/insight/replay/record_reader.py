@@ -18,7 +18,7 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
-from ringward.text.text_file import NO_TEXT, TextFile, is_text
+from ringward.text.text_file import TextFile
 
 _LIST_DELIMITERS = ("", "[", "]")  # the lines around the items of a JSON list with one item on each line
 _MAX_LINES = 10_000  # of one JSON value
@@ -188,8 +188,6 @@ def _items(text: str) -> Sequence[Any]:
     Raises:
         InvalidRequest: The text is not JSON.
     """
-    if not is_text(text):
-        raise InvalidRequest(NO_TEXT.partition(";")[0])
     try:
         value = parse_json(text)
     except json.JSONDecodeError as error:

@@ -176,7 +176,7 @@ class ExportFile:
         # Windows cannot open a file again that is deleted on closing.
         with stream.opened() as text, NamedTemporaryFile(prefix="ringward-", delete=False) as copy:
             weakref.finalize(self, os.unlink, copy.name)
-            copy.writelines(line.encode(errors="surrogateescape") for line in stream.lines(text))
+            copy.writelines(line.encode() for line in stream.lines(text))
         return TextFile(copy.name)
 
     def _parse(self, number: int, line: str, known: frozenset[str]) -> Any:
@@ -225,7 +225,7 @@ class ExportFile:
                 block = [last, *following]
                 last = block.pop()
                 content = "\n".join([line for _, line in block]) + "\n"
-                digest.update(content.encode(errors="surrogateescape"))
+                digest.update(content.encode())
                 starts = "\n" + "\n".join([line[:_START_LENGTH] for _, line in block])
                 relationships += starts.count('\n"')
                 attributes += starts.count('\n{"entity":')

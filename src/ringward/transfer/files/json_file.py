@@ -14,7 +14,7 @@ from ringward.schema.composition import SchemaFile
 from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
 from ringward.text.not_json import why_not_json
-from ringward.text.text_file import NO_TEXT, TextFile, is_text
+from ringward.text.text_file import TextFile
 from ringward.transfer.files.columns import column_name, references_in
 from ringward.transfer.files.condition_cells import is_condition_column, parse_limited_item
 from ringward.transfer.files.export_lines import export_problem, timed_relationship
@@ -26,6 +26,7 @@ from ringward.transfer.files.unmapped_columns import MAX_UNMAPPED, UnmappedColum
 from ringward.transfer.source import Rejected, Row, RowItem, new_tuple
 
 _MAX_NAME_LENGTH = 200  # of a nested column, which bounds the depth
+_UNPAIRED = (Rejected(r"has an unpaired surrogate, such as \ud800, which is not valid Unicode"),)
 _MAX_SHAPES = 1000  # sets of keys whose mappers are cached
 _LATER_VALUE = (
     "a body has different values for one attribute; the first counts, as in data/write, and the rest are skipped"
@@ -190,7 +191,7 @@ class JsonMapper:
             if isinstance(value, str):
                 if self._context.options.filters:
                     return [Rejected("has no columns for --where to test")]
-                return [parse_limited_item(value) if is_text(value) else Rejected(NO_TEXT)]
+                return [parse_limited_item(value)] if _is_unicode(value) else _UNPAIRED
             if not isinstance(value, dict):
                 return [Rejected("expected a text or an object")]
             timed = timed_relationship(value) if self._context.shape.is_retry else None
@@ -199,7 +200,7 @@ class JsonMapper:
             if _is_deletion(value):
                 self._context.warnings.add("a deletion is not imported, so what it removes still counts", line)
             mapper, cells = self._mapper_and_cells(value)
-            return mapper.items(cells, line) if is_text("".join(cells)) else [Rejected(NO_TEXT)]
+            return mapper.items(cells, line) if _is_unicode("".join(cells)) else _UNPAIRED
         except UnusableFile:
             raise
         except InvalidRequest as error:
@@ -266,6 +267,11 @@ def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
             if value[key] != item and not is_comment_key(key):
                 raise InvalidRequest(f"key {key!r} has two different values")
     return value
+
+
+def _is_unicode(text: str) -> bool:
+    """Return whether a text is free of the unpaired surrogates that JSON's escapes can express."""
+    return text.isascii() or not any("\ud800" <= character <= "\udfff" for character in text)
 
 
 def _is_deletion(value: Mapping[str, Any]) -> bool:

@@ -13,7 +13,7 @@ from typing import Any
 from ringward.model.errors import InvalidRequest
 from ringward.text.documents import UnusableFile, refuse_secrets
 from ringward.text.not_json import wrapped_json_problem
-from ringward.text.text_file import NO_TEXT, TextFile, is_text
+from ringward.text.text_file import TextFile
 from ringward.transfer.files.columns import Cells, column_name, references_in
 from ringward.transfer.files.condition_cells import parse_limited_item
 from ringward.transfer.files.json_file import JsonMapper
@@ -109,6 +109,12 @@ class TableFile(FileReader):
     def check_columns(self) -> Sequence[str]:
         """See ``FileReader``."""
         self._context = replace(self._context, is_checked=True)
+        errors = self._column_errors()
+        if not errors:
+            self._file.ensure_decodable()  # or a bad byte near the end would stop the import midway
+        return errors
+
+    def _column_errors(self) -> Sequence[str]:
         with self._file.reading_ahead(), self._file.opened() as text:
             layout, lines = self._begin(self._file.lines(text))
             if layout is None:
@@ -250,7 +256,7 @@ class TableFile(FileReader):
         elif cells == layout.columns:
             fault = "repeats the header"
         else:
-            fault = "" if text.isascii() or is_text(text) else NO_TEXT
+            fault = ""
         return line, cells, fault
 
     def _warn_if_suspect(self, line: int, cells: Cells, text: str) -> None:
