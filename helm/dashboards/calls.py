@@ -30,10 +30,7 @@ OBJECTIVE_DURATIONS = (
 def objective_rates(window: str) -> tuple[str, str]:
     """Return the rates of each node's failed calls, and of all its calls that the availability objective counts."""
 
-    def rate(outcomes: str, codes: str) -> str:
-        by_outcome = f'ringward_call_outcomes_total{{<nodes>, outcome=~"{outcomes}"}}'
-        # Nodes of 0.5.0 and earlier have only statuses.
-        by_status = f'ringward_requests_total{{<nodes>, {OF_CLIENTS}, {_WITHOUT_ENDLESS}, code=~"{codes}"}}'
-        return f"(rate({by_outcome}[{window}]) or on (namespace, job, instance) rate({by_status}[{window}]))"
+    def rate(outcomes: str) -> str:
+        return f'rate(ringward_call_outcomes_total{{<nodes>, outcome=~"{outcomes}"}}[{window}])'
 
-    return rate("failed", _FAULT_CODES), rate("ok|failed", f"OK|{_FAULT_CODES}")
+    return rate("failed"), rate("ok|failed")

@@ -17,9 +17,7 @@ _RECENT = "last_over_time(up{<nodes>}[$__rate_interval])"
 _TARGETS = f"(up{{<nodes>}} and {_RECENT})"
 _REPORTING = f"({_TARGETS} == 1)"
 
-# One series for each node that exports what a number needs. Nodes of 0.5.0 and earlier have no outcomes.
-_ANY_NODE = "ringward_ready{<nodes>}"
-_NODE_WITH_OUTCOMES = 'ringward_call_outcomes_total{<nodes>, kind="check", outcome="ok"}'
+_ANY_NODE = "ringward_ready{<nodes>}"  # one series for each node
 
 _UNKNOWN = "Unknown if there are none, or while a node does not report."
 
@@ -48,18 +46,18 @@ def _percentile(buckets: str) -> str:
     return f"histogram_quantile(0.99, sum by (le) ({_rate(buckets)}))"
 
 
-def _withheld_if_partial(value: str, *, below: float, source: str) -> tuple[PanelQuery]:
-    """Return a query that drops a value under ``below``, unless every node reports the series ``source``."""
-    is_partial = f"scalar(count(up{{<nodes>}}) > bool count({_of_reporting(source)}))"
+def _withheld_if_partial(value: str, *, below: float) -> tuple[PanelQuery]:
+    """Return a query that drops a value under ``below``, unless every node reports."""
+    is_partial = f"scalar(count(up{{<nodes>}}) > bool count({_of_reporting(_ANY_NODE)}))"
     return (PanelQuery(f"({value}) >= {below} * {is_partial}"),)
 
 
-def _bad_share(title: str, healthy: str, otherwise: str, *, share: str, source: str = _NODE_WITH_OUTCOMES) -> Panel:
+def _bad_share(title: str, healthy: str, otherwise: str, *, share: str) -> Panel:
     return Panel(
         title,
         f"{healthy} {_UNKNOWN}",
         otherwise,
-        _withheld_if_partial(share, below=0.001, source=source),
+        _withheld_if_partial(share, below=0.001),
         Unit.RATIO,
         PanelStyle.NUMBER,
         width=4,
@@ -121,7 +119,7 @@ NOW = PanelRow(
             "Single checks, 99th percentile",
             f"A few milliseconds, and never beyond 100, the objective. {_UNKNOWN}",
             "Compare with the cache and the database below: few hits or a slow database show there.",
-            _withheld_if_partial(_percentile(OBJECTIVE_DURATIONS), below=0.05, source=_ANY_NODE),
+            _withheld_if_partial(_percentile(OBJECTIVE_DURATIONS), below=0.05),
             Unit.SECONDS,
             PanelStyle.NUMBER,
             width=4,
@@ -146,7 +144,6 @@ NOW = PanelRow(
             "“Failed, by code” below tells how; UNAVAILABLE is most often the database, DEADLINE_EXCEEDED overload. "
             "Callers that gave up waiting count too. Covers all APIs, whichever RPCs are selected.",
             share=_share_of_rates(*objective_rates("$__rate_interval")),
-            source=_ANY_NODE,
         ),
         _failed_share("check", "Checks that failed", "RingwardChecksFailing"),
         _failed_share("write", "Writes that failed", "RingwardWritesFailing"),
@@ -154,7 +151,7 @@ NOW = PanelRow(
             "Failed writes, last hour",
             "0. This shows failures also where writes are rare. Unknown while a node does not report.",
             "Make sure that applications have repeated them: see RingwardWritesFailing in the runbook.",
-            _withheld_if_partial(f"round(sum(increase({_FAILED_WRITES}[1h])))", below=1, source=_NODE_WITH_OUTCOMES),
+            _withheld_if_partial(f"round(sum(increase({_FAILED_WRITES}[1h])))", below=1),
             form=PanelStyle.NUMBER,
             width=4,
             warns_at=1,

@@ -22,7 +22,7 @@ def _burn_rate(window: str) -> str:
     """Return the burn rate that the alerts use, or that of the calls alone if the rules are not installed."""
     failed, counted = objective_rates(window)
     recorded = f"max(namespace_job:ringward_requests_failed:ratio_rate{window}{{<cluster>}})"
-    return f"({recorded} or (sum{failed} or vector(0)) / sum{counted}) / 0.001"
+    return f"({recorded} or (sum({failed}) or vector(0)) / sum({counted})) / 0.001"
 
 
 def _outcomes_of(kind: str, title: str, otherwise: str) -> Panel:
@@ -44,8 +44,7 @@ _FINDINGS = PanelRow(
     (
         Panel(
             "Findings",
-            "Empty, but for moments during a rollout. Each line counts the nodes that report a finding. Nodes of 0.6.0 "
-            "and earlier report none.",
+            "Empty, but for moments during a rollout. Each line counts the nodes that report a finding.",
             "Run `ringward cluster status`, which explains each finding, and see RingwardFinding in the runbook.",
             (
                 PanelQuery(
@@ -240,7 +239,7 @@ _NODES = PanelRow(
             "Failed by node",
             "Empty.",
             "One node: restart or remove it, and read its log. All: what they share, the database above all.",
-            (PanelQuery(f"sum by (instance) {_FAILED} / sum by (instance) {_COUNTED} > 0", "{{instance}}"),),
+            (PanelQuery(f"sum by (instance) ({_FAILED}) / sum by (instance) ({_COUNTED}) > 0", "{{instance}}"),),
             Unit.RATIO,
             warns_at=0.001,
             alarms_at=0.01,
@@ -256,7 +255,7 @@ _NODES = PanelRow(
             "Failed by zone",
             "Empty.",
             "One zone: its network or its replica.",
-            (PanelQuery(_with_zone(f"sum by (namespace, job, instance) {_FAILED} > 0"), "{{zone}}"),),
+            (PanelQuery(_with_zone(f"sum by (namespace, job, instance) ({_FAILED}) > 0"), "{{zone}}"),),
             Unit.CALLS_PER_SECOND,
         ),
         Panel(

@@ -1,4 +1,4 @@
-"""Checks that the product still has the messages that the runbook quotes, and that released alerts lead to it.
+"""Checks that the product still has the messages that the runbook quotes, and that 0.9.0's alerts lead to it.
 
 Each line of a ``text`` block is a message. Its parts between ``…`` must occur, in order, in one string of the source.
 """
@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.needs import NotOnThisMachine
 from tests.support.programs import ROOT
-from tests.support.releases import NO_HISTORY, RELEASES
+from tests.support.releases import NEWEST, NO_HISTORY, RELEASES
 
 PACKAGES = ["src/ringward", "cluster", "engine", "storage", "sdk/python/ringward_client"]
 OTHER_SOURCES = [".ci/ensure-venv", "helm/ringward/templates/_checks.tpl"]
@@ -73,8 +73,8 @@ def runbook_urls(commit: str) -> set[str]:
 
 
 @pytest.mark.slow
-def test_the_alerts_of_every_release_link_to_existing_headings():
-    for url in sorted(set().union(*map(runbook_urls, RELEASES.values()))):
+def test_the_alerts_of_the_latest_release_link_to_existing_headings():
+    for url in sorted(runbook_urls(RELEASES[NEWEST])):
         path, anchor = url.split("#")
         headings = re.findall(r"^#+ (\w+)$", (ROOT / path).read_text("utf-8").lower(), re.MULTILINE)
         assert anchor in headings, url

@@ -18,15 +18,12 @@ from tests.support.chart import (
     Object,
     Rendered,
     application_chart,
-    environment,
     notes_of,
     rendered,
     values_file,
 )
 from tests.support.eventually import eventually
 from tests.support.postgres import PostgresServer, postgres_server, replica_of
-from tests.support.programs import started
-from tests.support.releases import program_of
 
 pytestmark = pytest.mark.extended
 
@@ -77,18 +74,9 @@ async def start_with_tenant_in_memory(node: ChartNode) -> None:
 @pytest.mark.parametrize("file", ["aurora", "cloud-sql", "sidecar", "three-az"])
 def test_failover_changes_only_the_bound_preloading_and_forwarding(file: str) -> None:
     expected = rendered(file, "retention").config
-    expected["service"]["max_outage_staleness"] = "2m"
+    expected["service"] |= {"max_outage_staleness": "2m", "preload": ["*"]}
     expected["distributed"]["forward"] = "costly"
     assert rendered(file, "retention", "failover").config == expected
-
-
-def test_preloading_is_a_variable_of_which_0_7_0_only_warns(tmp_path: Path) -> None:
-    name = "PERMIFY_SERVICE_PRELOAD"
-    assert environment(rendered("three-az", "failover").node)[name]["value"] == "*"
-    assert environment(rendered("three-az", config__service__preload=["a", "b-*"]).node)[name]["value"] == "a,b-*"
-    with started("config", home=tmp_path, code=program_of("0.7.0"), environment={name: "*"}) as process:
-        _, errors = process.communicate()
-    assert (process.returncode, name in errors) == (0, True)
 
 
 def test_the_readme_merges_the_two_files_for_a_sidecar() -> None:

@@ -108,7 +108,7 @@ def test_a_file_that_would_stop_the_node_is_refused(file: str, values: Object, s
     ],
 )
 def test_a_written_file_outside_all_mounts_gets_a_warning(file: str, values: Object, said: str, tmp_path: Path) -> None:
-    """A webhook may mount its folder, and such values installed with earlier releases."""
+    """A webhook may mount its folder."""
     assert said in notes_of(file, tmp_path, **values)
 
 

@@ -153,7 +153,7 @@ def test_forwarding_reaches_the_configuration() -> None:
 
     assert "forward: costly" in config(cluster__forward="costly")
     assert "forward: all" in config(cluster__forward="all")
-    assert "forward:" not in config()
+    assert "forward: auto" in config(cluster__forward="auto")
 
 
 @pytest.mark.parametrize("drain_s", [3, 15, 16, 60])

@@ -43,13 +43,6 @@ CASES = {
     "an outage without series": (node(ready="1x49 stale", ok="0+9x49 stale", failed="0x49 stale"), 0.5, 0),
     "nodes are unready in turn": (node(ready="1x49 0x49") | node("b", ready="0x49 1x49"), 0, 0),
     "an installation": (node(ready="0x49 1x49"), 0, 0),
-    "the first failures of a node of 0.5.0": (
-        node(started="-9999x99")
-        | {CALLS % "OK": at_end(400), CALLS % "UNAVAILABLE": "_x50 100x49"}
-        | node("b", ok=at_end(500), failed="0x99"),
-        0.1,
-        100,
-    ),
 }
 
 

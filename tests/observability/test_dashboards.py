@@ -118,11 +118,7 @@ def test_every_documented_metric_of_ours_is_shown_somewhere() -> None:
     unseen = [name for name in documented_metrics() if name.startswith("ringward_") and not name.endswith("_sum")]
     assert [
         name for name in unseen if not re.search(rf"\b{name}\b|\b{name.removesuffix('_count')}_bucket\b", queries)
-    ] == [
-        "ringward_checks_ahead_total",
-        "ringward_sub_checks_joined_total",
-        "ringward_warm_up_answers_total",
-    ]  # always 0
+    ] == []
 
 
 def test_latency_panels_link_to_traces() -> None:

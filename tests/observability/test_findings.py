@@ -7,7 +7,7 @@ from tests.support.alert_rules import ALERTS
 _CALLS = ("checks", "writes", "other_calls")
 
 FINDINGS_OF = {
-    "RingwardWritesFailing": {"writes_failing", "writes_failed_earlier", "lease_unsupported"},
+    "RingwardWritesFailing": {"writes_failing", "writes_failed_earlier"},
     "RingwardChecksFailing": {"checks_failing", "checks_failed_earlier"},
     "RingwardOtherCallsFailing": {"other_calls_failing", "other_calls_failed_earlier"},
     "RingwardCallsRefused": {f"{calls}_{end}" for calls in _CALLS for end in ("refused", "refused_earlier")},

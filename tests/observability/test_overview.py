@@ -24,7 +24,7 @@ CHECK = "base.v1.Permission/Check"
 UNKNOWN = None
 
 
-def node(name, *, failing=None, until=30, then="", has_outcomes=True):
+def node(name, *, failing=None, until=30, then=""):
     """Return the series of a node that answers a check each second.
 
     Args:
@@ -44,7 +44,7 @@ def node(name, *, failing=None, until=30, then="", has_outcomes=True):
     if failing:
         series[f'ringward_requests_total{{<node>, rpc="{failing}", code="UNAVAILABLE"}}'] = counting
         counted.add((kind_of(failing), "failed"))
-    for kind in SHARE_OF if has_outcomes else ():
+    for kind in SHARE_OF:
         for outcome in ("ok", "failed", "refused", "invalid"):
             values = counting if (kind, outcome) in counted else f"0x{until}"
             series[f'ringward_call_outcomes_total{{<node>, kind="{kind}", outcome="{outcome}"}}'] = values
@@ -125,7 +125,3 @@ def test_failures_stay_visible_while_one_node_is_silent(expect):
 
 def test_numbers_return_with_the_node_that_replaces_a_silent_one(expect):
     expect(node("a") + node("b", until=19, then="removed") + node("c"), dict.fromkeys(FAILURES, 0))
-
-
-def test_a_node_without_outcomes_leaves_only_the_share_of_all_calls_known(expect):
-    expect(node("a") + node("b", has_outcomes=False), dict.fromkeys(FAILURES, UNKNOWN) | {"Calls that failed": 0})

@@ -70,11 +70,6 @@ def test_only_the_latency_objective_leaves_out_rpcs_that_are_not_open_ended():
     }
 
 
-def test_the_availability_of_nodes_without_outcomes_leaves_out_only_open_ended_streams():
-    for expression in (RECORDS["namespace_job_instance_outcome:ringward_calls:total"], QUERIES["Calls that failed A"]):
-        assert {rpc for rpc in RPCS if not all(reads(expression, REQUESTS, {"rpc": rpc}))} == OPEN_ENDED_RPCS
-
-
 def test_the_overview_leaves_out_probes_and_reflection():
     counting = {title for title, query in QUERIES.items() if re.search("|".join(BY_RPC), query)}
     assert panels_that_omit("grpc.health.v1.Health/Check") == counting

@@ -95,19 +95,11 @@ groups:
           0 * (namespace_job:ringward_ready:max or group by (namespace, job) (up) and last_over_time(namespace_job:ringward_ready:max[1d]))
           and on (namespace, job) (last_over_time(namespace_job_instance:ringward_node:group[1d]) or max by (namespace, job) (up) == 0)
 
-      # Nodes of 0.5.0 and earlier have only statuses, and no series for one until it occurs.
       - record: namespace_job_instance_outcome:ringward_calls:total
-        expr: |
-          sum by (namespace, job, instance, outcome) (ringward_call_outcomes_total{outcome=~"ok|failed"})
-          or on (namespace, job, instance)
-          sum by (namespace, job, instance, outcome) (
-            label_replace(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code="OK"} or 0 * ringward_ready, "outcome", "ok", "", "")
-            or
-            label_replace(ringward_requests_total{rpc!~"grpc[.].+|base.v1.Watch/Watch|ringward.v1.Feed/Watch|ringward.v1.Insight/Decisions", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"} or 0 * ringward_ready, "outcome", "failed", "", "")
-          )
+        expr: sum by (namespace, job, instance, outcome) (ringward_call_outcomes_total{outcome=~"ok|failed"})
 
       # Three cases: a node that has restarted, one that was seen before, and a new one. The first and the last count from zero.
-      # An old node that is seen for the first time does not, since its failures may be weeks old.
+      # A long-running node that is seen for the first time does not, since its failures may be weeks old.
       - record: namespace_job_outcome:ringward_calls:delta
         expr: |
           sum by (namespace, job, outcome) (
@@ -320,7 +312,7 @@ groups:
               kind!~"(checks|writes|other_calls)_(failing|refused|failed_earlier|refused_earlier)|all_calls_rejected",
               kind!~"node_not_serving|node_unreachable|node_refused|node_warning|owner_silent|membership_backend_lost",
               kind!~"certificate_expired|certificate_expiring|key_file_invalid|rate_limit_not_shared",
-              kind!~"store_failing|lease_unsupported|not_ready_for_outage|replica_lagging|watch_lagging|garbage_collection_failing",
+              kind!~"store_failing|not_ready_for_outage|replica_lagging|watch_lagging|garbage_collection_failing",
               kind!~"clock_skew|decisions_lost|telemetry_lost|log_lines_lost"
             } == 1
             or ringward_finding{kind="node_unreachable", severity="failing"} == 1,
@@ -507,14 +499,10 @@ groups:
       - record: namespace_job:ringward_lost_members:max
         expr: max by (namespace, job) (sum by (namespace, job, instance) (ringward_cluster_lost_members))
 
-      # In this alert and the next, the second condition is for clusters of 0.6.0 and earlier, which report no losses.
       - alert: RingwardZoneLost
         expr: |
           namespace_job:ringward_zones:count
           and on (namespace, job) (ringward_cluster_lost_members > 0 unless on (namespace, job, zone) ringward_cluster_members)
-          or
-          namespace_job:ringward_zones:count < max_over_time(namespace_job:ringward_zones:count[6h])
-          unless namespace_job:ringward_lost_members:max
         for: 3m
         labels:
           severity: critical
@@ -526,9 +514,6 @@ groups:
       - alert: RingwardRingShrunk
         expr: |
           namespace_job:ringward_members:max < 0.7 * (namespace_job:ringward_members:max + namespace_job:ringward_lost_members:max)
-          or
-          namespace_job:ringward_members:max < 0.7 * max_over_time(namespace_job:ringward_members:max[2h])
-          unless namespace_job:ringward_lost_members:max
         for: 10m
         labels:
           severity: warning

@@ -1,10 +1,7 @@
 {{/* The configuration file of the nodes: what the values decide, and `config`. No secret is ever in it. */}}
 {{- define "ringward.config" -}}
 {{- $decided := include "ringward.decided-config" . | fromYaml -}}
-{{- $config := mergeOverwrite $decided (deepCopy .Values.config) -}}
-{{- /* It is a variable instead; see _environment.tpl. */ -}}
-{{- $_ := unset ($config.service | default dict) "preload" -}}
-{{- toYaml $config -}}
+{{- mergeOverwrite $decided (deepCopy .Values.config) | toYaml -}}
 {{- end }}
 
 {{/* What migrations need of it, so that they need nothing else: no zone, no keys, no certificates. */}}
@@ -102,10 +99,7 @@ distributed:
   {{- end }}
   port: {{ .Values.ports.peers }}
   scope: {{ .Values.cluster.scope }}
-  {{- /* auto is the default of the node, and images up to 0.7.0 refuse it. */}}
-  {{- if ne .Values.cluster.forward "auto" }}
   forward: {{ .Values.cluster.forward }}
-  {{- end }}
   {{- if eq .Values.zone.from "value" }}
   zone: {{ .Values.zone.value | quote }}
   {{- else if eq .Values.zone.from "node" }}

@@ -63,11 +63,6 @@ envFrom: {{- toYaml . | nindent 2 }}
 {{- include "ringward.secret" (list "RINGWARD_AUTHN_PRESHARED_KEYS" .Values.authn.presharedSecret) -}}
 {{- end -}}
 {{- include "ringward.secret" (list "RINGWARD_RATE_LIMIT_REDIS" .Values.rateLimit.redisSecret) -}}
-{{- /* Releases up to 0.7.0 refuse this setting in the file and with RINGWARD_, but only warn of this variable. */ -}}
-{{- with ((.Values.config).service).preload -}}
-- name: PERMIFY_SERVICE_PRELOAD
-  value: {{ join "," . | quote }}
-{{ end -}}
 {{- range $name, $secret := .Values.secretEnv -}}
 {{- include "ringward.secret" (list $name $secret) -}}
 {{- end -}}

@@ -59,7 +59,7 @@ app.kubernetes.io/component: node
     {{- end -}}
   {{- end -}}
 {{- end -}}
-{{- /* podLabels may repeat the nodes' own labels, as they could in earlier releases. */ -}}
+{{- /* podLabels may repeat the nodes' own labels with the same values, which changes nothing. */ -}}
 {{- range $name, $own := include "ringward.node-labels" . | fromYaml -}}
   {{- $value := dig $name $own ($.Values.podLabels | default dict) -}}
   {{- if ne $value $own -}}

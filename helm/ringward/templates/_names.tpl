@@ -1,4 +1,4 @@
-{{/* Values newer than the first release are read as `(.section).name`: helm upgrade --reuse-values leaves them out. */}}
+{{/* Read a new value as `(.section).name`: helm upgrade --reuse-values leaves out the defaults that the installed chart lacks. */}}
 
 {{/* What things are called. A name is written with toYaml, which quotes one such as 2024 or true. */}}
 

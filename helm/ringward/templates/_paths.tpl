@@ -48,7 +48,7 @@ absolute path. It has these further fields:
 The files that a node will miss, as a JSON object with the lists `problems` and `warnings`.
 
 A problem is a file without which the node cannot start. A file outside all mounts only gets a warning: it
-may be in the user's own image or come from a webhook, and earlier releases installed with it.
+may be in the user's own image or come from a webhook.
 */}}
 {{- define "ringward.file-findings" -}}
 {{- $problems := list -}}

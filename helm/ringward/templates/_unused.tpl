@@ -1,6 +1,6 @@
 {{/*
 The values that are set but have no effect, each with the reason, as a JSON list. They are only warned of, because
-earlier releases installed with them. A value counts as set if it is neither empty, false nor its default.
+one file of values may serve several set-ups. A value counts as set if it is neither empty, false nor its default.
 */}}
 {{- define "ringward.unused-values" -}}
 {{- $defaults := .Files.Get "files/defaults.json" | fromJson -}}
@@ -73,12 +73,8 @@ earlier releases installed with them. A value counts as set if it is neither emp
   values: [disruptionBudget]
 - when: {{ not $v.cluster.enabled }}
   because: cluster.enabled is false
-  values: [cluster.keySecret, cluster.membership, cluster.scope, config.distributed, networkPolicy.peers,
+  values: [cluster.forward, cluster.keySecret, cluster.membership, cluster.scope, config.distributed, networkPolicy.peers,
     ports.gossip, ports.peers, tls.peers, zone.value]
-{{- /* After --reuse-values, `all` is the default of an earlier chart. */}}
-- when: {{ and (not $v.cluster.enabled) (ne $v.cluster.forward "all") }}
-  because: cluster.enabled is false
-  values: [cluster.forward]
 - when: {{ and (not $v.cluster.enabled) (ne $v.zone.from "none") }}
   because: cluster.enabled is false
   values: [zone.from]

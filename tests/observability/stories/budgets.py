@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from tests.observability.stories.story import CALLS, Story, nodes
+from tests.observability.stories.story import Story, nodes
 
-FAILED = CALLS % "UNAVAILABLE"
+OUTCOMES = 'ringward_call_outcomes_total{<a>, kind="%s", outcome="%s"}'
 CHECKS = 'ringward_request_duration_seconds_%s{<a>, transport="grpc", rpc="base.v1.Permission/Check"%s}'
 
 
-def _calls(good: str, failed: str = "0x6000") -> dict[str, str]:
-    return {CALLS % "OK": good, FAILED: failed}
+def _calls(good: str, failed: str = "0x6000", *, kind: str = "check") -> dict[str, str]:
+    return {OUTCOMES % (kind, "ok"): good, OUTCOMES % (kind, "failed"): failed}
 
 
 def _checks(total: str, fast: str) -> dict[str, str]:
@@ -49,8 +49,10 @@ BUDGETS = (
     _readiness("a new cluster takes long to start", "0x20 1x20", "7m", fires=False),
     _readiness("the only node of a new cluster restarts", "1x20 0 stale 1x20", "8m", fires=False),
     *(
-        Story("RingwardErrorBudgetFast", f"{rpc} fails", _of(rpc, _calls("0+30000x24", "0+3000x24")), "2h", ("",), "5m")
-        for rpc in ("access/v1/evaluation", "ringward.v1.Changes/Apply")
+        Story(
+            "RingwardErrorBudgetFast", f"{kind} fails", _calls("0+30000x24", "0+3000x24", kind=kind), "2h", ("",), "5m"
+        )
+        for kind in ("write", "other")
     ),
     Story(
         "RingwardLatencyBudgetFast",
@@ -78,24 +80,7 @@ BUDGETS = (
     Story(
         "RingwardErrorBudgetFast",
         "what fails is the callers' fault",
-        {
-            CALLS % "OK": "0+30000x60",
-            CALLS % "INVALID_ARGUMENT": "0+9000x60",
-            CALLS % "RESOURCE_EXHAUSTED": "0+9000x60",
-        },
-        "3h",
-        (),
-        "5m",
-    ),
-    Story(
-        "RingwardErrorBudgetFast",
-        "probes fail and watchers are sent away",
-        {
-            CALLS % "OK": "0+30000x60",
-            FAILED.replace("base.v1.Permission/Check", "grpc.health.v1.Health/Check"): "0+9000x60",
-            FAILED.replace("base.v1.Permission/Check", "base.v1.Watch/Watch"): "0+9000x60",
-            FAILED.replace("base.v1.Permission/Check", "ringward.v1.Insight/Decisions"): "0+9000x60",
-        },
+        _calls("0+30000x60") | {OUTCOMES % ("check", outcome): "0+9000x60" for outcome in ("invalid", "refused")},
         "3h",
         (),
         "5m",

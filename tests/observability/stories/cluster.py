@@ -32,15 +32,12 @@ CLUSTER = (
     Story("RingwardZoneLost", "a zone is scaled to zero", _WITHOUT_ZONE, "30m"),
     Story("RingwardZoneLost", "a zone crashes", _WITHOUT_ZONE | _lost("0x20 2x40", zone="two"), "30m", ("",)),
     Story("RingwardZoneLost", "a zone keeps a node", _zones("2x20 1x40", "2x60") | _lost("0x20 1x40"), "30m"),
-    # Nodes of 0.6.0 report no losses.
-    Story("RingwardZoneLost", "one of two goes", _zones("2x60", "2x20"), "30m", ('namespace="prod"',)),
-    Story("RingwardZoneLost", "both shrink", _zones("2x20 1x40", "2x20 1x40"), "40m"),
-    Story("RingwardRingShrunk", "one of three goes", _members("3x30 2x60", "3x30 2x60"), "50m", ("",)),
-    Story("RingwardRingShrunk", "one of ten goes", _members("10x30 9x60", "10x30 9x60"), "50m"),
+    Story("RingwardRingShrunk", "one of three is lost", _members("3x30 2x60") | _lost("0x30 1x60"), "50m", ("",)),
+    Story("RingwardRingShrunk", "one of ten is lost", _members("10x30 9x60") | _lost("0x30 1x60"), "50m"),
     Story(
         "RingwardRingShrunk",
         "one of three is replaced in five minutes",
-        _members("3x30 2x5 3x60", "3x30 2x5 3x60"),
+        _members("3x30 2x5 3x60") | _lost("0x30 1x5 0x60"),
         "50m",
     ),
     Story("RingwardRingDisagreement", "one does not see another", _members("3x30", "3x30", "2x30"), "10m", ("",)),
