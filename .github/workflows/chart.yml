@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
-        with: {persist-credentials: false, fetch-depth: 0} # tests upgrade from an earlier release
+        with: {persist-credentials: false, fetch-depth: 0} # tests upgrade from the latest release
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
       - uses: actions/setup-go@v6

@@ -20,7 +20,7 @@ jobs:
         python: ["3.11", "3.14"]
     steps:
       - uses: actions/checkout@v5
-        with: {persist-credentials: false, fetch-depth: 0} # tests run earlier releases
+        with: {persist-credentials: false, fetch-depth: 0} # tests open the data of earlier releases
       - uses: actions/setup-python@v6
         with: {python-version: "${{ matrix.python }}"}
       - uses: actions/setup-go@v6

@@ -21,7 +21,7 @@ from ringward.storage.schedule import decode_period
 from ringward.storage.tables import TUPLES
 
 KIND = f"(CASE WHEN kind = {ItemKind.TENANT:d} AND relation <> '' THEN {ItemKind.ERASURE:d} ELSE kind END)"
-"""SQL for the kind of a row. An erasure is stored as a write of the tenant, a kind that earlier releases can read."""
+"""SQL for the kind of a row. An erasure is stored as a write of the tenant with a relation."""
 
 COLUMNS = (
     f"changed_at, id, {KIND}, is_deletion, caller, request_id, reason, value_kind, value, {', '.join(TUPLES.columns)}"

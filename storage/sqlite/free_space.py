@@ -1,8 +1,8 @@
 """Shrinks the file after many rows were removed.
 
 SQLite keeps the pages of removed rows for later writes. In a file with *incremental vacuum*, a transaction can move the
-last pages into free ones and cut them off, so writes wait for only one short step. The files of earlier releases lack
-that mode. They get it by being rewritten once, and writes wait for that. Reads go on in both cases.
+last pages into free ones and cut them off, so writes wait for only one short step. Files that 0.8.0 or earlier created
+lack that mode. They get it by being rewritten once, and writes wait for that. Reads go on in both cases.
 """
 
 from __future__ import annotations

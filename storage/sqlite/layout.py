@@ -145,7 +145,7 @@ _LATER_ADDITIONS = (
     "CREATE TABLE IF NOT EXISTS timed_writes (tenant TEXT PRIMARY KEY, number INTEGER NOT NULL) WITHOUT ROWID",
     "CREATE INDEX IF NOT EXISTS timed_writes_by_number ON timed_writes (number)",
     "DELETE FROM epochs WHERE newest < (SELECT number FROM horizon)",
-    # the commits of an earlier release get an epoch now
+    # commits that were stored before files had epochs get one now
     """INSERT INTO epochs SELECT abs(random() % (1 << 61)), newest
     FROM (SELECT max(number, coalesce((SELECT max(number) FROM commits), 0)) AS newest FROM horizon)
     WHERE newest > coalesce((SELECT max(newest) FROM epochs), 0)""",
@@ -153,7 +153,7 @@ _LATER_ADDITIONS = (
 """Statements that add what a file of an earlier release lacks; they run at every opening."""
 
 # The history has the columns of the PostgreSQL store, with times in microseconds. Its triggers are part of the file, so
-# they also record the changes of an earlier release, which names no author. ``id`` is an ordinary column and not the
+# they also record changes by plain SQL, which name no author. ``id`` is an ordinary column and not the
 # row id, since SQLite does not search by the row id in a comparison such as ``(changed_at, id) <= (?, ?)``.
 _HISTORY = (
     """CREATE TABLE IF NOT EXISTS history (

@@ -62,7 +62,7 @@ async def erase(served, tenant, entity_type="doc", entity_id="other"):
     """Erases another document, unless told otherwise, and with it the past of the permissions of all documents."""
     await served[1].write("doc:other#viewer@user:u01", tenant=tenant)
     request = erasure_pb2.EraseSubjectRequest(tenant_id=tenant, subject={"type": entity_type, "id": entity_id})
-    await served[1].call("Erasure.EraseSubject", request)
+    await served[1].call("Erasure.Erase", request)
 
 
 def banner(page):

@@ -17,8 +17,6 @@ from tests.support.eventually import wait_until
 from tests.support.http2 import Kind, Wire
 from tests.support.loopback import serving
 
-LARGEST_ERROR_BYTES = 23_000  # of the releases up to 0.8.0, for a value of 1 000 emoji
-_MAX_FRAME_BYTES = 16_384
 _PROTOCOLS = {"3478": "h2", "3476": "http/1.1"}
 _SO_ATTACH_FILTER = 26
 _REFUSED_STREAM = 7
@@ -31,7 +29,6 @@ class Fault(Enum):
     HANGS_UP = "closes the connection"
     REFUSES_STREAM = "says that it has not processed the call"
     KEEPS_SILENT = "never answers"
-    LARGE_ERROR = "answers NOT_FOUND with a message of LARGEST_ERROR_BYTES"
 
 
 class StandInNodes:
@@ -156,9 +153,5 @@ def _response(stream, fault):
     head = [(b":status", b"200"), (b"content-type", b"application/grpc")]
     if fault is Fault.REFUSES_STREAM:
         return http2.frame(Kind.RST_STREAM, 0, stream, _REFUSED_STREAM.to_bytes(4))
-    if fault is Fault.LARGE_ERROR:
-        block = http2.block([*head, (b"grpc-status", b"5"), (b"grpc-message", b"x" * LARGEST_ERROR_BYTES)])
-        first = http2.frame(Kind.HEADERS, http2.END_STREAM, stream, block[:_MAX_FRAME_BYTES])
-        return first + http2.frame(Kind.CONTINUATION, http2.END_HEADERS, stream, block[_MAX_FRAME_BYTES:])
     body = http2.data(stream, http2.message(_SERVING), ends=False)
     return http2.head(stream, head) + body + http2.head(stream, [(b"grpc-status", b"0")], ends=True)

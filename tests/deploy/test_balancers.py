@@ -23,7 +23,7 @@ import trustme
 
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
 from tests.deploy.balancers import BALANCERS, DEPLOYED, HOSTS, NODE_NAME, USUAL_PORTS, Tls, running_balancer
-from tests.deploy.stand_in_nodes import LARGEST_ERROR_BYTES, Fault, StandInNodes
+from tests.deploy.stand_in_nodes import Fault, StandInNodes
 from tests.support.client import Client, check_request, explanation
 from tests.support.cluster_load import SCHEMA, load_on
 from tests.support.eventually import eventually, wait_until
@@ -388,15 +388,6 @@ async def test_a_stream_that_a_node_refuses_is_answered_at_most_once(name, stand
             nodes.faults.append(Fault.REFUSES_STREAM)
             outcome = await passes(path, path.encode()), nodes.calls.count(path.encode())
             assert outcome == ((True, 2) if path in repeated else (False, 1)), path
-
-
-@each_balancer
-async def test_the_largest_error_of_an_older_node_reaches_the_client(stand_ins, channel):
-    async with stand_ins() as nodes:
-        nodes.faults.append(Fault.LARGE_ERROR)
-        with pytest.raises(grpc.aio.AioRpcError) as refused:
-            await channel.unary_unary(READS[0])(b"check", timeout=PATIENCE_S)
-    assert (refused.value.code(), len(refused.value.details())) == (grpc.StatusCode.NOT_FOUND, LARGEST_ERROR_BYTES)
 
 
 # --- TLS faults and lost machines ---

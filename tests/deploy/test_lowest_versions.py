@@ -23,7 +23,7 @@ SERVER_TESTS = {
     "cluster": ("cluster/hashring", "cluster/membership/test_dns.py", "cluster/membership/test_redis.py"),
     "commands": ("cli/node_commands", "lsp"),
 }
-CLIENT_PROGRAMS = ("0.1.0-3/client.py", "0.1.0-3/django_backend.py", "0.3.0/sqlalchemy_triggers.py")
+CLIENT_PROGRAMS = ("client.py", "django_backend.py", "sqlalchemy_triggers.py")
 CLIENT_TEST = """
 import pytest
 from fastapi import FastAPI
@@ -79,7 +79,7 @@ def test_the_server_passes_its_tests(server_python, area, tmp_path):
 def test_the_client_runs_a_program(client_python, program, tmp_path):
     with running_node(home=tmp_path) as node:
         variables = {"GRPC": node.grpc, "REST": node.rest, "PYTHONPATH": str(ROOT / "sdk" / "python")}
-        run("env", "-C", tmp_path, client_python, ROOT / "tests" / "released" / program, **variables)
+        run("env", "-C", tmp_path, client_python, ROOT / "tests" / "deploy" / "client_programs" / program, **variables)
 
 
 def test_the_clients_plugin_tests_a_fastapi_application(client_python, tmp_path):

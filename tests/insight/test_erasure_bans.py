@@ -31,17 +31,17 @@ async def client(any_node):
     return any_node.client
 
 
-def erase(client, method="Erase", **options):
+def erase(client, **options):
     request = EraseSubjectRequest(tenant_id="t1", subject={"type": "user", "id": "ann"}, **options)
-    return client.call(f"Erasure.{method}", request)
+    return client.call("Erasure.Erase", request)
 
 
 async def views(client):
     return [await client.can(f"doc:{id_}#view@user:ann") for id_ in "12"]
 
 
-async def assert_refused_without_trace(client, method="Erase"):
-    code, text = await refusal(erase(client, method))
+async def assert_refused_without_trace(client):
+    code, text = await refusal(erase(client))
     assert code is grpc.StatusCode.FAILED_PRECONDITION
     assert ("keep_bans" in text, "lift_bans" in text, "user:ann" in text) == (True, True, False)
     assert await views(client) == [False, True]
@@ -50,13 +50,12 @@ async def assert_refused_without_trace(client, method="Erase"):
     assert set(outcomes(await undo(client)).values()) == {"RESTORE"}
 
 
-@pytest.mark.parametrize("method", ["Erase", "EraseSubject"])
-async def test_an_erasure_with_a_ban_needs_one_choice(client, method):
+async def test_an_erasure_with_a_ban_needs_one_choice(client):
     await client.write(BAN)
     assert (await erase(client, dry_run=True)).bans
     assert (await refusal(erase(client, keep_bans=True, lift_bans=True)))[0] is grpc.StatusCode.INVALID_ARGUMENT
-    await assert_refused_without_trace(client, method)
-    assert (await erase(client, method, lift_bans=True)).bans
+    await assert_refused_without_trace(client)
+    assert (await erase(client, lift_bans=True)).bans
     assert await views(client) == [True, False]
 
 

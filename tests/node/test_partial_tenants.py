@@ -101,12 +101,6 @@ async def test_types_are_limited_in_reports_and_metrics(storage):
     assert sum(value for name, value in series.items() if "missing" in name) == tenant.missing_bytes
 
 
-def test_status_says_why_an_older_node_gives_no_verdict(partial, monkeypatch):
-    verdict = status(monkeypatch, partial).split("\n\n")[-1]
-    assert verdict.startswith("Verdict: unknown")
-    assert "release 0.5.0" in verdict
-
-
 def test_status_lists_held_and_missing_types(partial, monkeypatch):
     tenants = status(monkeypatch, partial).split("\n\n")[1]
     assert tenants.splitlines()[-1].split()[:4] == ["a:1", "t1", "group", "doc"]

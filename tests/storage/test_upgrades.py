@@ -1,4 +1,4 @@
-"""Databases of the builds without a history open whole, and those builds keep working on them afterwards.
+"""Databases of the builds without a history open whole.
 
 Later releases are in ``tests/released/test_stored.py``.
 """
@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from ringward.model.history import UNKNOWN_AUTHOR, Author
+from ringward.model.history import Author
 from ringward.model.snapshot import decode_snap_token
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -26,7 +26,7 @@ from tests.support.store_reads import changes, entries
 from tests.support.writes import write_to
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  attribute public boolean }"
-OLD, NEW, LATE = (f"doc:{name}#viewer@user:ann" for name in ("old", "new", "late"))
+OLD, NEW = (f"doc:{name}#viewer@user:ann" for name in ("old", "new"))
 PUBLIC = "doc:old$public|boolean:true"
 ANN = Author("ann", "request", "reason")
 
@@ -49,59 +49,30 @@ async def verify_and_write(store, token):
     assert (await store.head("t1")).schema_version
     assert await changes(store, "t1") == []
     await write_to(store, "t1", [Changeset(tuples(NEW))], author=ANN)
-    await store.tenants.create("gone", "name")
-    await write_to(store, "gone", [Changeset(tuples(NEW))], author=ANN)
-
-
-async def change_everything(old):
-    assert await old.can(NEW)
-    await old.write(LATE)
-    gone = base.TupleFilter(entity=base.EntityFilter(type="doc", ids=["old"]))
-    await old.call("Data.DeleteRelationships", pb.RelationshipDeleteRequest(tenant_id="t1", filter=gone))
-    await old.call("Bundle.Delete", pb.BundleDeleteRequest(tenant_id="t1", name="kept"))
-    await old.call("Tenancy.Delete", pb.TenantDeleteRequest(id="gone"))
-    return await old.write_schema(SCHEMA)
-
-
-async def verify_history(store, version):
-    assert await tuples_at(store, await head_of(store)) == [NEW, LATE]
-    assert await changes(store, "t1") == [f"+{version}", "-kept", f"-{OLD}", f"+{LATE}", f"+{NEW}"]
-    assert [entry.author for entry in await entries(store, "t1")] == [*[UNKNOWN_AUTHOR] * 4, ANN]
-    assert await changes(store, "gone") == ["-gone", "+gone"]
+    assert await tuples_at(store, await head_of(store)) == [OLD, NEW]
+    assert await changes(store, "t1") == [f"+{NEW}"]
+    assert [entry.author for entry in await entries(store, "t1")] == [ANN]
 
 
 @pytest.mark.slow
-async def test_a_sqlite_file_is_upgraded_and_can_be_rolled_back(release, tmp_path):
+async def test_a_sqlite_file_is_upgraded(release, tmp_path):
     path = tmp_path / "store.db"
     async with node_running(release, tmp_path, "sqlite", path) as old:
         token = await fill(old)
     store = await SqliteStorage.open(path)
     await verify_and_write(store, token)
     await store.close()
-    async with node_running(release, tmp_path, "sqlite", path) as old:
-        version = await change_everything(old)
-    store = await SqliteStorage.open(path)
-    await verify_history(store, version)
-    await store.close()
 
 
 @pytest.mark.slow
-async def test_postgres_is_upgraded_under_a_running_node(release, tmp_path, databases):
+async def test_postgres_is_upgraded(release, tmp_path, databases):
     name = databases.new()
     databases.server.execute("DROP SCHEMA ringward CASCADE", name)
     settings = PostgresSettings(databases.server.uri(name))
-    migrations = Migrations(partial(open_connection, settings))
     async with node_running(release, tmp_path, "postgres", settings.writer_uri) as old:
         token = await fill(old)
-        assert await migrations.up()
-        store = await PostgresStorage.open(settings)
-        await verify_and_write(store, token)
-        await verify_history(store, await change_everything(old))
-        await store.close()
-    if release == program_of("0.1.0-2"):  # it also starts again, as in a rollback
-        async with node_running(release, tmp_path, "postgres", settings.writer_uri) as old:
-            await old.write(OLD)
-            assert not await migrations.up()
-            await migrations.down(3)
-            await old.write("doc:other#viewer@user:ann")
+    assert await Migrations(partial(open_connection, settings)).up()
+    store = await PostgresStorage.open(settings)
+    await verify_and_write(store, token)
+    await store.close()
     databases.remove(name)

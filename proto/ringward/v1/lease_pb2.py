@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17ringward/v1/lease.proto\x12\x0bringward.v1\x1a\x1cgoogle/api/annotations.proto\"C\n\x0bStoredLease\x12\x1a\n\x08lease_ms\x18\x01 \x01(\rR\x08lease_ms\x12\x18\n\x07wait_ms\x18\x02 \x01(\rR\x07wait_ms\"\x12\n\x10ShowLeaseRequest\"<\n\x11ShowLeaseResponse\x12\'\n\x05lease\x18\x01 \x01(\x0b\x32\x18.ringward.v1.StoredLease\"?\n\x0fSetLeaseRequest\x12\x1f\n\x08lease_ms\x18\x01 \x01(\rH\x00R\x08lease_ms\x88\x01\x01\x42\x0b\n\t_lease_ms\"M\n\x10SetLeaseResponse\x12\'\n\x05lease\x18\x01 \x01(\x0b\x32\x18.ringward.v1.StoredLease\x12\x10\n\x08warnings\x18\x02 \x03(\t\"\x12\n\x10WaitLeaseRequest\"\x13\n\x11WaitLeaseResponse2\xa9\x02\n\x05Lease\x12`\n\x04Show\x12\x1d.ringward.v1.ShowLeaseRequest\x1a\x1e.ringward.v1.ShowLeaseResponse\"\x19\x82\xd3\xe4\x93\x02\x13\"\x0e/v1/lease/show:\x01*\x12\\\n\x03Set\x12\x1c.ringward.v1.SetLeaseRequest\x1a\x1d.ringward.v1.SetLeaseResponse\"\x18\x82\xd3\xe4\x93\x02\x12\"\r/v1/lease/set:\x01*\x12`\n\x04Wait\x12\x1d.ringward.v1.WaitLeaseRequest\x1a\x1e.ringward.v1.WaitLeaseResponse\"\x19\x82\xd3\xe4\x93\x02\x13\"\x0e/v1/lease/wait:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17ringward/v1/lease.proto\x12\x0bringward.v1\x1a\x1cgoogle/api/annotations.proto\"C\n\x0bStoredLease\x12\x1a\n\x08lease_ms\x18\x01 \x01(\rR\x08lease_ms\x12\x18\n\x07wait_ms\x18\x02 \x01(\rR\x07wait_ms\"\x12\n\x10ShowLeaseRequest\"<\n\x11ShowLeaseResponse\x12\'\n\x05lease\x18\x01 \x01(\x0b\x32\x18.ringward.v1.StoredLease\"?\n\x0fSetLeaseRequest\x12\x1f\n\x08lease_ms\x18\x01 \x01(\rH\x00R\x08lease_ms\x88\x01\x01\x42\x0b\n\t_lease_ms\"K\n\x10SetLeaseResponse\x12\'\n\x05lease\x18\x01 \x01(\x0b\x32\x18.ringward.v1.StoredLeaseJ\x04\x08\x02\x10\x03R\x08warnings\"\x12\n\x10WaitLeaseRequest\"\x13\n\x11WaitLeaseResponse2\xa9\x02\n\x05Lease\x12`\n\x04Show\x12\x1d.ringward.v1.ShowLeaseRequest\x1a\x1e.ringward.v1.ShowLeaseResponse\"\x19\x82\xd3\xe4\x93\x02\x13\"\x0e/v1/lease/show:\x01*\x12\\\n\x03Set\x12\x1c.ringward.v1.SetLeaseRequest\x1a\x1d.ringward.v1.SetLeaseResponse\"\x18\x82\xd3\xe4\x93\x02\x12\"\r/v1/lease/set:\x01*\x12`\n\x04Wait\x12\x1d.ringward.v1.WaitLeaseRequest\x1a\x1e.ringward.v1.WaitLeaseResponse\"\x19\x82\xd3\xe4\x93\x02\x13\"\x0e/v1/lease/wait:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -47,11 +47,11 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SETLEASEREQUEST']._serialized_start=221
   _globals['_SETLEASEREQUEST']._serialized_end=284
   _globals['_SETLEASERESPONSE']._serialized_start=286
-  _globals['_SETLEASERESPONSE']._serialized_end=363
-  _globals['_WAITLEASEREQUEST']._serialized_start=365
-  _globals['_WAITLEASEREQUEST']._serialized_end=383
-  _globals['_WAITLEASERESPONSE']._serialized_start=385
-  _globals['_WAITLEASERESPONSE']._serialized_end=404
-  _globals['_LEASE']._serialized_start=407
-  _globals['_LEASE']._serialized_end=704
+  _globals['_SETLEASERESPONSE']._serialized_end=361
+  _globals['_WAITLEASEREQUEST']._serialized_start=363
+  _globals['_WAITLEASEREQUEST']._serialized_end=381
+  _globals['_WAITLEASERESPONSE']._serialized_start=383
+  _globals['_WAITLEASERESPONSE']._serialized_end=402
+  _globals['_LEASE']._serialized_start=405
+  _globals['_LEASE']._serialized_end=702
 # @@protoc_insertion_point(module_scope)

@@ -1,7 +1,6 @@
-from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from collections.abc import Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
@@ -31,12 +30,10 @@ class SetLeaseRequest(_message.Message):
     def __init__(self, lease_ms: _Optional[int] = ...) -> None: ...
 
 class SetLeaseResponse(_message.Message):
-    __slots__ = ("lease", "warnings")
+    __slots__ = ("lease",)
     LEASE_FIELD_NUMBER: _ClassVar[int]
-    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     lease: StoredLease
-    warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, lease: _Optional[_Union[StoredLease, _Mapping[str, object]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, lease: _Optional[_Union[StoredLease, _Mapping[str, object]]] = ...) -> None: ...
 
 class WaitLeaseRequest(_message.Message):
     __slots__ = ()

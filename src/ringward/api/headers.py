@@ -40,9 +40,6 @@ WRITE_LOCKS = "ringward-write-locks"
 BACKGROUND = "ringward-background"
 """``true`` from a client whose call may wait, so that checks don't."""
 
-KNOWS_RENAMES = "ringward-knows-renames"
-"""``true`` from a repair that never takes the twin of a row for a stray; see ``rpc/writes/earlier_repairs.py``."""
-
 BATCH_SIZE = "ringward-batch-size"
 """In the answer to a background call that gave way: how many items the next write should have at most."""
 

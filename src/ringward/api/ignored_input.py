@@ -26,7 +26,7 @@ _OWN_HEADERS = (
     CHANGE_REASON,
     "ringward-at-snapshot",
     "ringward-background",
-    "ringward-knows-renames",
+    "ringward-knows-renames",  # has no effect, but the Python client sends it with its repairs
     "ringward-max-staleness",
     "ringward-reason",
 )

@@ -539,10 +539,10 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.snap_tokens",
-        "What a check or lookup with a snap token sees. at-least-as-new: the newest data. at-snapshot (alias exact): "
+        "What a check or lookup with a snap token sees. at-least-as-new: the newest data. at-snapshot: "
         "the token's data, missing later revocations.",
         default="at-least-as-new",
-        choices=("at-least-as-new", "at-snapshot", "exact"),
+        choices=("at-least-as-new", "at-snapshot"),
     ),
     Setting(
         "service.max_staleness",

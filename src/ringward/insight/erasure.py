@@ -93,19 +93,6 @@ class ErasureService:
         self._is_person = is_person
         self._out_of_reach = [text for text in _OUT_OF_REACH if logs.is_postgres or not text.startswith("PostgreSQL")]
 
-    async def erase_subject(self, request: pb.EraseSubjectRequest) -> pb.EraseSubjectResponse:
-        """Erase a subject like ``erase``, but refuse its options.
-
-        A node of 0.2.0 ignores the options of this RPC, so no client must come to rely on them.
-
-        Raises:
-            InvalidRequest: ``dry_run`` or ``keep_bans`` is set.
-        """
-        if request.dry_run or request.keep_bans:
-            problem = "dry_run and keep_bans need Erase (POST /v1/tenants/{tenant_id}/erasures)"
-            raise InvalidRequest(f"{problem}: here a node of 0.2.0 would ignore them and erase", ErrorCode.VALIDATION)
-        return await self.erase(request)
-
     async def erase(self, request: pb.EraseSubjectRequest) -> pb.EraseSubjectResponse:
         """Erase a subject from the store and from this node's decision log, and report what is left.
 

@@ -177,8 +177,8 @@ async def history_gaps(
 ) -> HistoryGaps:
     """Return where the history may lack entries from before the selected ones.
 
-    A relationship has no entries if it is older than the history, or is a ban that an earlier release has kept in an
-    erasure.
+    A relationship has no entries if it is older than the history, or is a ban that an erasure by 0.5.0 or earlier
+    has kept.
     """
     versions = await storage.schemas.stored_times(tenant)
     is_older_than_history = not (versions and versions[0].is_in_history)

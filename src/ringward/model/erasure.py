@@ -193,8 +193,8 @@ class PastErasure(NamedTuple):
     """The entry of a finished erasure.
 
     Attributes:
-        value: None up to release 0.5.0, which kept bans without any entry; ``traces`` up to 0.7.0; then the trace,
-            and since 0.9.0 also the shapes of the removed rows.
+        value: The trace, and the shapes of the removed rows. Entries that 0.8.0 stored have only the trace. Those of
+            0.6.0 and 0.7.0 have the word ``traces``, and older ones have None: those erasures kept bans without entry.
     """
 
     time: datetime
@@ -202,7 +202,7 @@ class PastErasure(NamedTuple):
     value: str | None
 
     def trace(self) -> ErasureTrace | None:
-        """Return the trace; None if an earlier release made the erasure."""
+        """Return the trace; None for an entry that 0.7.0 or earlier stored."""
         if not (stored := self._stored()):
             return None
         trace = ErasureTrace(frozenset(map(tuple, stored["kept"])))
@@ -212,7 +212,7 @@ class PastErasure(NamedTuple):
         return trace
 
     def rows_by_horizon(self) -> dict[int, ErasedRows]:
-        """Return the erasure's horizon with its rows; empty if it removed none, or an earlier release made it."""
+        """Return the erasure's horizon with its rows; empty if it removed none, or 0.8.0 or earlier stored it."""
         if not (stored := self._stored().get("rows")):
             return {}
         removed, left = (frozenset(map(RowShape._make, stored[key])) for key in ("removed", "left"))

@@ -288,7 +288,7 @@ class Misconfigured(AuthzError):
 class RulesUnavailable(Misconfigured):
     """A schema has rules, and the CEL library is not installed.
 
-    It is not NotServed, because clients take UNIMPLEMENTED for an earlier release and skip or replace the call.
+    It is not NotServed, because clients take UNIMPLEMENTED for a call that the server lacks, and skip or replace it.
     """
 
 

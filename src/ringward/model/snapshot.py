@@ -102,7 +102,7 @@ def encode_snap_token(snapshot: Snapshot, mark: int | None = None) -> str:
 
     ``xid`` is the newest transaction below xmax, which must have committed, as it has in every snapshot from a store.
 
-    Further values are appended to the ``xip`` list as ids above xmax, which nodes of the first release ignore. In
+    Further values are appended to the ``xip`` list as ids above xmax, where they hide no transaction. In
     order, these are the late ids, the epoch, the time and the mark. A late id is mirrored at xmax, so that with xmax
     100 the id 97 is written as 103. Each of the other values is added to the start of a range of its own.
 
@@ -160,7 +160,7 @@ def is_of_store(token: str, mark: int, *, accepts_short: bool = False) -> bool:
     if is_of_permify(token):
         return accepts_short and _is_short(base64.b64decode(token))
     last = int(base64.b64decode(token).rpartition(b":")[2].rpartition(b",")[2] or 0)
-    # Tokens of the first release have no mark, and are accepted by any store.
+    # Applications may have stored tokens of 0.1.0. Those have no mark, and are accepted by any store.
     return last < _MARKS_FROM or last - _MARKS_FROM == mark
 
 

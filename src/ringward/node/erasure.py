@@ -19,8 +19,9 @@ from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSetting
 from ringward.storage.base import Storage
 
 _WITH_OWN_LOG = "ringward decisions "
-# Session names that may hide a log: a node of 0.2.0 announces none, and a connection pooler may hide sessions.
-_MAY_HAVE_A_LOG = {"ringward", "pooler"}
+# Session names that show that this node may not be alone: that of a node without a log of its own, and that of a
+# connection pooler, which may hide sessions.
+_SIGNS_OF_OTHER_NODES = {"ringward", "pooler"}
 
 
 def new_node_name() -> str:
@@ -64,7 +65,7 @@ class NodeLogEraser:
         if known > len(erased_at):
             problem = f"the erasure has reached {len(erased_at)} of at least {known} nodes"
         # What this node sees is only a lower bound: it can show that a count is too low, but not that it is right.
-        elif with_logs and not node_count and (self.cluster or sessions & _MAY_HAVE_A_LOG):
+        elif with_logs and not node_count and (self.cluster or sessions & _SIGNS_OF_OTHER_NODES):
             problem = "it is unknown whether there are any"
         else:
             return

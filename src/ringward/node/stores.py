@@ -106,7 +106,7 @@ def _database_file(settings: DatabaseSettings) -> Path | None:
 
 
 def _make_private(path: Path) -> None:
-    """Make an existing database private to its owner, since older releases created world-readable files."""
+    """Make an existing database private to its owner, since all users can read the files of early releases."""
     for file in (path, *(path.with_name(path.name + end) for end in ("-wal", "-shm"))):
         try:
             if file.stat().st_mode & 0o077:

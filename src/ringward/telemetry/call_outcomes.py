@@ -74,7 +74,6 @@ _WRITE_RPCS = frozenset(
         "ringward.v1.Changes/Apply",
         "ringward.v1.Changes/Delete",
         "ringward.v1.Erasure/Erase",
-        "ringward.v1.Erasure/EraseSubject",
         "ringward.v1.Undo/Apply",
     }
 )

@@ -5,7 +5,7 @@ start at once, one migrates, and the others wait and find it done. A step that f
 the first one. And behind pgbouncer in transaction mode the lock stays with the connection that does the work.
 
 Only steps 11 to 14 share no transaction with the steps before them. Each waits for all readers of a table, and some
-of those would be waiting for the locks of the other steps. Earlier releases run with and without them.
+of those would be waiting for the locks of the other steps.
 
 Alembic stores the current version; ``ringward.migrations`` also stores when each step was applied. Between
 calls, Alembic's version leaves out the newest steps if earlier releases can run on them (``COMPATIBLE_STEPS``).

@@ -15,7 +15,7 @@ import asyncpg
 
 from ringward.storage.postgres.errors import WRONG_LOGIN, LoginFailed, cause_of, is_temporary_refusal
 from ringward.storage.postgres.pool.connection import PooledConnection
-from ringward.storage.postgres.pool.password_source import FixedPassword, PasswordSource, password_sources
+from ringward.storage.postgres.pool.password_source import FixedPassword, password_sources
 from ringward.storage.postgres.pool.passwords import Password, read_passwords
 from ringward.storage.postgres.settings import PostgresSettings, place_of
 
@@ -27,9 +27,6 @@ Connect = Callable[[str], Awaitable[PooledConnection]]
 # PAM, as RDS uses for IAM tokens, and LDAP have the SQLSTATE of any refused login. Proxies have one for all errors.
 _WRONG_PASSWORD = re.compile(f"{WRONG_LOGIN}|empty password")
 _NEEDS_NO_PASSWORD = re.compile(r"(certificate|gssapi|ident|peer|sspi|trust\"?) authentication", re.IGNORECASE)
-
-_read_literally: set[PasswordSource] = set()
-"""The passfiles whose literal password worked last. It is tried first, or each login would begin with a refusal."""
 
 
 class _WrongPassword(LoginFailed):
@@ -46,27 +43,9 @@ async def log_in(uri: str, settings: PostgresSettings, connect: Connect, *, host
         # PGPASSWORD may be meant for another address, such as that of the replica.
         if not (isinstance(source, FixedPassword) and isinstance(each, FixedPassword)):
             _warn_once(f"the database {place_of(uri)} takes its password from {source.name}, so {each.name} is ignored")
-    by_host, literal = await read_passwords(source, timeout_s=settings.connect_timeout_s)
+    by_host = await read_passwords(source, timeout_s=settings.connect_timeout_s)
     password = by_host[host_number] if len(by_host) > 1 else by_host[0]
-    if literal is None:
-        return await _connect_with(password, connect)
-
-    # A passfile that was written for an earlier release, such as one with an unescaped colon, has to keep working.
-    if source in _read_literally:
-        try:
-            return await _connect_with(literal, connect)
-        except _WrongPassword:
-            _read_literally.discard(source)
-            return await _connect_with(password, connect)
-    try:
-        return await _connect_with(password, connect)
-    except _WrongPassword as refusal:
-        try:
-            connection = await _connect_with(literal, connect)
-        except _WrongPassword:
-            raise refusal from refusal.__cause__
-    _read_literally.add(source)
-    return connection
+    return await _connect_with(password, connect)
 
 
 async def _connect_with(sent: Password, connect: Connect) -> PooledConnection:

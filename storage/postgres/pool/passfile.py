@@ -7,10 +7,7 @@ anything. ``\`` escapes the next character, and a line that begins with ``#`` is
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from typing import NamedTuple
-
-from ringward.text.encoding import LINE_BREAK
 
 # libpq calls a socket "localhost" if it is in the folder that was chosen when libpq was built: one of these.
 _USUAL_SOCKET_FOLDERS = ("/var/run/postgresql", "/run/postgresql", "/tmp")  # noqa: S108 - only compared
@@ -45,22 +42,6 @@ def find_password(text: str, key: PassfileKey) -> str | None:
     first, second = (local, key) if key.host in _USUAL_SOCKET_FOLDERS else (key, local)
     found = _first_match(text, first)
     return _first_match(text, second) if found is None else found
-
-
-def find_literal_password(text: str, keys: Sequence[PassfileKey]) -> str | None:
-    """Return the password that releases up to 0.5.0 used, or None if no line matches.
-
-    They stripped blanks from each line, and took all that follows the user as the password, with its colons and
-    backslashes. The first host that had a line gave the password for all hosts.
-    """
-    lines = [line.strip() for line in LINE_BREAK.split(text)]
-    for key in keys:
-        names = key._replace(host="localhost") if key.is_socket else key
-        fields = "".join(rf"(?:\*|{re.escape(name)}):" for name in names)
-        pattern = re.compile(rf"(?!#){fields}(.*)")
-        if found := next(filter(None, map(pattern.match, lines)), None):
-            return found[1]
-    return None
 
 
 def _first_match(text: str, key: PassfileKey) -> str | None:

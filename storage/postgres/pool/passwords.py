@@ -16,7 +16,7 @@ from time import monotonic
 from typing import NamedTuple
 
 from ringward.storage.postgres.errors import LoginFailed, cause_of
-from ringward.storage.postgres.pool.passfile import PassfileKey, find_literal_password, find_password
+from ringward.storage.postgres.pool.passfile import PassfileKey, find_password
 from ringward.storage.postgres.pool.password_source import FixedPassword, Passfile, PasswordFile, PasswordSource
 from ringward.text.encoding import decode_text
 from ringward.text.limits import read_limited
@@ -39,20 +39,8 @@ class Password:
     warning: str = ""
 
 
-class Passwords(NamedTuple):
-    """The passwords for one new connection.
-
-    Attributes:
-        by_host: In the order of the hosts; a single one is for all hosts.
-        literal: The password that releases up to 0.5.0 read from the passfile, if that differs.
-    """
-
-    by_host: Sequence[Password]
-    literal: Password | None = None
-
-
 class _FileRead(NamedTuple):
-    result: Future[Passwords]
+    result: Future[Sequence[Password]]
     began_at: float
 
 
@@ -60,14 +48,14 @@ _latest_reads: dict[PasswordFile | Passfile, _FileRead] = {}
 """A thread that hangs cannot be ended. So all connections of the process share a read that is still running."""
 
 
-async def read_passwords(source: PasswordSource, *, timeout_s: float) -> Passwords:
-    """Return the current passwords of a source.
+async def read_passwords(source: PasswordSource, *, timeout_s: float) -> Sequence[Password]:
+    """Return the current passwords of a source in the order of its hosts; a single one is for all hosts.
 
     Raises:
         LoginFailed: Reading takes too long, or a ``PasswordFile`` has no password.
     """
     if isinstance(source, FixedPassword):
-        return Passwords([Password(source.text, source.name)])
+        return [Password(source.text, source.name)]
     read = _latest_reads.get(source)
     if read is None or read.result.done():
         read = _FileRead(_read_in_thread(source), monotonic())
@@ -83,8 +71,8 @@ async def read_passwords(source: PasswordSource, *, timeout_s: float) -> Passwor
         raise too_slow from None
 
 
-def _read_in_thread(source: PasswordFile | Passfile) -> Future[Passwords]:
-    result: Future[Passwords] = Future()
+def _read_in_thread(source: PasswordFile | Passfile) -> Future[Sequence[Password]]:
+    result: Future[Sequence[Password]] = Future()
     # A future that is running cannot be cancelled, so a caller that gives up does not affect the others.
     result.set_running_or_notify_cancel()
 
@@ -99,7 +87,7 @@ def _read_in_thread(source: PasswordFile | Passfile) -> Future[Passwords]:
     return result
 
 
-def _from_password_file(source: PasswordFile) -> Passwords:
+def _from_password_file(source: PasswordFile) -> Sequence[Password]:
     try:
         mode = source.path.stat().st_mode
         content = _text_of(source, mode)
@@ -111,10 +99,10 @@ def _from_password_file(source: PasswordFile) -> Passwords:
     origin = source.name
     if text != text.strip() or "\n" in text:
         origin += ", whose blanks and further line breaks count as part of the password"
-    return Passwords([Password(text, origin, can_rotate=True, warning=_mode_warning(source, mode))])
+    return [Password(text, origin, can_rotate=True, warning=_mode_warning(source, mode))]
 
 
-def _from_passfile(source: Passfile) -> Passwords:
+def _from_passfile(source: Passfile) -> Sequence[Password]:
     """Return the passwords in a passfile; one that is unusable gives none, since the server may not ask for any."""
     is_there = False
     try:
@@ -125,16 +113,8 @@ def _from_passfile(source: Passfile) -> Passwords:
         reason = f"{source.name} cannot be used: {cause_of(error)}"
         # Most users have no ~/.pgpass, and need no warning about that.
         warning = reason if source.is_named or is_there else ""
-        return Passwords([Password("", reason, source.is_named, warning)])
-    by_host = [_password_for(key, source, text=text, mode=mode) for key in source.keys]
-    literal = find_literal_password(text, source.keys)
-    if not literal or all(each.text == literal for each in by_host):
-        return Passwords(by_host)
-    warning = (
-        rf"{source.name} works only as releases up to 0.5.0 read it, and not with psql: write \: and \\ for : and \ in"
-        " the password, remove blanks around the line, and give each host a line"
-    )
-    return Passwords(by_host, Password(literal, source.name, can_rotate=True, warning=warning))
+        return [Password("", reason, source.is_named, warning)]
+    return [_password_for(key, source, text=text, mode=mode) for key in source.keys]
 
 
 def _password_for(key: PassfileKey, source: Passfile, *, text: str, mode: int) -> Password:

@@ -72,8 +72,7 @@ SELECT $1, * FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::tex
     $8::bigint[], $9::bigint[], $10::text[], $11::bigint[])
 """  # noqa: S608 - names are constants
 # A timed write leaves a row that is expired from the start. Watch and the history would report that row if it were the
-# tenant's own, also in earlier releases. A new table would make ``pg_restore --clean`` of an earlier dump fail, and
-# earlier releases would neither collect it nor lower its ids.
+# tenant's own. A new table would make ``pg_restore --clean`` of an earlier dump fail.
 _RECORD_TIMED_WRITE = f"""
 INSERT INTO ringward.schedule (tenant, {_KEY}, state, expired)
 VALUES ({TIMED_WRITES_OF.format("$1")}, '', '', '', '', '', '', '', pg_current_xact_id())

@@ -241,7 +241,7 @@ async def test_a_table_is_searched_masked_explained_and_erased(start, lines, dat
     (line,) = (await decisions("--request-id", lines[0]["request_id"])).stdout.splitlines()
     assert (await decisions("--slow")).output.splitlines() == [line]
     assert QUESTION in (await decisions("show", line.split()[1])).stdout
-    await client.call("Erasure.EraseSubject", EraseSubjectRequest(tenant_id="t1", subject=ANN))
+    await client.call("Erasure.Erase", EraseSubjectRequest(tenant_id="t1", subject=ANN))
     assert not await records(channel, slow=True)
 
 

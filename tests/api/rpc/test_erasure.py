@@ -33,7 +33,6 @@ from tests.support.client import TENANT, Client, check_request, context, explana
 from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_ports
-from tests.support.releases import node_running, program_of
 
 ZOE = "zoe.quist@example.com"
 SCHEMA = """
@@ -64,7 +63,7 @@ async def node_with(database, **more):
 
 def erase(client, id_=ZOE, tenant=TENANT, **options):
     request = erasure_pb2.EraseSubjectRequest(tenant_id=tenant, subject={"type": "user", "id": id_}, **options)
-    return client.call("Erasure.Erase" if options else "Erasure.EraseSubject", request)
+    return client.call("Erasure.Erase", request)
 
 
 async def leave_traces(client):
@@ -196,21 +195,6 @@ async def test_the_wildcard_and_an_unknown_tenant_are_refused(client, id_, tenan
     assert message in explanation(refusal.value)
 
 
-@pytest.mark.extended
-async def test_a_node_of_the_last_release_follows_an_erasure(database, tmp_path):
-    async with (
-        node_with(on_postgres(database)) as (new, _),
-        node_running(program_of("0.1.0-3"), tmp_path, "postgres", database) as old,
-    ):
-        await new.write_schema(SCHEMA)
-        token = await new.write(f"doc:1#viewer@user:{ZOE}", "doc:1#viewer@user:ann")
-        assert await old.can(f"doc:1#view@user:{ZOE}", snap_token=token)
-        await erase(new)
-        assert [await old.can(f"doc:1#view@user:{id_}", snap_token=token) for id_ in (ZOE, "ann")] == [False, True]
-        history = await old.call("Insight.History", insight_pb2.HistoryRequest(tenant_id=TENANT))
-        assert [entry.item for entry in history.entries][:2] == [TENANT, "doc:1#viewer@user:ann"]
-
-
 @pytest.mark.slow
 async def test_another_node_does_not_serve_the_id_from_its_cached_pages(database):
     async with node_with(on_postgres(database)) as (eraser, _), node_with(on_postgres(database)) as (reader, _):
@@ -310,14 +294,6 @@ async def test_a_dry_run_predicts_the_erasure_and_changes_nothing(any_store, tmp
     assert predicted == erased
     assert (len(erased.bans), erased.similar, erased.redacted) == (1, ["ids of the type user: 1"], 1)
     assert ZOE not in str(erased)
-
-
-@pytest.mark.parametrize("option", ["dry_run", "keep_bans"])
-async def test_the_method_that_older_nodes_have_refuses_options(client, option):
-    request = erasure_pb2.EraseSubjectRequest(tenant_id=TENANT, subject={"type": "user", "id": ZOE}, **{option: True})
-    with pytest.raises(grpc.aio.AioRpcError) as refusal:
-        await client.call("Erasure.EraseSubject", request)
-    assert "need Erase" in explanation(refusal.value)
 
 
 async def test_a_repeat_finishes_an_erasure_that_failed_after_the_deletion(any_store, monkeypatch):

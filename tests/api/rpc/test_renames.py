@@ -19,7 +19,7 @@ from ringward.proto.ringward.v1 import (
     undo_pb2,
 )
 from tests.support.client import TENANT, Client, check_request, context, explanation, tuple_message
-from tests.support.insight_calls import SETTINGS, client_of, explain, history
+from tests.support.insight_calls import SETTINGS, explain, history
 from tests.support.patience import PATIENCE_S
 from tests.support.renamed_schemas import BOTH, LIVE, NEITHER, NEW, OLD
 
@@ -187,20 +187,6 @@ async def test_both_names_with_different_values_or_times_are_refused(client):
     timed = {"tuple": tuple_message("doc:1#banned@user:eve"), "ends_at": {"seconds": 2**32}}
     async with refused(Status.INVALID_ARGUMENT, "both names of a rename, with different times"):
         await apply(client, relationships=[{"tuple": tuple_message(BAN)}, timed])
-
-
-async def test_an_earlier_repair_deletes_a_new_name_only_together_with_the_old_one(client, channel):
-    await client.write_schema(LIVE)
-    outbox = client_of(channel, reason="outbox")
-    old, new = (
-        {"attribute_filter": {"entity": {"type": "doc", "ids": ["2"]}, "attributes": [name]}}
-        for name in ("public", "open")
-    )
-    for twin in (new, {"tuple": tuple_message("doc:1#viewer@team:x#people")}):
-        async with refused(Status.INVALID_ARGUMENT, "does not know renames"):
-            await apply(outbox, deletes=[twin])
-    assert (await apply(outbox, deletes=[new, old])).deleted == 2
-    assert (await apply(outbox, deletes=[{"tuple": tuple_message(BAN)}])).deleted == 2
 
 
 async def test_a_dropped_name_fails_with_the_rename_in_every_call(client, channel):

@@ -10,10 +10,9 @@ from ringward.node.maintenance import migrations_of, opened_lease
 from ringward.node.settings import DatabaseEngine, DatabaseSettings
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.commands import _no_contexts, address, run
-from tests.support.fleet import KEY, ClusterNode, fleet_of
+from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import started
-from tests.support.releases import program_of
 
 __all__ = ["_no_contexts", "address", "run"]
 
@@ -121,30 +120,8 @@ def test_a_lease_that_outlived_the_record_of_its_migration_is_not_called_off(run
     assert "ringward migrate up" in result.stderr
 
 
-@pytest.mark.extended
-def test_a_node_of_0_6_prevents_a_lease_and_is_named_if_it_joins_later(run, database, tmp_path):
-    new = ClusterNode("a", tmp_path, f"--database-uri={database}")
-    old = ClusterNode("b", tmp_path, f"--database-uri={database}", program=program_of("0.6.0"))
-
-    def status(*more):
-        peer_port = f"--address=127.0.0.1:{new.peer_port}"
-        return run("cluster", "status", peer_port, f"--distributed-cluster-key={KEY}", *more).stdout
-
-    with fleet_of([new, old]) as fleet:
-        asyncio.run(fleet.begins_anew("ab"))
-        assert f"upgrade {old.address}" in run("lease", "set", "50ms", "--address", new.client_address).stderr
-        assert "needs 0.7.0 or later" in run("lease", "show", "--address", old.client_address).stderr
-        asyncio.run(interrupt_lowering(database))
-        assert f"{old.address}: the node's writes fail" in status()
-        assert "STILL WAITED" in status()
-        of_new, of_old = (each["read_lease"] for each in json.loads(status("--output=json")))
-        assert (of_new["lease_ms"], of_new["wait_ms"], of_old) == (10, 20, None)
-        assert run("lease", "set", "0", "--address", new.client_address).exit_code == 0
-        assert "read lease" not in status().lower()
-
-
 @pytest.mark.slow
-async def test_set_states_the_price_and_what_it_cannot_see(run, database, tmp_path):
+async def test_set_states_the_price(run, database, tmp_path):
     node = ClusterNode("a", tmp_path, f"--database-uri={database}")
     with fleet_of([node]) as fleet:
         await fleet.begins_anew("a")
@@ -152,6 +129,6 @@ async def test_set_states_the_price_and_what_it_cannot_see(run, database, tmp_pa
         assert result.exit_code == 0
         assert "about 55 ms longer" in result.stdout
         assert "within about 3 s" in result.stdout
-        assert "cannot see nodes outside its ring" in result.stderr
+        assert not result.stderr
         shown = run("lease", "show", "--address", node.client_address, "--output=json")
         assert json.loads(shown.stdout) == {"lease_ms": 50, "wait_ms": 50, "unfinished": False}

@@ -58,7 +58,7 @@ async def test_an_erasure_under_load_fails_no_call_and_holds_where_the_replica_l
         await load.goes_on("a", "b")
         assert await b.can(grant, snap_token=token)
         replica.execute("SELECT pg_wal_replay_pause()")
-        assert (await a.within(PATIENCE_S).call("Erasure.EraseSubject", erasure)).remaining == []
+        assert (await a.within(PATIENCE_S).call("Erasure.Erase", erasure)).remaining == []
         askers = (a, b, a.at_snapshot(), b.at_snapshot())
         assert [await node.can(grant, snap_token=at) for node in askers for at in (token, "")] == [False] * 8
         history = await b.call("Insight.History", HistoryRequest(tenant_id=TENANT, involving="user:zoe"))

@@ -32,7 +32,7 @@ TENANTS = [f"tenant{number}" for number in range(24)]  # few requests each, so t
 OUTAGE = "--service-max-outage-staleness=5m"
 SETTINGS = {
     "a": ("--service-snap-tokens=at-least-as-new",),
-    "b": (OUTAGE, "--service-snap-tokens=exact"),
+    "b": (OUTAGE, "--service-snap-tokens=at-snapshot"),
     "c": (OUTAGE, "--service-snap-tokens=at-least-as-new"),
     "d": ("--service-max-staleness=1s", "--service-snap-tokens=at-snapshot", "--service-permission-index-max-size=0"),
     "s": (),  # of a staging system

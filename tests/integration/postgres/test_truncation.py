@@ -25,7 +25,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.pipeline import Pipeline, write
 from tests.support.postgres import migrate
 from tests.support.programs import started
-from tests.support.releases import node_running, program_of
+from tests.support.releases import program_of
 from tests.support.store_examples import head_of, tuples, tuples_at
 from tests.support.writes import write_to
 
@@ -284,27 +284,6 @@ async def test_a_truncated_temporary_grant_does_not_return_while_another_is_due(
     snapshot = (await head_of(site.store))._replace(time=now + 1)
     (facts,) = await site.store.read("t1", snapshot, [EntityRead(*row.entity, row.subject, Wanted(("viewer",)))])
     assert not facts.memberships
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize(
-    ("release", "change"),
-    [("0.5.0", TRUNCATE), ("0.6.0", f"{AS_REPLICA}; {DELETE}; {RESET}")],
-    ids=["0.5.0", "0.6.0"],
-)
-async def test_an_earlier_node_notices_a_reset_once_the_database_is_migrated(server, tmp_path, release, change):
-    async with node_running(program_of(release), tmp_path, "postgres", server.uri()) as client:
-        await client.write_schema(SCHEMA)
-        await client.write(ANN)
-        dump = server.folder / "dump"
-        server.run("pg_dump", "--format=custom", "--file", dump, server.uri())
-        await asyncio.to_thread(migrate, server.uri())
-        assert await client.can("doc:1#view@user:ann")
-        server.execute(change)
-        assert not await client.can("doc:1#view@user:ann")
-        await client.write(BEN)
-        assert await client.can("doc:1#view@user:ben")
-    server.run("pg_restore", "--clean", "--single-transaction", "-d", server.uri(), dump)  # finds no unknown function
 
 
 @pytest.mark.extended

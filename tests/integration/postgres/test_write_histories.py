@@ -1,4 +1,4 @@
-"""Callers race through two nodes and one of 0.3.0, while nodes are killed and connections are lost during commits.
+"""Callers race through two nodes and one of the latest release, while nodes are killed and commits are cut off.
 
 Each call writes a marker. Most also advance one of a few counters by compare-and-swap.
 """
@@ -22,7 +22,7 @@ from tests.support.eventually import eventually, wait_until
 from tests.support.extended import if_extended
 from tests.support.postgres import postgres_server
 from tests.support.programs import RINGWARD, read_until, started
-from tests.support.releases import program_of
+from tests.support.releases import NEWEST, program_of
 from tests.support.seeds import seeded
 from tests.support.store_examples import head_of
 from tests.support.store_model import State
@@ -47,7 +47,7 @@ class Race:
     async def start(self, name):
         options = ("--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1", "--log-level=error")
         database = ("--database-engine=postgres", f"--database-uri={self._uri}")
-        code = program_of("0.3.0") if name == "old" else RINGWARD
+        code = program_of(NEWEST) if name == "old" else RINGWARD
         process = self._stack.enter_context(started("serve", *options, *database, home=self._home, code=code))
         address = (await asyncio.to_thread(read_until, process, "gRPC")).split()[1]
         self.nodes[name] = process, await self._stack.enter_async_context(grpc.aio.insecure_channel(address))
@@ -72,7 +72,7 @@ class Race:
             request.deletes.add(tuple_filter={"entity": {"type": "counter", "ids": [str(counter)]}})
         for text in (text for is_deletion, text in changes if not is_deletion):
             request.relationships.add(tuple=tuple_message(text))
-        if node != "old" and self._chance.random() < 0.2:
+        if self._chance.random() < 0.2:
             request.not_after.FromNanoseconds(time.time_ns() + self._chance.randrange(100_000_000))
         self.calls[name], client = changes, Client(self.nodes[node][1])
         client._metadata = (("ringward-change-reason", name),)

@@ -36,7 +36,7 @@ from tests.support.seeds import seeded
 
 SCHEMA = "entity user {} entity doc { relation viewer @user  permission view = viewer }"
 TENANTS = ("t1", "t2", "t3")
-_SNAP_TOKENS = ("exact", "at-least-as-new")  # 0.2.0 knows at-snapshot only by this name
+_SNAP_TOKENS = ("at-snapshot", "at-least-as-new")
 _WATCH = ("--service-watch-enabled", "--service-watch-heartbeat-interval=1s")
 _COLLECT = [f"--database-garbage-collection-{option}" for option in ("enabled", "interval=1s", "window=1s")]
 

@@ -5,8 +5,6 @@ import pytest
 from tests.integration.restores.deployment import deployed
 from tests.support.extended import if_extended
 from tests.support.postgres import rejoin, replica_of
-from tests.support.programs import RINGWARD
-from tests.support.releases import program_of
 from tests.support.restored_databases import DUMP_ELSEWHERE, FILE, POINT_IN_TIME, STANDBY, PostgresDatabase
 
 pytestmark = pytest.mark.slow
@@ -97,16 +95,3 @@ async def test_a_repair_that_lowers_ids_keeps_the_histories_apart(tmp_path):
             await site.check_tokens()
             await grant_eve_and_revoke_both(site)
             await site.check_tokens()
-
-
-@pytest.mark.extended
-@each_kind(KINDS, slow=DUMP_ELSEWHERE)
-async def test_writes_of_an_old_node_after_a_restore_do_not_revive_lost_tokens(tmp_path, kind):
-    async with deployed_for(kind, tmp_path) as site:
-        backup = await revoke_ann_after_a_backup(site, kind)
-        site.program = program_of("0.3.0")
-        await site.restore(backup, stopping=site.nodes)
-        await grant_eve_and_revoke_both(site)
-        site.program = RINGWARD
-        await site.restart(site.nodes)
-        await site.check_tokens()

@@ -1,4 +1,4 @@
-"""Tokens pass both ways between a release and the current code, although 0.2.0 and 0.3.0 know no histories."""
+"""Tokens pass both ways between the latest release and the current code, and a rolling upgrade fails no call."""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -12,7 +12,7 @@ from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, addresses, fleet_of
 from tests.support.postgres import postgres_server
 from tests.support.programs import RINGWARD
-from tests.support.releases import program_of, since
+from tests.support.releases import NEWEST, program_of
 
 pytestmark = pytest.mark.extended
 _WAITING = "SELECT count(*) FROM pg_locks WHERE locktype = 'relation' AND NOT granted"
@@ -20,9 +20,8 @@ _TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = 'ringward'"
 
 
 @pytest.mark.parametrize("layout", ["postgres", "sqlite"])
-@since("0.2.0")
-async def test_each_release_reads_the_tokens_of_the_other(tmp_path, layout, release):
-    old = program_of(release)
+async def test_each_release_reads_the_tokens_of_the_other(tmp_path, layout):
+    old = program_of(NEWEST)
     async with deployed(layout, tmp_path, program=old) as site:
         for site.program in (RINGWARD, old, RINGWARD):
             for user in ("ann", "eve", "ann"):
@@ -45,7 +44,7 @@ async def test_a_rolling_upgrade_with_its_migration_fails_no_call(tmp_path, is_d
     async with AsyncExitStack() as stack:
         server = stack.enter_context(postgres_server())
         options = (f"--database-uri={server.uri()}", "--server-drain-delay=2s")
-        old = [ClusterNode(name, tmp_path, *options, program=program_of("0.3.0")) for name in "opq"]
+        old = [ClusterNode(name, tmp_path, *options, program=program_of(NEWEST)) for name in "opq"]
         fleet = stack.enter_context(fleet_of([*old, *(ClusterNode(name, tmp_path, *options) for name in "abc")]))
         await fleet.begins_anew("opq")  # they create the tables
         if is_dumping:

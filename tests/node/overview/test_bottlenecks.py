@@ -56,12 +56,6 @@ def test_without_a_measured_cause_nothing_is_blamed():
     assert finding.advice == "The slow calls in the node's log show where the time went."
 
 
-def test_the_cause_on_an_older_node_is_unknown_and_not_that_of_its_peers():
-    found = findings_of(node("new", now=step(slow=500, **STARVED)), node("old", now=step(slow=500)))
-    assert (found.keys(), found["cpu_shortage"].nodes) == ({"checks_slow", "cpu_shortage"}, ["new"])
-    assert "On old, look at both CPU and the database" in found["checks_slow"].advice
-
-
 def test_a_ping_that_times_out_on_a_starved_node_does_not_convict_the_database():
     found = findings_of(node(health="the store does not answer", now=step(check={"failed": 9}, **STARVED)))
     assert found.keys() == {"store_failing", "checks_failing", "cpu_shortage"}

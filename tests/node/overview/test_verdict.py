@@ -40,15 +40,12 @@ CASES = [
     (node(now=step(memory_bytes=GIB - 1)), "degraded", ["memory_high"]),
     (node(now=step(unanswered=2, unanswered_rushed=1)), "degraded", ["owner_silent"]),
     (node(now=step(unanswered=2, unanswered_rushed=2)), "healthy", []),
-    (node(own_findings=None), "unknown", ["faults_unknown"]),
     (node(own=[{"kind": "future", "severity": "failing"}]), "failing", ["future"]),
     (node(own=[{"kind": "future", "severity": "future"}]), "unknown", ["future"]),
     (node(unacknowledged_commits=1), "failing", ["commits_unacknowledged"]),
     (node(intervals=[step(cpu_s=5)]), "healthy", ["node_started"]),
-    (ClusterNode(address="a", state="serving"), "unknown", ["load_unknown"]),
+    (ClusterNode(address="a", state="serving"), "unknown", ["calls_unknown", "node_started"]),
     (node(bounds_s=[], intervals=[LoadInterval(length_s=5)] * 12), "unknown", ["calls_unknown"]),
-    (node(now=step(outcomes={}, errors={"NOT_FOUND": 900})), "unknown", ["writes_unknown"]),
-    (node(now=step(outcomes={}, errors={"UNAVAILABLE": 900})), "failing", ["checks_failing", "writes_unknown"]),
 ]
 
 
@@ -79,8 +76,8 @@ def test_a_finding_has_its_figures_and_the_newest_cause():
 
 def test_findings_come_worst_first_and_name_few_nodes():
     nodes = [node(name, now=step(cpu_s=5)) for name in "abcde"]
-    nodes += [ClusterNode(address="f", state="serving"), node("g", health="the store fails")]
-    assert judged(*nodes) == ("failing", ["store_failing", "cpu_high", "load_unknown"])
+    nodes += [node("f", bounds_s=[]), node("g", health="the store fails")]
+    assert judged(*nodes) == ("failing", ["store_failing", "cpu_high", "calls_unknown"])
     assert verdict_of(nodes, with_causes=True).findings[1].text.startswith("a, b, c and 2 more: CPU")
 
 
@@ -126,8 +123,6 @@ WAITING = step(lease_calls=1000, lease_waits=600)
 @pytest.mark.parametrize(
     ("nodes", "state", "kinds"),
     [
-        ([leased(), node("b")], "failing", ["lease_unsupported"]),
-        ([leased(lease_ms=0), node("b")], "failing", ["lease_unsupported", "lease_unfinished"]),
         ([leased(lease_ms=0, wait_ms=0), node("b")], "healthy", []),
         ([leased(), ClusterNode(address="b", state="unreachable")], "failing", ["node_unreachable"]),
         ([node(lease={}), leased("b", wait_ms=400)], "degraded", ["lease_unfinished"]),
@@ -142,7 +137,7 @@ def test_problems_of_the_read_lease_give_their_findings(nodes, state, kinds):
 
 def test_unequal_outage_bounds_are_reported_with_their_nodes():
     bounded = [node(name, max_outage_staleness_s=120) for name in "ab"]
-    assert judged(*bounded, node("of an earlier release")) == ("healthy", [])
+    assert judged(*bounded, node("without the field")) == ("healthy", [])
     [finding] = verdict_of([*bounded, node("c", max_outage_staleness_s=0)], with_causes=True).findings
     assert (finding.severity, finding.kind, sorted(finding.nodes)) == ("degraded", "outage_bounds_differ", [*"abc"])
     assert finding.text.endswith("service.max_outage_staleness: 0 s on c; 120 s on a, b.")

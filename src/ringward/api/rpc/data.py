@@ -25,7 +25,6 @@ from ringward.api.rpc.author import current_author
 from ringward.api.rpc.bundle import find_bundle, report_skipped, warn_of_lists
 from ringward.api.rpc.pages import copying, fill_page, page_request
 from ringward.api.rpc.reads import read_rows
-from ringward.api.rpc.writes.earlier_repairs import ensure_no_twin_deleted
 from ringward.api.rpc.writes.grant_deletes import GrantDeletes
 from ringward.api.rpc.writes.unmatched_deletes import UnmatchedDeletes
 from ringward.api.rpc.writes.write_schemas import WriteSchemas, under_schemas
@@ -201,7 +200,6 @@ class DataService:
             with _naming_renames(schemas, change):
                 for where in filters:
                     admit_filter(schemas.names, where)
-            ensure_no_twin_deleted(schemas.pinned.schema, change.deletes)
             whole = await self._with_grants(schemas, change, ending=ending)
             # From here on the store enforces not_after, since only it knows whether the commit has begun.
             limit.reschedule(None)
@@ -219,7 +217,7 @@ class DataService:
         Raises as ``write`` and ``schedule.with_additions``.
         """
         changes, relationships = await self._timed_changeset(request)
-        # Without times a plain write does the same, and does not lock out nodes of earlier releases.
+        # Without times a plain write does the same.
         if any(each.period != ALWAYS for each in relationships):
             changes = replace(changes, additions=relationships)
         self._ensure_within_limit(len(request.relationships) + len(changes.attributes_written))

@@ -70,8 +70,7 @@ DEFAULT_PAGE_SIZE = 1000  # of lookups
 _FILTER_ITEMS = 10
 """A bulk check with this many items of one subject, permission and entity type has no depth limit.
 
-Such a call filters a list, and an item that ran out of depth would read as DENIED. Earlier releases answered it by a
-lookup, which needs no depth.
+Such a call filters a list, and an item that ran out of depth would read as DENIED.
 """
 _ANY_DEPTH = 2**31 - 1
 _VALUES_PER_SLICE = 2_000

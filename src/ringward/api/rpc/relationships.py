@@ -55,8 +55,7 @@ class RelationshipService:
 
     A continuous token holds the snap token, the list that is being read, and the store's token within it.
 
-    A read with a prefix or several relations uses an index. Other reads keep the order of writing, whose tokens nodes
-    of earlier releases can continue.
+    A read with a prefix or several relations uses an index. Other reads keep the order of writing.
     """
 
     def __init__(self, storage: Storage, invoker: Invoker) -> None:

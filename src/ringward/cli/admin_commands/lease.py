@@ -4,24 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, redirect_stdout
+from collections.abc import Awaitable, Callable
+from contextlib import redirect_stdout
 from decimal import Decimal
 from functools import partial
 from typing import Any
 
 import click
-import grpc
 
 from ringward.cli.admin_commands.database import DATABASE_OPTIONS, database_flags, database_of
 from ringward.cli.ignored_options import given_flags
 from ringward.cli.node_commands.command import FAILED, ClientCommand, connection_flags, long_running
 from ringward.cli.node_commands.output import output_option, print_one
-from ringward.cli.terminal import give_up, print_library_logs, warn
+from ringward.cli.terminal import give_up, print_library_logs
 from ringward.model.errors import AuthzError
 from ringward.node.maintenance import opened_lease
 from ringward.node.settings import DatabaseSettings
-from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.connection import NodeClient
 from ringward.proto.ringward.v1 import lease_pb2 as pb
 from ringward.storage.lease import CLOCK_MARGIN, MAX_LEASE_MS, NO_LEASE, LeaseStore, ReadLease, change_lease
 from ringward.text.value_forms import parse_duration
@@ -89,8 +88,7 @@ def show(node: NodeClient | DatabaseSettings, output: str) -> None:
     if isinstance(node, DatabaseSettings):
         _print(_in_database(node, lambda store: store.read()), output)
         return
-    with _refusing_earlier_release(node):
-        response = node.call("/ringward.v1.Lease/Show", pb.ShowLeaseRequest(), pb.ShowLeaseResponse)
+    response = node.call("/ringward.v1.Lease/Show", pb.ShowLeaseRequest(), pb.ShowLeaseResponse)
     _print(response.lease, output)
 
 
@@ -103,44 +101,24 @@ def show(node: NodeClient | DatabaseSettings, output: str) -> None:
 def set_lease(node: NodeClient | DatabaseSettings, lease_ms: int, output: str) -> None:
     """Set the read lease to DURATION, in whole milliseconds up to 1s; 0 turns it off.
 
-    This is safe under load. If the command is interrupted, run it again. While the lease is on, the database refuses
-    the writes of nodes of 0.6.0 or earlier. So a value above 0 is refused while the ring has such a node. Turning the
-    lease on also needs all nodes of the ring to be reachable.
+    This is safe under load. If the command is interrupted, run it again.
 
     Exit code: 0 on success, 2 on error.
     """
     if isinstance(node, DatabaseSettings):
         if lease_ms:
             raise click.UsageError(
-                f"only 0 can be set directly in the database, got {lease_ms}ms. Call a node with --address or "
-                "--context, so that it can check the releases in its ring"
+                f"only 0 can be set directly in the database, got {lease_ms}ms. Call a node with --address or --context"
             )
         _print(_in_database(node, partial(change_lease, lease_ms=0)), output)
         return
     advice = "the lease may have changed, so run the command again to finish the change"
     # A change takes seconds at most, so it keeps the default timeout of ``node``.
-    with _refusing_earlier_release(node), long_running(node, "changing the lease", if_cancelled=advice):
+    with long_running(node, "changing the lease", if_cancelled=advice):
         response = node.call("/ringward.v1.Lease/Set", pb.SetLeaseRequest(lease_ms=lease_ms), pb.SetLeaseResponse)
     _print(response.lease, output)
     if lease_ms and output == "text":
         click.echo("Nodes begin to use a higher lease within about 3 s.")
-    for warning in response.warnings:
-        warn(warning)
-
-
-@contextmanager
-def _refusing_earlier_release(node: NodeClient) -> Iterator[None]:
-    """Exit with advice if the node lacks the Lease service."""
-    try:
-        yield
-    except CallFailed as error:
-        if error.code is not grpc.StatusCode.UNIMPLEMENTED:
-            raise
-        give_up(
-            f"{node.address} does not support a read lease, which needs 0.7.0 or later. Upgrade it, or call "
-            "another node. `lease show` and `lease set 0` also work with --database-uri",
-            code=FAILED,
-        )
 
 
 def _in_database(database: DatabaseSettings, work: Callable[[LeaseStore], Awaitable[ReadLease]]) -> ReadLease:
@@ -159,9 +137,7 @@ def _in_database(database: DatabaseSettings, work: Callable[[LeaseStore], Awaita
 def _print(stored: ReadLease | pb.StoredLease, output: str) -> None:
     lease_ms = stored.lease_ms
     is_unfinished = stored.wait_ms > lease_ms
-    off = (
-        "The read lease is not fully off: earlier releases cannot write." if is_unfinished else "The read lease is off."
-    )
+    off = "The read lease is not fully off." if is_unfinished else "The read lease is off."
     lines = [f"The read lease is {lease_ms} ms." if lease_ms else off]
     if stored.wait_ms:
         lines.append(

@@ -129,7 +129,6 @@ def _declare_evaluations(metrics: Metrics, check_stack: CheckStack) -> None:
     metrics.histogram(
         "ringward_check_entities_read", "Entities an evaluation read facts of.", lambda: evaluator.entities_read
     )
-    metrics.counter("ringward_checks_ahead_total", "Always 0; kept for existing dashboards.", lambda: 0)
 
 
 def _declare_index(metrics: Metrics, check_stack: CheckStack) -> None:
@@ -217,7 +216,6 @@ def _declare_sharing(metrics: Metrics, check_stack: CheckStack) -> None:
     metrics.counter(
         "ringward_flights_joined_total", "Checks that joined an evaluation in progress.", lambda: flights.joined
     )
-    metrics.counter("ringward_sub_checks_joined_total", "Always 0; kept for existing dashboards.", lambda: 0)
     metrics.gauge("ringward_flights_in_progress", "Single-flight evaluations in progress.", lambda: len(flights))
     metrics.counter(
         "ringward_head_requests_total", "Requests that needed the newest snapshot.", lambda: resolver.requests

@@ -35,12 +35,6 @@ def _declare_routing(metrics: Metrics, cluster: Cluster) -> None:
         "Checks answered locally because their owner did not answer.",
         lambda: cluster.router.counts.unanswered,
     )
-    metrics.counters(
-        "ringward_warm_up_answers_total",
-        "Always 0: since 0.8.0, a joining node takes over tenants, but no cached answers.",
-        ("direction",),
-        lambda: {("taken",): 0, ("given",): 0},
-    )
 
 
 def _declare_membership(metrics: Metrics, cluster: Cluster) -> None:
@@ -48,7 +42,7 @@ def _declare_membership(metrics: Metrics, cluster: Cluster) -> None:
 
     def lost() -> Numbers:
         counts = Counter(member.zone for member in member_tracker.lost)
-        # The zeros let alerts tell a cluster without losses from one whose release does not report them.
+        # The zeros let alerts and dashboards tell a cluster without losses from one that does not report.
         zones = {*counts, *(member.zone for member in member_tracker.members)}
         return {(zone,): counts[zone] for zone in zones}
 

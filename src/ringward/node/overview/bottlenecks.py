@@ -31,13 +31,11 @@ class _Bottlenecks(NamedTuple):
 
     Attributes:
         database: The nodes that were measured to wait for it.
-        unknown: The nodes whose release does not measure it.
         storeless: The nodes whose store fails.
     """
 
     cpu: set[str]
     database: set[str]
-    unknown: set[str]
     storeless: set[str]
 
 
@@ -51,7 +49,6 @@ def with_bottlenecks(findings: Sequence[ClusterFinding], nodes: Sequence[Cluster
     bottlenecks = _Bottlenecks(
         cpu={node.address for node in short},
         database={node.address for node in waiting},
-        unknown={node.address for node in nodes if not _is_measured(node)},
         storeless=storeless,
     )
     for finding in findings:
@@ -100,16 +97,10 @@ def _advice_for(finding: ClusterFinding, bottlenecks: _Bottlenecks) -> str:
         sentences.append("That alone can make the database seem unreachable, so test it from another machine.")
     if names := among(bottlenecks.database - bottlenecks.storeless):
         sentences.append(f"The database is slow, as seen from {names}.")
-    if names := among(bottlenecks.unknown - bottlenecks.storeless):
-        sentences.append(f"On {names}, look at both CPU and the database: releases up to 0.8.0 cannot tell them apart.")
-    explained = (bottlenecks.cpu | bottlenecks.database | bottlenecks.unknown) - bottlenecks.storeless
+    explained = (bottlenecks.cpu | bottlenecks.database) - bottlenecks.storeless
     if (explained | doubtful).issuperset(addresses):
         return " ".join([*sentences, _LOG_ADVICE])
     return " ".join([finding.advice, *sentences])
-
-
-def _is_measured(node: ClusterNode) -> bool:
-    return any(each.HasField("saturated_s") for each in node.load.intervals)
 
 
 def _lacks_cpu(node: ClusterNode) -> bool:

@@ -158,13 +158,9 @@ def _share(nodes: Sequence[ClusterNode], kind: CallKind, outcome: CallOutcome, *
 
 
 def _outcomes_in(interval: LoadInterval, kind: CallKind) -> Counter[str]:
-    if kind in interval.outcomes:
-        return Counter({outcome: getattr(interval.outcomes[kind], outcome) for outcome in OUTCOMES})
-    if kind != "check":
+    if kind not in interval.outcomes:
         return Counter()
-    # A node of 0.5.0 reports only statuses. Of those, UNAVAILABLE alone is never the caller's fault.
-    errors = sum(interval.errors.values()) + sum(interval.refusals.values())
-    return Counter(ok=max(0, interval.checks - errors), failed=interval.errors.get("UNAVAILABLE", 0))
+    return Counter({outcome: getattr(interval.outcomes[kind], outcome) for outcome in OUTCOMES})
 
 
 def _latest_call(nodes: Sequence[ClusterNode], kind: CallKind, outcome: CallOutcome) -> LatestCall | None:

@@ -66,7 +66,6 @@ FINDING_KINDS: Mapping[str, tuple[str, ...]] = {
     # The database
     "store_failing": _FAILING,
     "commits_unacknowledged": _FAILING,
-    "lease_unsupported": _FAILING,
     "database_slow": _DEGRADED,
     "lease_too_short": _DEGRADED,
     "lease_unfinished": _DEGRADED,
@@ -83,9 +82,5 @@ FINDING_KINDS: Mapping[str, tuple[str, ...]] = {
     "retention_failing": _DEGRADED,
     # What a node does not report
     "calls_unknown": _UNKNOWN,
-    "writes_unknown": _UNKNOWN,
-    "load_unknown": _UNKNOWN,
-    "faults_unknown": _UNKNOWN,
-    "verdict_unknown": _UNKNOWN,
 }
 """Every kind of finding, with the severities that it can have."""

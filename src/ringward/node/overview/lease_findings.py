@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from ringward.api.rpc.lease import predates_lease
 from ringward.node import activity
 from ringward.node.overview.wording import names_of, percent
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding, ClusterNode
@@ -20,14 +19,6 @@ def lease_findings(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
     stored = next((node.load.lease.stored for node in nodes if node.load.lease.HasField("stored")), None)
     if stored is None or not stored.wait_ms:
         return
-    if earlier := [node.address for node in nodes if predates_lease(node)]:
-        yield ClusterFinding(
-            severity="failing",
-            kind="lease_unsupported",
-            text=f"{names_of(earlier)}: the node's writes fail, since its release does not support the read lease.",
-            advice="Upgrade the node, or run: ringward lease set 0",
-            nodes=earlier,
-        )
     if stored.wait_ms > stored.lease_ms:
         yield _unfinished(stored)
     if distant := [node for node in nodes if _is_too_distant(node)]:

@@ -177,38 +177,15 @@ def _is_memory_high(load: NodeLoad) -> bool:
 
 
 def _of_unknowns(nodes: Sequence[ClusterNode]) -> Iterator[ClusterFinding]:
-    with_load = [node for node in nodes if node.load.intervals]
-    measured = [node for node in with_load if node.load.bounds_s]
     yield from about(
-        [node for node in nodes if not node.load.intervals],
-        severity="unknown",
-        kind="load_unknown",
-        text="calls and load are unknown, since the node does not report them",
-        advice="Upgrade the node.",
-    )
-    yield from about(
-        [node for node in with_load if not node.load.bounds_s],
+        [node for node in nodes if not node.load.bounds_s],
         severity="unknown",
         kind="calls_unknown",
         text="calls and errors are unknown, since neither metrics nor the console are on",
         advice="Set metrics.enabled or server.http.console to true.",
     )
     yield from about(
-        [node for node in measured if not node.load.intervals[-1].outcomes],
-        severity="unknown",
-        kind="writes_unknown",
-        text="whether writes succeed is unknown, since releases up to 0.5.0 do not report it",
-        advice="Upgrade the node.",
-    )
-    yield from about(
-        [node for node in with_load if not node.load.HasField("own_findings")],
-        severity="unknown",
-        kind="faults_unknown",
-        text="faults of keys, certificates and background work are unknown: releases up to 0.6.0 do not report them",
-        advice="Upgrade the node.",
-    )
-    yield from about(
-        [node for node in with_load if len(node.load.intervals) < activity.STEPS],
+        [node for node in nodes if len(node.load.intervals) < activity.STEPS],
         severity="note",
         kind="node_started",
         text=f"started less than {duration(activity.STEPS * activity.STEP_S)} ago, so the figures cover less time",

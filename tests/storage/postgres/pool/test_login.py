@@ -165,17 +165,11 @@ async def test_a_long_token_is_sent_in_cleartext_over_tls(server, file):
     )
 
 
-async def test_a_passfile_for_an_earlier_release_works_with_one_refusal_and_one_warning(server, file, caplog):
-    def refusals():
-        return (server.folder / "log").read_text().count("password authentication failed")
-
+async def test_a_passfile_needs_the_escapes_of_libpq(server, file):
     uri = uri_of(server, passfile=file, sslmode="disable")
-    before = refusals()
-    file.write_text(f"  *:*:*:*:{PASSWORD} \n")
-    for _ in range(3):
+    file.write_text(f"*:*:*:*:{PASSWORD}\n")
+    with pytest.raises(StorageFailed, match="refuses the user or the password"):
         await logs_in(uri)
-    assert refusals() == before + 1
-    assert ["only as releases up to 0.5.0 read it" in each for each in caplog.messages] == [True]
     file.write_text(f"*:*:*:*:{ESCAPED}\n")
     await logs_in(uri)
 

@@ -1,11 +1,10 @@
-"""A passfile is read as libpq reads it, and also as the driver read it for earlier releases."""
+"""A passfile is read as libpq reads it."""
 
 import pytest
-from asyncpg.connect_utils import _read_password_from_pgpass
 from psycopg import pq
 from psycopg.conninfo import make_conninfo
 
-from ringward.storage.postgres.pool.passfile import PassfileKey, find_literal_password, find_password
+from ringward.storage.postgres.pool.passfile import PassfileKey, find_password
 from tests.support.seeds import seeded
 
 KEY = PassfileKey("db", "5432", "app", "ann")
@@ -84,21 +83,3 @@ def test_random_files_give_the_same_password_as_in_libpq(file):
         assert found == by_libpq(file, key), (text, key)
         matched += bool(found)
     assert matched > 100
-
-
-def test_random_files_give_the_same_literal_password_as_in_the_driver(file):
-    chance = seeded(1)
-    pieces = ["a", ":", "\\", "\\\\", "\\:", " ", "#"]
-
-    def line():
-        start = chance.choice(["", "", " ", "#"]) + chance.choice(["*", "a", "b", "localhost", "/socket"])
-        password = "".join(chance.choices(pieces, k=chance.randrange(5)))
-        return f"{start}:{chance.choice(['*', '1', '2'])}:*:ann:{password}" + chance.choice(["\n", "\r\n", "\r"])
-
-    for _ in range(200):
-        text = "".join(line() for _ in range(3))
-        hosts = chance.sample(["a", "b", "/socket"], 2)
-        file.write_bytes(text.encode())
-        expected = _read_password_from_pgpass(passfile=file, hosts=hosts, ports=[1, 2], database="app", user="ann")
-        keys = [PassfileKey(host, port, "app", "ann") for host, port in zip(hosts, "12", strict=True)]
-        assert find_literal_password(text, keys) == expected, (text, hosts)

@@ -17,7 +17,6 @@ from ringward.storage.versions import MAX_WRITES_BETWEEN
 from tests.storage.postgres.transactions import connection
 from tests.support.eventually import eventually
 from tests.support.patience import NEVER_S
-from tests.support.releases import node_running, program_of
 from tests.support.writes import write_to
 
 __all__ = ("connection",)
@@ -136,14 +135,6 @@ async def test_writes_go_on_while_the_migration_waits_for_a_reader_of_schemas(st
         await eventually(partial(connection.fetchval, is_waiting))
         await write_to(store, "t1", [])
         await connection.execute(_WRITE_SCHEMAS, 1)
-
-
-@pytest.mark.extended
-async def test_a_schema_of_an_earlier_release_is_found(store, database, tmp_path):
-    async with node_running(program_of("0.6.0"), tmp_path, "postgres", database) as old:
-        changed = await follow(store)
-        await old.write_schema("entity user {}")
-        assert await changed() == {"t1"}
 
 
 @pytest.mark.parametrize("synchronous_commit", ["on", "off"])

@@ -3,7 +3,6 @@
     write_schemas.py       the schema versions of a change, and the rows that they admit
     unmatched_deletes.py   finds the deletes that can match nothing
     grant_deletes.py       adds the rows of conditional relationships to a delete
-    earlier_repairs.py     refuses the repairs of earlier releases that would delete a twin
 
 Start at write_schemas.py.
 """
