@@ -11,7 +11,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ringward.engine.decisions import ALLOWED, DENIED, FAILED
 from ringward.engine.plan import Plan
 from ringward.insight.impact import comparison, lookup
 from ringward.model.check import Context, Question
@@ -19,22 +18,11 @@ from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.schema.compiler import compile_schema
 from ringward.storage.reads import KnownEntities
-from tests.insight.impact.comparing import compared
-from tests.support.cases import IDS, PERMISSIONS, RELATIONS, TYPES, cases, schemas
+from tests.insight.impact.comparing import KINDS, SUBJECTS, assert_counts, compared
+from tests.support.cases import PERMISSIONS, RELATIONS, TYPES, cases, schemas
 from tests.support.listings import listed
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator
-
-KINDS = {
-    (DENIED, ALLOWED): pb.ACCESS_CHANGE_KIND_GAIN,
-    (ALLOWED, DENIED): pb.ACCESS_CHANGE_KIND_LOSS,
-    (DENIED, FAILED): pb.ACCESS_CHANGE_KIND_POSSIBLE_GAIN,
-    (FAILED, ALLOWED): pb.ACCESS_CHANGE_KIND_POSSIBLE_GAIN,
-    (ALLOWED, FAILED): pb.ACCESS_CHANGE_KIND_POSSIBLE_LOSS,
-    (FAILED, DENIED): pb.ACCESS_CHANGE_KIND_POSSIBLE_LOSS,
-    (FAILED, FAILED): pb.ACCESS_CHANGE_KIND_UNDECIDED,
-}
-SUBJECTS = (*IDS, "*", "")
 
 
 @st.composite
@@ -80,7 +68,7 @@ def test_the_report_counts_exactly_the_checks_that_differ(edit, batch, cache_byt
                 found = {change.kind: change for change in impact.changes if change.subject_type == name}
                 assert found.keys() == expected.keys()
                 for kind, checks in expected.items():
-                    _assert_counts(found[kind], checks)
+                    assert_counts(found[kind], checks)
 
 
 def _subject_types(both):
@@ -100,12 +88,3 @@ def _changed_checks(case, both, member, target, data):
         if change := KINDS.get(tuple(one.outcome(question) for one in evaluators)):
             changed[change].add((entity, subject))
     return changed
-
-
-def _assert_counts(change, checks):
-    entities, subjects = map(set, zip(*checks, strict=True))
-    assert (change.entities, change.unstored_entities) == (len(entities - {""}), "" in entities)
-    assert change.everyone == ("" in subjects)
-    assert change.subjects == len({*IDS} - subjects if change.everyone else subjects)
-    assert {(one.entity_id, one.subject_id) for one in change.examples} <= checks
-    assert change.everyone or sorted(one.subject_id for one in change.examples) == sorted(subjects)

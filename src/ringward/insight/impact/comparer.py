@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from weakref import WeakValueDictionary
 
@@ -10,17 +12,17 @@ from ringward.api.streams import Responses
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.state import StateRequest
 from ringward.insight.impact.affected import AffectedMembers
-from ringward.insight.impact.aligned_schemas import align_schemas
 from ringward.insight.impact.comparison import SchemaComparison
-from ringward.insight.impact.data import TenantSnapshot
+from ringward.insight.impact.data import ComparedSchema, TenantSnapshot
+from ringward.insight.impact.name_pairs import NamePairs
+from ringward.insight.replay.draft_rows import DraftRenames
 from ringward.model.check import CheckRequest
 from ringward.model.errors import FailedPrecondition, InvalidRequest
-from ringward.model.renames.log import RenameLog, RenameStep, name_in_use
+from ringward.model.renames.log import NameChange, name_in_use
 from ringward.model.renames.names import DataName, NameUse
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import insight_pb2 as pb
-from ringward.schema.compiled import CompiledSchema
 from ringward.schema.renames import ensure_old_names_exist
 from ringward.storage.base import Storage, schema_versions
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
@@ -68,11 +70,17 @@ class SchemaComparer:
         data = TenantSnapshot(self._invoker.lookups.memory(at, CheckRequest(tenant, (), 0)).reader, tenant, at.snapshot)
         texts = (record.text async for record in schema_versions(self._storage.schemas, tenant))
         await ensure_old_names_exist(at.plan.schema, draft.schema, log=at.renames, versions=texts)
-        step = await self._step_to(draft.schema, at.renames, data)
-        schemas = await asyncio.to_thread(align_schemas, at.plan, draft, live=at.renames.live, step=step)
-        affected = await asyncio.to_thread(AffectedMembers, schemas.before, schemas.after)
-        examples = request.examples or _DEFAULT_EXAMPLES
-        comparison = SchemaComparison(data, schemas, affected=affected, examples=examples)
+        drafted = DraftRenames(draft.schema, at.renames)
+        await self._ensure_unused(data, drafted.filled)
+        pairs = NamePairs(at.plan.schema, drafted, at.renames)
+        affected = await asyncio.to_thread(AffectedMembers, at.plan, draft, pairs)
+        with_copies = replace(data, reader=drafted.reader_over(data.reader))
+        comparison = SchemaComparison(
+            ComparedSchema(at.plan, data, pairs.in_stored),
+            ComparedSchema(draft, with_copies, pairs.in_draft, drafted.originals),
+            affected=affected,
+            examples=request.examples or _DEFAULT_EXAMPLES,
+        )
         token = encode_snap_token(at.snapshot, self._storage.mark)
         response = partial(pb.CompareSchemaResponse, snap_token=token, schema_version=at.state.schema_version)
         yield response()
@@ -102,13 +110,11 @@ class SchemaComparer:
             await give_way()
             yield response(progress=1, result=impact)
 
-    async def _step_to(self, draft: CompiledSchema, renames: RenameLog, data: TenantSnapshot) -> RenameStep | None:
-        """Return what storing a draft would do to the tenant's renames, or raise the error that storing it would."""
-        step = renames.step_to("", draft)
-        for change in step.filled if step else ():
+    async def _ensure_unused(self, data: TenantSnapshot, filled: Sequence[NameChange]) -> None:
+        """Raise the store's error if a name that is to get copies has rows of its own."""
+        for change in filled:
             if await self._has_rows(data, change.name):
                 raise name_in_use(change)
-        return step
 
     async def _has_rows(self, data: TenantSnapshot, name: DataName) -> bool:
         """Return whether any stored or pending row has a name."""

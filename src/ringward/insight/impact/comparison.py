@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import islice
 
 from ringward.engine.lookup.equations import STRANGER
 from ringward.insight.context_mask import EVERYTHING
 from ringward.insight.impact.affected import AffectedMembers
-from ringward.insight.impact.aligned_schemas import AlignedSchemas
 from ringward.insight.impact.bitsets import BitExtent
-from ringward.insight.impact.data import TenantSnapshot
+from ringward.insight.impact.data import ComparedSchema
 from ringward.insight.impact.lookup import BatchLookup
 from ringward.insight.impact.summary import summary_of
 from ringward.insight.replay.masked_rules import masked_plan
@@ -45,12 +45,10 @@ class SchemaComparison:
     """
 
     def __init__(
-        self, data: TenantSnapshot, schemas: AlignedSchemas, *, affected: AffectedMembers, examples: int
+        self, stored: ComparedSchema, draft: ComparedSchema, *, affected: AffectedMembers, examples: int
     ) -> None:
-        self._data = data
-        self._plans = (masked_plan(schemas.before, [EVERYTHING]), masked_plan(schemas.after, [EVERYTHING]))
-        self._draft_names = schemas.draft_names
-        self._helpers = schemas.helpers
+        self._schemas = [replace(one, plan=masked_plan(one.plan, [EVERYTHING])) for one in (stored, draft)]
+        self._data = stored.data
         self._affected = affected
         self._examples = examples
         self._changes: dict[MemberKind, list[pb.AccessChange]] = defaultdict(list)
@@ -72,7 +70,7 @@ class SchemaComparison:
         for (target, entity_type), names in passes.items():
             # Passes are sorted by subject type, so consecutive ones share a lookup and its cache.
             if lookup is None or lookup.target != target:
-                lookup = BatchLookup(self._data, self._plans, self._affected, target)
+                lookup = BatchLookup(self._schemas, self._affected, target)
             members = [(entity_type, name) for name in names]
             try:
                 await self._run_pass(lookup, entity_type, names, entities[entity_type])
@@ -87,21 +85,22 @@ class SchemaComparison:
         Args:
             interruption: The reason to give for members that ``run`` has not finished.
         """
-        shown = (member for member in self._affected.reported if member not in self._helpers)
-        for member in sorted(shown, key=lambda member: (member[0], self._draft_names.name(*member))):
+        for member in self._affected.reported:
             changes = sorted(self._changes[member], key=lambda change: change.kind)
             kinds = {change.kind for change in changes}
             is_incomplete = self._passes_left[member] > 0
             impact = pb.PermissionImpact(
                 entity_type=member[0],
-                permission=self._draft_names.name(*member),
+                permission=member[1],
                 affected=member in self._affected.members,
                 incomplete=self._limits.get(member, interruption) if is_incomplete else "",
                 changes=changes,
                 may_widen=is_incomplete or not kinds <= _ONLY_NARROWS,
                 may_narrow=is_incomplete or not kinds <= _ONLY_WIDENS,
             )
-            is_new, is_removed = (member not in plan.schema.reach for plan in self._plans)
+            is_new, is_removed = (
+                (member[0], one.names.name(*member)) not in one.plan.schema.reach for one in self._schemas
+            )
             impact.summary.extend(summary_of(impact, is_new=is_new, is_removed=is_removed))
             yield impact
 
@@ -110,7 +109,7 @@ class SchemaComparison:
 
         If there are more than ``MAX_ENTITIES``, the list ends after that page and has no STRANGER.
         """
-        hidden = WILDCARD if any(entity_type in plan.schema.wildcard_types for plan in self._plans) else None
+        hidden = WILDCARD if any(entity_type in one.plan.schema.wildcard_types for one in self._schemas) else None
         ids: list[str] = []
         async for page in self._data.pages(KnownEntities(entity_type)):
             ids += [one for one in page if one != hidden]
@@ -124,7 +123,7 @@ class SchemaComparison:
         Raises:
             LimitExceeded: A single entity is too large, or there are too many.
         """
-        subject_type = "#".join(filter(None, (lookup.target.type, self._draft_names.name(*lookup.target))))
+        subject_type = "#".join(filter(None, lookup.target))
         counters = {
             name: _ChangeCounter(
                 lookup, self._changes[entity_type, name], subject_type=subject_type, examples=self._examples
@@ -133,7 +132,7 @@ class SchemaComparison:
         }
         for start in range(0, len(ids), _GROUPED_AT_ONCE):
             part = ids[start : start + _GROUPED_AT_ONCE]
-            groups = await self._data.group_alike(entity_type, part, plans=self._plans, target=lookup.target)
+            groups = await self._data.group_alike(entity_type, part, schemas=self._schemas, target=lookup.target)
             await self._compare(lookup, entity_type, groups, counters)
         # ``_entity_ids`` cut the list. Raise only now, so that the changes among the listed entities are reported.
         if ids[-1] != STRANGER:

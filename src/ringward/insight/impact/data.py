@@ -8,6 +8,7 @@ from hashlib import blake2b
 
 from ringward.engine.lookup.equations import STRANGER
 from ringward.engine.plan import Plan
+from ringward.model.renames.names import NO_TRANSLATION, NameTranslation
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
 from ringward.model.turns import give_way
@@ -43,7 +44,7 @@ class TenantSnapshot:
             yield ids
 
     async def group_alike(
-        self, kind: str, ids: Sequence[str], *, plans: Sequence[Plan], target: RelationTarget
+        self, kind: str, ids: Sequence[str], *, schemas: Sequence[ComparedSchema], target: RelationTarget
     ) -> dict[str, int]:
         """Group the entities whose rows are equal for a subject type, and return each group's size by its first id.
 
@@ -52,13 +53,11 @@ class TenantSnapshot:
         # Each entity contains its own userset, so no two have the same subjects.
         if target.relation and target.type == kind:
             return dict.fromkeys(ids, 1)
-        definitions = [plan.schema.entities[kind] for plan in plans if kind in plan.schema.entities]
-        wanted = Wanted(
-            subjects=tuple(sorted({name for one in definitions for name in one.relations})),
-            attributes=tuple(sorted({name for one in definitions for name in one.attributes})),
-            is_partial=True,
-        )
-        arrows = {name for plan in plans for name in plan.arrow_relations}
+        definitions = [(one, entity) for one in schemas if (entity := one.plan.schema.entities.get(kind))]
+        relations = {one.originals.name(kind, name) for one, entity in definitions for name in entity.relations}
+        attributes = {one.originals.name(kind, name) for one, entity in definitions for name in entity.attributes}
+        wanted = Wanted(subjects=tuple(sorted(relations)), attributes=tuple(sorted(attributes)), is_partial=True)
+        arrows = {one.originals.name(kind, name) for one in schemas for name in one.plan.arrow_relations}
         nobody = SubjectRef(kind, STRANGER)
         first_ids: dict[bytes, str] = {}
         sizes: dict[str, int] = {}
@@ -71,6 +70,25 @@ class TenantSnapshot:
                 first = one if is_alone else first_ids.setdefault(_digest(facts, arrows, target), one)
                 sizes[first] = sizes.get(first, 0) + 1
         return sizes
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class ComparedSchema:
+    """The stored version or the draft, with the data as it finds them.
+
+    Attributes:
+        names: Translates the names in the results to those of this schema.
+        originals: Translates the names that have yet to get copies to those of the stored rows.
+    """
+
+    plan: Plan
+    data: TenantSnapshot
+    names: NameTranslation
+    originals: NameTranslation = NO_TRANSLATION
+
+    def target(self, target: RelationTarget) -> RelationTarget:
+        """Return this schema's name for a subject type of the results."""
+        return target._replace(relation=self.names.name(*target))
 
 
 def _digest(facts: Facts, arrows: Set[str], target: RelationTarget) -> bytes:

@@ -14,10 +14,9 @@ from ringward.engine.check.check import check
 from ringward.engine.lookup.equations import OWN_ENTITY, STRANGER, DirectSubjects, Place, equations_for
 from ringward.engine.lookup.solver import Solver
 from ringward.engine.overlay import overlay_of
-from ringward.engine.plan import Plan
 from ringward.insight.impact.affected import AffectedMembers
 from ringward.insight.impact.bitsets import BitExtent, SubjectBits
-from ringward.insight.impact.data import TenantSnapshot
+from ringward.insight.impact.data import ComparedSchema
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question, Verdict
 from ringward.model.errors import LimitExceeded
 from ringward.model.tuples import EntityRef, EntityRelation, SubjectRef
@@ -34,7 +33,7 @@ _LISTINGS_PER_READ = 200
 _CHECKS_AT_ONCE = 32
 _UNLIMITED_DEPTH = 100_000  # the same as in engine/lookup/subjects.py
 
-_Key = tuple[Plan | None, Place]
+_Key = tuple[ComparedSchema | None, Place]
 """A place, and its schema unless it means the same under both."""
 
 
@@ -42,16 +41,13 @@ class BatchLookup:
     """Finds the subjects of one type for batches of places.
 
     Args:
-        plans: The plans of the stored version and of the draft.
+        schemas: The stored version and the draft.
     """
 
-    def __init__(
-        self, data: TenantSnapshot, plans: tuple[Plan, Plan], affected: AffectedMembers, target: RelationTarget
-    ) -> None:
+    def __init__(self, schemas: Sequence[ComparedSchema], affected: AffectedMembers, target: RelationTarget) -> None:
         self.target = target
         self.bits = SubjectBits()
-        self._data = data
-        self._plans = plans
+        self._stored, self._draft = schemas
         self._affected = affected
         self._cache: LRUCache[_Key, BitExtent] = LRUCache(_CACHE_BYTES, _size_of)
         self._of_own_entities: dict[_Key, BitExtent] = {}
@@ -64,14 +60,19 @@ class BatchLookup:
         Raises:
             LimitExceeded: The batch is too large.
         """
-        before = await self._solve(self._plans[0], places, {})
-        after = await self._solve(self._plans[1], places, before)
-        return [(before.get(place, (0, 0)), after.get(place, (0, 0))) for place in places]
+        old_places, new_places = (
+            [(kind, entity_id, one.names.name(kind, name)) for kind, entity_id, name in places]
+            for one in (self._stored, self._draft)
+        )
+        before = await self._solve(self._stored, old_places, {})
+        after = await self._solve(self._draft, new_places, before)
+        pairs = zip(old_places, new_places, strict=True)
+        return [(before.get(old, (0, 0)), after.get(new, (0, 0))) for old, new in pairs]
 
     async def _solve(
-        self, plan: Plan, places: Sequence[Place], of_other_schema: Mapping[Place, BitExtent]
+        self, schema: ComparedSchema, places: Sequence[Place], of_other_schema: Mapping[Place, BitExtent]
     ) -> dict[Place, BitExtent]:
-        data = self._data
+        plan = schema.plan
         linked = self._affected.linked
         found: dict[Place, BitExtent] = {}
         own_entities: set[Place] = set()
@@ -80,9 +81,9 @@ class BatchLookup:
             if place[1] == OWN_ENTITY:
                 own_entities.add(place)
                 return True
-            key = self._key(plan, place)
+            key = self._key(schema, place)
             extent = found.get(place)
-            # A key without a plan means the same under both schemas, so the other schema's result is valid here.
+            # A key without a schema means the same under both schemas, so the other schema's result is valid here.
             if not extent and key[0] is None:
                 extent = of_other_schema.get(place)
             if not extent:
@@ -92,25 +93,28 @@ class BatchLookup:
             return extent is not None
 
         overlay = overlay_of(NO_CONTEXT, plan.schema)
-        equations = await equations_for(data.read, plan, self.target, overlay, *places, is_solved=is_solved)
+        target = schema.target(self.target)
+        equations = await equations_for(schema.data.read, plan, target, overlay, *places, is_solved=is_solved)
         for place in own_entities:
-            key = self._key(plan, place)
+            key = self._key(schema, place)
             if key not in self._of_own_entities:
-                self._of_own_entities[key] = await self._check_each_subject(plan, place[2])
+                self._of_own_entities[key] = await self._check_each_subject(schema, place[2])
             found[place] = self._of_own_entities[key]
-        holding = await self._direct_subjects(equations.direct, sets=len(equations.by_place))
+        holding = await self._direct_subjects(schema, equations.direct, sets=len(equations.by_place))
         await Solver(equations).solve(self.bits.algebra, lambda direct: holding[direct.relation], found)
         # The places nearest to the batch are the likeliest to be needed again. Inserted last, they are evicted last.
         for place in reversed(equations.by_place):
             if (place[0], place[2]) in linked:
-                self._cache[self._key(plan, place)] = found[place]
+                self._cache[self._key(schema, place)] = found[place]
                 await give_way()
         return found
 
-    def _key(self, plan: Plan, place: Place) -> _Key:
-        return plan if (place[0], place[2]) in self._affected.members else None, place
+    def _key(self, schema: ComparedSchema, place: Place) -> _Key:
+        return schema if (place[0], place[2]) in self._affected.members else None, place
 
-    async def _direct_subjects(self, relations: Sequence[DirectSubjects], *, sets: int) -> dict[EntityRelation, int]:
+    async def _direct_subjects(
+        self, schema: ComparedSchema, relations: Sequence[DirectSubjects], *, sets: int
+    ) -> dict[EntityRelation, int]:
         """Return the set of subjects that each relation holds directly.
 
         Args:
@@ -119,12 +123,13 @@ class BatchLookup:
         Raises:
             LimitExceeded: So many sets may no longer fit into memory.
         """
-        data = self._data
+        data = schema.data
+        target = schema.target(self.target)
         holding = dict[EntityRelation, int]()
         # The ``+ 1`` makes the loop test the memory limit even if there is no relation.
         for start in range(0, len(relations) + 1, _LISTINGS_PER_READ):
             part = [direct.relation for direct in relations[start : start + _LISTINGS_PER_READ]]
-            listings = [SubjectsHeld(*relation, *self.target) for relation in part]
+            listings = [SubjectsHeld(*relation, *target) for relation in part]
             ranges = await data.list_ids(listings) if listings else ()
             for relation, listing, (ids, through) in zip(part, listings, ranges, strict=True):
                 holding[relation] = self.bits.of(ids)
@@ -136,16 +141,16 @@ class BatchLookup:
                 raise LimitExceeded(f"an entity needs {sets} sets of subjects, which do not fit into memory")
         return holding
 
-    async def _check_each_subject(self, plan: Plan, name: str) -> BitExtent:
+    async def _check_each_subject(self, schema: ComparedSchema, name: str) -> BitExtent:
         """Return the subjects that have the member ``name`` on their own entity.
 
         All subjects start with a stranger's answer. The bits of stored subjects whose answer differs are then flipped.
         """
-        (stranger,) = await self._check(plan, name, [STRANGER])
+        (stranger,) = await self._check(schema, name, [STRANGER])
         # -1 is everyone, and 0 is nobody.
         extent = [-1 if is_allowed else 0 for is_allowed in stranger]
-        async for page in self._data.pages(KnownEntities(self.target.type)):
-            answers = dict(zip(page, await self._check(plan, name, page), strict=True))
+        async for page in schema.data.pages(KnownEntities(self.target.type)):
+            answers = dict(zip(page, await self._check(schema, name, page), strict=True))
             # Bound 0 is the certain set, and bound 1 the possible set.
             for bound, default in enumerate(stranger):
                 extent[bound] ^= self.bits.of(one for one, answer in answers.items() if answer[bound] != default)
@@ -153,9 +158,9 @@ class BatchLookup:
         # If both sets are the same object, the solver evaluates them only once.
         return certain, certain if possible == certain else possible
 
-    async def _check(self, plan: Plan, name: str, ids: Sequence[str]) -> list[tuple[bool, bool]]:
+    async def _check(self, schema: ComparedSchema, name: str, ids: Sequence[str]) -> list[tuple[bool, bool]]:
         """Return for each subject whether it is certainly allowed on its own entity, and whether it possibly is."""
-        data = self._data
+        data = schema.data
         kind = self.target.type
         found = list[tuple[bool, bool]]()
         for start in range(0, len(ids), _CHECKS_AT_ONCE):
@@ -163,7 +168,7 @@ class BatchLookup:
             part = ids[start : start + _CHECKS_AT_ONCE]
             questions = [Question(EntityRef(kind, one), name, SubjectRef(kind, one)) for one in part]
             answers = await check(
-                data.reader, plan, data.snapshot, CheckRequest(data.tenant, questions, _UNLIMITED_DEPTH)
+                data.reader, schema.plan, data.snapshot, CheckRequest(data.tenant, questions, _UNLIMITED_DEPTH)
             )
             found += [(one.outcome is Verdict.ALLOWED, one.outcome is not Verdict.DENIED) for one in answers]
         return found

@@ -1,4 +1,8 @@
-"""Presents the stored rows as they would be after a draft's renames have copied them."""
+"""Presents the stored rows as they would be after a draft's renames have copied them.
+
+Replays and comparisons evaluate the draft itself on these rows, so their answers, reasons and errors are those of a
+node that has stored it.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +34,10 @@ class DraftRenames:
     """What storing a draft would do to the renames of a tenant; implements ``SchemaNames`` for the rows that it reads.
 
     Attributes:
+        schema: The draft.
         log: The tenant's log after the draft.
-        originals: For each name that the draft declares and that has yet to be filled, the name that has its rows.
+        filled: The names that would get copies of rows.
+        originals: Translates those that the draft declares to the names that have their rows.
 
     Raises:
         FailedPrecondition: The tenant's renames don't allow the draft as its next version.
@@ -39,23 +45,30 @@ class DraftRenames:
 
     def __init__(self, draft: CompiledSchema, stored: RenameLog) -> None:
         step = stored.step_to("(the draft)", draft)
-        self.log = stored.followed_by(step) if step else stored
+        self.schema = draft
         self.renames = draft.renames
-        self.originals = {each.name: each.twin for each in (step.filled if step else ()) if draft.has_name(each.name)}
-        self._draft = draft
+        self.log = stored.followed_by(step) if step else stored
+        self.filled = step.filled if step else ()
+        copied = [each for each in self.filled if draft.has_name(each.name)]
+        self._originals = {each.name: each.twin for each in copied}
+        self.originals = NameTranslation({each.name[1:]: each.twin.name for each in copied})
 
     def has_name(self, name: DataName) -> bool:
         """Return whether the draft declares a name, or would copy its rows."""
-        return self._draft.has_name(name) or name in self.originals.values()
+        return self.schema.has_name(name) or name in self._originals.values()
+
+    def reader_over(self, stored: GraphReader) -> GraphReader:
+        """Return a reader of the rows as the draft would find them; the same object if it needs no copies."""
+        return _CopiedRowsReader(stored, self._originals) if self._originals else stored
 
 
-class CopiedRowsReader:
+class _CopiedRowsReader:
     """Implements ``GraphReader`` by reading the original rows wherever their copies are asked for.
 
     What is computed from its rows holds for no stored state, and must stay out of the node's caches.
 
     Args:
-        originals: See ``DraftRenames``.
+        originals: For each name that is to get copies, the name that has its rows.
     """
 
     def __init__(self, reader: GraphReader, originals: Mapping[DataName, DataName]) -> None:

@@ -16,14 +16,13 @@ from ringward.cluster.tenants import TenantHead
 from ringward.engine.check.check import check
 from ringward.engine.plan import Plan
 from ringward.insight.explain.explain import sentence_of
-from ringward.insight.replay.draft_rows import CopiedRowsReader, DraftRenames
+from ringward.insight.replay.draft_rows import DraftRenames
 from ringward.insight.replay.masked_rules import masked_plan
 from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, RuleFailed, SnapshotExpired
 from ringward.model.renames.names import SchemaNames
 from ringward.model.snapshot import is_of_store
 from ringward.storage.base import version_digest
-from ringward.storage.reads import GraphReader
 
 _ANY_VERSION = "any"  # a placeholder, since only the state is resolved: each check gets its plan from ``_Plans``
 _CHECKS_AT_ONCE = 32
@@ -164,9 +163,7 @@ class Replayer:
             version = f"{at.state.schema_version} without {one.masks}"
             at = ResolvedRequest(replace(at.state, schema_version=version), plan, at.tenant, at.renames)
         memory = self._invoker.lookups.memory(at, request)
-        reader: GraphReader = memory.reader
-        if drafted and drafted.originals:
-            reader = CopiedRowsReader(reader, drafted.originals)
+        reader = drafted.reader_over(memory.reader) if drafted else memory.reader
         try:
             # The memory has facts and sub-checks of the rows as they are stored, so it is of no use with copies.
             (answer,) = await check(
