@@ -8,8 +8,9 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use http_body::{Body, Frame};
 
-use crate::call::{Lease, Reply};
+use crate::call::Reply;
 use crate::framing::{ACCEPTED, Status};
+use crate::lease::Lease;
 use crate::unsent::Message;
 
 const ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");

@@ -17,6 +17,7 @@ use crate::burst::{self, Bursts};
 use crate::call::Call;
 use crate::framing::Status;
 use crate::known::KnownAnswers;
+use crate::unsent::RoomSignal;
 
 /// Something that happened to a call. It begins with its first message, or without one if its request has none.
 pub enum Event {
@@ -163,5 +164,11 @@ impl Arrivals {
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().expect("nothing panics holding it")
+    }
+}
+
+impl RoomSignal for Arrivals {
+    fn signal_room(&self, call: u64) {
+        self.push(Event::Room(call));
     }
 }

@@ -9,19 +9,16 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use http::HeaderMap;
 use tokio::sync::{Notify, Semaphore};
-use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use crate::arrivals::{Arrivals, Event};
 use crate::budget::RequestMemory;
 use crate::framing::Status;
-use crate::refusals::{Reason, Refusals};
 use crate::unsent::{Message, Unsent};
 
 /// Nobody waits for replies any more.
-const OVER: u8 = 1;
+pub const OVER: u8 = 1;
 /// The event loop has taken the call.
-const TAKEN: u8 = 2;
+pub const TAKEN: u8 = 2;
 
 /// What a handler says. Messages are framed.
 pub enum Reply {
@@ -176,56 +173,15 @@ impl Call {
     }
 
     /// Free what was not sent, which would else stay for as long as the event loop keeps the call.
-    fn drop_replies(&self) {
+    pub fn drop_replies(&self) {
         let unsent = std::mem::take(&mut self.replies.lock().expect("nothing panics holding it").replies);
         drop(unsent);
     }
 
-    fn forget_request(&self) {
+    /// Stop counting the memory of what has come in.
+    pub fn forget_request(&self) {
         let mut received = self.received.lock().expect("nothing panics holding it");
         received.request.take();
         received.messages.clear();
-    }
-}
-
-/// Held by whatever answers a call in the transport. Dropped before the end, it tells the event loop that the client
-/// has gone.
-pub struct Lease {
-    pub call: Arc<Call>,
-    pub arrivals: Arc<Arrivals>,
-    refusals: Arc<Refusals>,
-    beside: Vec<AbortHandle>,
-}
-
-impl Lease {
-    pub fn new(call: Arc<Call>, arrivals: Arc<Arrivals>, refusals: Arc<Refusals>) -> Self {
-        Self { call, arrivals, refusals, beside: Vec::new() }
-    }
-
-    /// Have a task end with the call.
-    pub fn keep(&mut self, task: AbortHandle) {
-        self.beside.push(task);
-    }
-
-    /// The handler has ended the call, and has no more use for its request.
-    pub fn ended(&self) {
-        self.call.end();
-        self.call.forget_request();
-    }
-}
-
-impl Drop for Lease {
-    fn drop(&mut self) {
-        for task in &self.beside {
-            task.abort();
-        }
-        let before = self.call.end();
-        if before & OVER == 0 {
-            if before & TAKEN == 0 {
-                self.refusals.count(Reason::NotBegun);
-            }
-            self.arrivals.push(Event::Gone(self.call.id));
-        }
-        self.call.drop_replies();
     }
 }

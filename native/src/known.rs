@@ -16,7 +16,7 @@ use pyo3::types::PyBytes;
 
 use crate::call::{Call, Reply};
 use crate::framing::framed;
-use crate::python::{PyCall, bounded, text_of};
+use crate::python_call::{PyCall, bounded, text_of};
 use crate::replies::Replies;
 
 /// The answer to some bytes.

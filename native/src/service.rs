@@ -16,8 +16,9 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use crate::answer::Answer;
 use crate::arrivals::{Arrivals, Event};
 use crate::budget::{Budget, ConnectionMemory, RequestMemory};
-use crate::call::{Call, Lease, Reply};
+use crate::call::{Call, Reply};
 use crate::framing::{Encoding, Status, Unframer, code, quoted, timeout_of};
+use crate::lease::Lease;
 use crate::refusals::{Reason, Refusals};
 use crate::unsent::{Message, Unsent};
 

@@ -5,11 +5,16 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::{Buf, Bytes};
 
-use crate::arrivals::{Arrivals, Event};
 use crate::budget::ConnectionMemory;
 
 /// How many unsent bytes a call may have before its handler is told to wait.
 const ROOM_BYTES: usize = 64 * 1024;
+
+/// Wakes the handlers that wait to send more.
+pub trait RoomSignal: Send + Sync {
+    /// Report that the call with this id has room for more messages.
+    fn signal_room(&self, call: u64);
+}
 
 /// The unsent bytes of one call. Tells the event loop when there is room for more.
 pub struct Unsent {
@@ -18,13 +23,13 @@ pub struct Unsent {
     wants_room: AtomicBool,
     is_over: AtomicBool,
     connection: Arc<ConnectionMemory>,
-    arrivals: Arc<Arrivals>,
+    signal: Arc<dyn RoomSignal>,
 }
 
 impl Unsent {
-    pub fn new(call: u64, connection: Arc<ConnectionMemory>, arrivals: Arc<Arrivals>) -> Self {
+    pub fn new(call: u64, connection: Arc<ConnectionMemory>, signal: Arc<dyn RoomSignal>) -> Self {
         let (bytes, wants_room, is_over) = (AtomicUsize::new(0), AtomicBool::new(false), AtomicBool::new(false));
-        Self { call, bytes, wants_room, is_over, connection, arrivals }
+        Self { call, bytes, wants_room, is_over, connection, signal }
     }
 
     /// False if the handler should wait for `Event::Room` before it sends another message.
@@ -52,7 +57,7 @@ impl Unsent {
         let before = self.bytes.fetch_sub(bytes, Ordering::SeqCst);
         let has_room = before - bytes <= ROOM_BYTES / 2 && !self.is_over.load(Ordering::SeqCst);
         if has_room && self.wants_room.swap(false, Ordering::SeqCst) {
-            self.arrivals.push(Event::Room(self.call));
+            self.signal.signal_room(self.call);
         }
     }
 }
@@ -107,15 +112,22 @@ impl Drop for Message {
 mod tests {
     use std::future::Future;
     use std::pin::pin;
+    use std::sync::mpsc::{Sender, channel};
     use std::task::{Context, Waker};
 
     use super::*;
     use crate::budget::Budget;
 
+    impl RoomSignal for Sender<u64> {
+        fn signal_room(&self, call: u64) {
+            self.send(call).unwrap();
+        }
+    }
+
     #[test]
     fn a_message_counts_until_the_last_of_it_is_written() {
         let connection = Arc::new(ConnectionMemory::new(Arc::new(Budget::new(0, 10))));
-        let unsent = Arc::new(Unsent::new(1, connection.clone(), Arc::new(Arrivals::new().unwrap())));
+        let unsent = Arc::new(Unsent::new(1, connection.clone(), Arc::new(channel().0)));
         let mut message = Message::counted(Bytes::from_static(&[0; 8]), &unsent);
         message.advance(7);
         drop(Message::counted(Bytes::from_static(&[0; 3]), &unsent));
@@ -127,23 +139,23 @@ mod tests {
 
     #[test]
     fn a_handler_that_was_told_to_wait_hears_when_there_is_room() {
-        let arrivals = Arc::new(Arrivals::new().unwrap());
-        let unsent = Arc::new(Unsent::new(7, Arc::default(), arrivals.clone()));
+        let (signal, signalled) = channel();
+        let unsent = Arc::new(Unsent::new(7, Arc::default(), Arc::new(signal)));
         let messages = [(); 2].map(|()| Message::counted(Bytes::from(vec![0; ROOM_BYTES]), &unsent));
         assert!(!unsent.has_room());
         drop(messages);
-        assert!(matches!(arrivals.take()[..], [Event::Room(7)]));
+        assert_eq!(signalled.try_iter().collect::<Vec<_>>(), [7]);
         assert!(unsent.has_room());
     }
 
     #[test]
     fn nothing_is_said_of_room_once_the_call_is_over() {
-        let arrivals = Arc::new(Arrivals::new().unwrap());
-        let unsent = Arc::new(Unsent::new(7, Arc::default(), arrivals.clone()));
+        let (signal, signalled) = channel();
+        let unsent = Arc::new(Unsent::new(7, Arc::default(), Arc::new(signal)));
         let message = Message::counted(Bytes::from(vec![0; 2 * ROOM_BYTES]), &unsent);
         assert!(!unsent.has_room());
         unsent.end();
         drop(message);
-        assert!(arrivals.take().is_empty());
+        assert_eq!(signalled.try_iter().count(), 0);
     }
 }
