@@ -1,5 +1,6 @@
 """Fixtures and small SQLAlchemy applications for the tests of triggers and drift."""
 
+from argparse import ArgumentParser, Namespace
 from contextlib import ExitStack, closing
 from uuid import uuid4
 
@@ -8,9 +9,11 @@ import sqlalchemy as sa
 from sqlalchemy.orm import DeclarativeBase, Session, mapped_column
 
 from ringward_client import Entity, Related
+from ringward_client.outbox import commands
 from ringward_client.sqlalchemy import Outbox
 from tests.sdk.drive import SCHEMA
 from tests.sdk.drive.tables import Base, engine_for
+from tests.support.postgres import postgres_version
 
 on_postgres = pytest.mark.parametrize(
     "application_uri", [pytest.param("postgres", marks=pytest.mark.slow)], indirect=True
@@ -40,6 +43,13 @@ def engine(application_uri, stack):
 
 
 @pytest.fixture
+def engine_18(stack):
+    engine = engine_for(stack.enter_context(postgres_version(18)).uri().replace("postgresql:", "postgresql+psycopg:"))
+    stack.callback(engine.dispose)
+    return engine
+
+
+@pytest.fixture
 def start(engine, ringward_client, stack):
     def start(base=Base, engine=engine, client=ringward_client, **options):
         outbox = stack.enter_context(closing(Outbox(client, engine, base, **options)))
@@ -53,6 +63,15 @@ def run(engine, *statements):
     with Session(engine) as session, session.begin():
         for each in statements:
             session.execute(sa.text(each) if isinstance(each, str) else each)
+
+
+def command(outbox, name, **options):
+    """Run a command of the outbox with its default options, and return its exit code and its output."""
+    parser, lines = ArgumentParser(), []
+    commands.add_arguments(parser)
+    options = Namespace(**vars(parser.parse_args([name])) | options)
+    code = outbox.run_command(lambda each: commands.run(each, options, out=lines.append, err=lines.append))
+    return code, "\n".join(lines)
 
 
 def folders(relation="owner", *, key=sa.Integer, **options):

@@ -49,7 +49,7 @@ def view(*bases, **attributes):
 
 
 def test_a_correct_project_logs_nothing(logged, api):
-    assert logged(RINGWARD_STRICT=True, RINGWARD_TYPES={"auth.User": "user"}) == {}
+    assert logged(RINGWARD_TYPES={"auth.User": "user"}) == {}
     assert logged(view(api.Documents), view(api.Comments), view(api.ForStaff)) == {}
 
 

@@ -21,4 +21,3 @@ class RingwardConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         import_module(".django.system_checks", __package__)
         if any(hasattr(model, "__ringward__") for model in self.apps.get_models()):
             tracking.observe(self)
-            import_module(".django.wrappers", __package__).install()

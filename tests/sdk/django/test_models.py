@@ -11,6 +11,7 @@ from ringward_client import CallFailed, InvalidDeclaration, TooMany
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive import SCHEMA, stored
 from tests.sdk.drive.fixtures import app, configured, outage, ringward_schema
+from tests.sdk.outboxes import on_sqlite
 
 __all__ = ("app", "configured", "outage", "ringward_django", "ringward_schema")
 
@@ -26,41 +27,6 @@ def manage(*words):
     return 0, output.getvalue()
 
 
-@pytest.fixture(params=["triggers", "wrappers"])
-def recording(request, app):
-    from ringward_client.django.tracking import wrapped_types
-
-    if request.param == "wrappers":
-        manage("ringward", "uninstall")
-        wrapped_types("default").valid_until = 0
-
-
-def test_recording_leaves_writes_their_meaning(app, recording):
-    from django.core.exceptions import FieldDoesNotExist
-    from django.db import transaction
-    from django.db.models.signals import post_save, pre_save
-
-    def refuse(**_):
-        raise PermissionError
-
-    documents = app.Document.objects
-    with transaction.atomic():
-        documents.bulk_create(app.Document() for _ in range(200))
-        for signal in (pre_save, post_save):
-            signal.connect(refuse)
-            with pytest.raises(PermissionError):
-                documents.create(owner_id=2)
-            signal.disconnect(refuse)
-        with pytest.raises(FieldDoesNotExist):
-            documents.update(owner=1, colour=1)
-    post_save.connect(refuse)
-    with pytest.raises(PermissionError):
-        documents.create()  # outside a transaction, that rolls the row back
-    post_save.disconnect(refuse)
-    assert documents.filter(pk__in=documents.order_by("?")[:5]).update(owner=1) == 5
-    assert (documents.count(), app.ringward.reconcile().differences) == (201, 0)
-
-
 def test_a_delivery_does_not_commit_a_transaction_of_raw_sql(app, ringward_client):
     from django.db import connection
 
@@ -71,7 +37,7 @@ def test_a_delivery_does_not_commit_a_transaction_of_raw_sql(app, ringward_clien
 
 
 @pytest.mark.slow
-def test_each_way_of_writing_is_delivered_with_its_commit(app, recording, ringward_client):
+def test_each_way_of_writing_is_delivered_with_its_commit(app, ringward_client):
     ann, ben, cy = app.users
     team, other = app.Team.objects.create(), app.Team.objects.create()
     folder = app.Folder.objects.create(id="f", owner=ann)
@@ -115,7 +81,7 @@ def test_each_way_of_writing_is_delivered_with_its_commit(app, recording, ringwa
         assert (report.examples, report.undelivered) == ([], 0)
 
 
-def test_a_rollback_changes_nothing_and_a_deletion_removes_both_sides(app, recording, ringward_client):
+def test_a_rollback_changes_nothing_and_a_deletion_removes_both_sides(app, ringward_client):
     from django.db import transaction
 
     ann, ben, _ = app.users
@@ -160,6 +126,35 @@ def test_the_commands_deliver_after_an_outage_and_repair_a_lost_change(app, ring
     assert manage("ringward", "reconcile", "--repair") == (0, "compared 2, repaired 1 missing, 1 extra, 0 differing\n")
     assert stored(ringward_client) == {"document:1#owner@user:2"}
     assert manage("makemigrations", "ringward_client", "--check", "--dry-run")[0] == 0
+
+
+def test_missing_triggers_fail_verify_and_the_status_until_migrate_has_them_repaired(app, ringward_client):
+    app.Document.objects.create(owner_id=1)
+    manage("ringward", "uninstall")
+    app.Document.objects.update(owner=2)
+    with pytest.raises(InvalidDeclaration, match=r"triggers of document on drive_document.* run manage\.py migrate"):
+        app.ringward.verify()
+    assert [*app.ringward.outbox_status().unrecorded] == ["team", "folder", "document", "user"]
+    assert manage("ringward", "status")[0] == 1
+    assert manage("migrate", "--run-syncdb")[0] == 0
+    app.ringward.verify()
+    assert manage("ringward", "deliver", "--once")[0] == 0
+    assert (stored(ringward_client), manage("ringward", "status")[0]) == ({"document:1#owner@user:2"}, 0)
+
+
+@on_sqlite
+def test_a_database_without_our_triggers_fails_the_check_but_not_migrate(app, monkeypatch):
+    from django.db import connections
+
+    def levels(**options):
+        return {(each.id.partition(".")[2], each.is_serious()) for each in app.ringward.check_declarations(**options)}
+
+    monkeypatch.setattr(connections["default"], "vendor", "mysql")
+    assert levels() == {("E005", True), ("W002", False)}
+    assert levels(databases=["default"]) == {("E005", False), ("W002", False)}
+    assert "ringward reconcile" in app.ringward.check_declarations()[0].msg
+    with pytest.raises(InvalidDeclaration, match="needs PostgreSQL or SQLite"):
+        app.ringward.verify()
 
 
 @pytest.mark.slow

@@ -8,11 +8,14 @@ import pytest
 from tests.sdk.drive import stored
 from tests.sdk.project import Project
 from tests.support.extended import if_extended
+from tests.support.programs import ROOT
+from tests.support.releases import source_of
 
 pytestmark = pytest.mark.slow
 each_database = pytest.mark.parametrize("application_uri", ["postgres", *if_extended("sqlite")], indirect=True)
 
-SCHEMA = "entity user {} entity note { relation owner @user  relation guest @user  relation other @user }"
+SCHEMA = """entity user {}  entity draft { relation guest @user }
+entity note { relation owner @user  relation guest @user  relation other @user }"""
 MODELS = """
 from django.db import models
 from ringward_client import Entity, Related
@@ -48,6 +51,26 @@ class Migration(migrations.Migration):
         migrations.RunPython(change, migrations.RunPython.noop),
     ]
 """
+VIEW = """
+class Draft(models.Model):
+    guest = models.TextField()
+    __ringward__ = Entity(relations={"guest": Related("guest", type="user")})
+
+    class Meta:
+        managed = False
+"""
+TEST = """
+from django.test import TestCase
+from notes.models import Note
+from ringward_client.django import client, deliver, outbox_status, verify
+
+class Notes(TestCase):
+    def test_a_change_is_delivered(self):
+        verify()
+        assert outbox_status() == (0, 0, {})
+        Note.objects.create(id=1, owner_id=1, guest="ann")
+        assert (deliver(), client().check("user:ann", "guest", "note:1")) == (1, True)
+"""
 ANN = UUID(int=1)
 CREATE = "User.objects.create(id=1); [Note.objects.create(id=n, owner_id=1) for n in (1, 2)]"
 OWNERS = {f"note:{n}#owner@user:{ANN}" for n in (1, 2)}
@@ -67,10 +90,10 @@ def project(tmp_path, application_uri, ringward_address, ringward_tenant):
 @each_database
 def test_migrations_install_the_triggers_and_are_recorded(project, ringward_client):
     project.manage("migrate")
+    project.run(CREATE)
     project.manage("ringward", "uninstall")
-    assert "run manage.py migrate" in project.run(CREATE)
     assert "W002" in project.manage("check", "--database=default")
-    project.manage("ringward", "verify", code=1)
+    assert "run manage.py migrate" in project.manage("ringward", "verify", code=1)
     ringward_client.write("note:1#other@user:ben")
     (project.folder / "notes/migrations/0002.py").write_text(MIGRATION)
     project.manage("migrate")
@@ -84,14 +107,65 @@ def test_migrations_install_the_triggers_and_are_recorded(project, ringward_clie
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("step", ["install", "uninstall"])
+def test_a_changed_declaration_fails_verify_until_its_migration(project, ringward_client):
+    project.manage("ringward", "verify", code=1)
+    project.run("from ringward_client.django import verify; verify()")  # without tables, nothing can be missed
+    project.manage("migrate")
+    project.run(CREATE)
+    models = MODELS.replace("    guest = ", "    other = models.TextField(default='di')\n    guest = ")
+    models = models.replace('"owner": "owner",', '"owner": "owner", "other": Related("other", type="user"),')
+    (project.folder / "notes/models.py").write_text(models)
+    project.manage("makemigrations")
+    assert "triggers of note on notes_note" in project.manage("ringward", "verify", code=1)
+    project.manage("migrate")  # SQLite rebuilds the table
+    project.manage("ringward", "deliver", "--once")
+    project.run("connection.cursor().execute('DELETE FROM notes_note WHERE id = 1').close()")
+    project.manage("ringward", "deliver", "--once")
+    assert stored(ringward_client) == {f"note:2#owner@user:{ANN}", "note:2#other@user:di"}
+
+
+@pytest.mark.extended
+def test_a_model_on_a_view_fails_verify_but_not_migrate(project):
+    (project.folder / "notes/models.py").write_text(MODELS + VIEW)
+    project.manage("makemigrations")
+    project.manage("migrate")
+    project.run("connection.cursor().execute('CREATE VIEW notes_draft AS SELECT id, guest FROM notes_note')")
+    assert "ringward reconcile" in project.manage("migrate")
+    assert "changes of draft are not recorded" in project.manage("ringward", "verify", code=1)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("migrates", [True, False])
+def test_a_test_database_has_triggers_with_or_without_migrations(project, migrates):
+    project.databases["default"]["TEST"] = {"MIGRATE": migrates}
+    project.settings["RINGWARD_TEST"] = project.settings["RINGWARD"]
+    (project.folder / "test_notes.py").write_text(TEST)
+    assert "Ran 1 test" in project.manage("test", "test_notes", "--noinput")
+
+
+@pytest.mark.extended
+def test_a_database_that_0_9_0_has_migrated_needs_no_renewal(project, ringward_client):
+    project.source = source_of("0.9.0")
+    project.manage("migrate")
+    project.run(CREATE)
+    project.source = ROOT
+    project.manage("ringward", "verify")
+    project.run("Note.objects.get(id=1).delete()")
+    assert stored(ringward_client) == {f"note:2#owner@user:{ANN}"}
+    project.manage("migrate")
+    project.manage("ringward", "status", "--max-age=0")  # a renewal would have left a mark
+
+
+@pytest.mark.extended
 @each_database
-def test_a_deletion_in_one_database_needs_no_table_of_the_other(project, ringward_client, step):
+def test_a_deletion_in_one_database_needs_no_table_of_the_other(project, ringward_client):
     project.databases["users"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": "users.db"}
     project.settings["DATABASE_ROUTERS"] = ["notes.models.Router"]
     for alias in project.databases:
         project.manage("migrate", f"--database={alias}")
-    project.manage("ringward", "--database=users", step)
+    project.manage("ringward", "--database=users", "uninstall")
+    assert "migrate --database users" in project.manage("ringward", "--database=users", "status", code=1)
+    project.manage("migrate", "--database=users")
     ringward_client.write(f"note:1#other@user:{ANN}")
     project.run(f"{CREATE}; User.objects.all().delete()")
     project.manage("ringward", "--database=users", "deliver", "--once")

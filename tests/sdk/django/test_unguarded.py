@@ -312,20 +312,3 @@ def test_an_inline_changes_memberships_only_with_the_permission_that_is_named_fo
         assert warned("W010", "site 'teams'") == ["Teams.memberships"]
         assert [promote(), promote(memberships="admin"), promote(memberships="member")] == [403, 403, 302]
     other.unregister(app.Team)
-
-
-@pytest.mark.slow
-def test_the_strict_mode_cannot_be_turned_off(ben):
-    from django.core.checks import run_checks
-    from django.core.exceptions import ImproperlyConfigured
-
-    def errors(**options):
-        return [each.is_serious() for each in run_checks(**options) if "RINGWARD_STRICT" in each.msg]
-
-    with settings(RINGWARD_STRICT=True):
-        assert (errors(), ben.get("/documents/").status_code) == ([], 200)
-    with settings(RINGWARD_STRICT=False):
-        assert (errors(), errors(databases=["default"])) == ([True], [False])  # migrate names its database
-        for page in ("/documents/", "/admin/drive/document/"):
-            with pytest.raises(ImproperlyConfigured, match=r"RINGWARD_STRICT = False .* remove"):
-                ben.get(page)

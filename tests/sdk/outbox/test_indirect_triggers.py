@@ -7,16 +7,22 @@ import sqlalchemy as sa
 from sqlalchemy.orm import DeclarativeBase, mapped_column, relationship
 
 from ringward.local.postgres_server import programs_folder
-from ringward_client import Entity, InvalidDeclaration, Related
+from ringward_client import Entity, Related
 from tests.sdk.drive import stored
-from tests.sdk.drive.tables import engine_for
-from tests.sdk.outboxes import ANN, BEN, TWO_FOLDERS, engine, folders, on_postgres, on_sqlite, run, stack, start
-from tests.support.forking import APPLICATION, run_python
-from tests.support.postgres import postgres_version
-from tests.support.programs import ROOT
-from tests.support.releases import source_of
+from tests.sdk.outboxes import (
+    BEN,
+    TWO_FOLDERS,
+    engine,
+    engine_18,
+    folders,
+    on_postgres,
+    on_sqlite,
+    run,
+    stack,
+    start,
+)
 
-__all__ = ("engine", "stack", "start")
+__all__ = ("engine", "engine_18", "stack", "start")
 
 ADMIN = "team:1#admin@user:ann"
 SEATS = "CREATE TABLE seats (id int PRIMARY KEY, team int, who text, role text, a text, b int {})".format
@@ -41,13 +47,6 @@ def teams(role=sa.Text, **attributes):
     values |= {"id": mapped_column(sa.Integer, primary_key=True), "seats": relationship(Seat)}
     base.model = type("Team", (base,), values | {name: mapped_column(kind) for name, kind in attributes.items()})
     return base
-
-
-@pytest.fixture
-def engine_18(stack):
-    engine = engine_for(stack.enter_context(postgres_version(18)).uri().replace("postgresql:", "postgresql+psycopg:"))
-    stack.callback(engine.dispose)
-    return engine
 
 
 @pytest.mark.slow
@@ -180,60 +179,3 @@ def test_a_dump_of_one_table_is_restored_without_its_triggers(engine, start, rin
     base.metadata.create_all(engine)
     run(engine, "DELETE FROM folders WHERE id = 1")
     assert (stored(ringward_client), outbox.reconcile().differences) == ({BEN}, 0)
-
-
-OLD_APPLICATION = """
-import sys, sqlalchemy as sa
-from runpy import run_path
-from ringward_client import Client
-from ringward_client.sqlalchemy import Outbox
-
-folders = run_path(sys.argv[5])["folders"]
-engine, base = sa.create_engine(sys.argv[1]), folders(sys.argv[4])
-outbox = Outbox(Client(sys.argv[2], tenant=sys.argv[3], timeout=60), engine, base)
-outbox.verify()
-base.metadata.drop_all(engine, [base.metadata.tables["ringward_outbox"]])
-base.metadata.create_all(engine)
-"""
-
-
-@pytest.fixture
-def install_0_3(ringward_address, ringward_tenant):
-    """Has 0.3.0 verify the triggers, and replace them with its own."""
-
-    def install(engine, columns="owner"):
-        command = ["-c", OLD_APPLICATION, str(engine.url), ringward_address, ringward_tenant, columns]
-        command.append(str(ROOT / "tests/sdk/outboxes.py"))
-        done = run_python(*command, source=APPLICATION, cwd=source_of("0.3.0"), env={"PYTHONPATH": "sdk/python"})
-        assert done.returncode == 0, done.stderr
-
-    return install
-
-
-@pytest.mark.extended
-def test_0_3_0_and_this_release_accept_the_triggers_of_each_other(engine, start, ringward_client, install_0_3):
-    outbox = start(base := folders())
-    run(engine, TWO_FOLDERS)
-    install_0_3(engine)
-    base.metadata.create_all(engine)
-    assert outbox.status() == (0, 0, {})  # nothing was renewed
-    run(engine, "CREATE UNIQUE INDEX one ON folders (lower(b))")
-    base.metadata.create_all(engine)
-    install_0_3(engine)
-    outbox.verify()
-    run(engine, "DELETE FROM folders WHERE id = 2")
-    assert stored(ringward_client) == {ANN}
-
-
-@pytest.mark.extended
-@on_sqlite
-def test_triggers_of_0_3_0_are_outdated_only_if_they_miss_a_virtual_column(engine_18, start, install_0_3):
-    run(engine_18, "CREATE TABLE folders (id int, b text, owner text GENERATED ALWAYS AS (lower(b)))")
-    outbox = start(folders("owner b"), engine_18)
-    install_0_3(engine_18, "owner b")
-    outbox.verify()
-    outbox.close()
-    outbox = start(folders(), engine_18)
-    install_0_3(engine_18)
-    with pytest.raises(InvalidDeclaration, match="missing or outdated"):
-        outbox.verify()

@@ -17,7 +17,6 @@ from sqlalchemy.orm import DeclarativeBase, Session, mapped_column, relationship
 
 from ringward_client import AsyncClient, Client, Entity, InvalidDeclaration, Related
 from ringward_client.outbox import committed
-from ringward_client.outbox.triggers.installation import uninstall
 from ringward_client.rows import StoredRows
 from ringward_client.sqlalchemy import AsyncOutbox, Outbox, permitted, run_migrations
 from ringward_client.sqlalchemy.database import SqlalchemyTransaction
@@ -37,9 +36,7 @@ from tests.sdk.outboxes import (
     stack,
     start,
 )
-from tests.support.forking import APPLICATION, run_python
 from tests.support.programs import ROOT
-from tests.support.releases import since, source_of
 
 __all__ = ("engine", "restricted", "ringward_schema", "stack", "start")
 
@@ -257,7 +254,7 @@ def test_verify_notices_outdated_triggers_and_their_renewal_loads_the_rows(engin
     with closing(start(folders())) as older:
         run(engine, "INSERT INTO folders VALUES (1, 'ann', 'ben')")
     with closing(Outbox(ringward_client, engine, base := folders("owner b"))) as newer:
-        with pytest.raises(InvalidDeclaration, match="triggers on folders are missing or outdated"):
+        with pytest.raises(InvalidDeclaration, match="triggers of folder on folders are missing or outdated"):
             newer.verify()
         base.metadata.create_all(engine)
         newer.verify()
@@ -289,23 +286,6 @@ def test_a_migration_without_the_helper_blocks_no_write(engine, start, ringward_
         outbox.verify()
     base.metadata.create_all(engine)
     outbox.verify()
-
-
-def test_without_triggers_the_wrappers_warn_and_leave_statements_their_meaning(engine, start, caplog):
-    outbox = start()
-    with engine.begin() as connection:
-        uninstall(SqlalchemyTransaction(connection))
-    run(engine, sa.insert(Folder).values([{"id": n, "owner": "ann"} for n in range(200)]))
-    assert "run create_all, Alembic" in caplog.text
-    five = sa.select(Folder.id).order_by(sa.func.random()).limit(5)
-    with Session(engine) as session:
-        assert session.execute(sa.update(Folder).where(Folder.id.in_(five)).values(owner="ben")).rowcount == 5
-        session.commit()
-        own = sa.orm.with_loader_criteria(Folder, Folder.owner == "ben")
-        assert session.execute(sa.update(Folder).values(owner="cy").options(own)).rowcount == 5
-        run(engine, sa.select(Folder).where(Folder.owner == "ann").with_for_update(nowait=True))
-        session.commit()
-    assert outbox.reconcile().differences == 0
 
 
 def test_an_outage_costs_later_commits_one_probe_at_most(engine, start, new_relay, ringward_tenant, monkeypatch):
@@ -366,7 +346,7 @@ def downgrade():
 
 
 @pytest.mark.extended
-def test_alembic_keeps_the_outbox_and_its_helper_renews_the_triggers(engine, ringward_client, tmp_path, caplog):
+def test_alembic_keeps_the_outbox_and_its_helper_renews_the_triggers(engine, ringward_client, tmp_path):
     def alembic(words):
         variables = {"PYTHONPATH": f"{ROOT}:{ROOT / 'sdk/python'}", "URI": str(engine.url)}
         subprocess.run([sys.executable, "-m", "alembic", *words.split()], cwd=tmp_path, env=variables, check=True)
@@ -381,8 +361,8 @@ def test_alembic_keeps_the_outbox_and_its_helper_renews_the_triggers(engine, rin
     (tmp_path / "steps/env.py").write_text(f"from ringward_client.sqlalchemy import run_migrations{helper}")
     with closing(Outbox(ringward_client, engine, Base)) as outbox:
         alembic("check")
-        outbox.verify()
-        assert "are missing" in caplog.text
+        with pytest.raises(InvalidDeclaration, match="are missing"):
+            outbox.verify()
         alembic("upgrade head")
         run(engine, TWO_FOLDERS)
         assert stored(ringward_client) == {ANN, BEN}
@@ -392,41 +372,6 @@ def test_alembic_keeps_the_outbox_and_its_helper_renews_the_triggers(engine, rin
         outbox.deliver()
         assert (stored(ringward_client), outbox.status()) == ({"folder:1#owner@user:cy"}, (0, 0, {}))
     alembic("downgrade base")
-
-
-OLD_APPLICATION = """
-import sys, sqlalchemy as sa
-from ringward_client import Client
-from ringward_client.sqlalchemy import Outbox
-from tests.sdk.drive.tables import Base, Folder
-
-engine = sa.create_engine(sys.argv[1])
-outbox = Outbox(Client(sys.argv[2], tenant=sys.argv[3], timeout=60), engine, Base)
-Base.metadata.create_all(engine)
-outbox.deliver()
-with engine.begin() as connection:
-    connection.execute(sa.insert(Folder).values(owner="ann"))
-"""
-
-
-@pytest.mark.slow
-@since("0.2.0")
-def test_an_earlier_release_and_this_one_deliver_the_marks_of_each_other(
-    release, engine, start, ringward_client, ringward_address, ringward_tenant
-):
-    def run_old():
-        command = ["-c", OLD_APPLICATION, str(engine.url), ringward_address, ringward_tenant]
-        done = run_python(*command, source=APPLICATION, cwd=source_of(release), env={"PYTHONPATH": "sdk/python"})
-        assert done.returncode == 0, done.stderr
-
-    run_old()
-    outbox = start()
-    assert (outbox.deliver(), stored(ringward_client)) == (1, {ANN})
-    with engine.begin() as connection:
-        connection.exec_driver_sql("UPDATE folders SET owner = 'ben'")
-    run_old()
-    assert stored(ringward_client) == {"folder:1#owner@user:ben"}
-    assert (outbox.deliver(), outbox.reconcile().differences) == (1, 0)
 
 
 def test_a_foreign_key_in_another_case_names_the_row_that_it_refers_to(engine, start, ringward_client):

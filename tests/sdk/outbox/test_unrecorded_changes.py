@@ -1,16 +1,14 @@
 """The client warns about changes that the triggers miss, and about declarations that allow more than they seem to."""
 
-from argparse import Namespace
-
 import pytest
 
 from ringward.local.ports import free_port
-from ringward_client.outbox import commands
 from tests.sdk.drive import stored
 from tests.sdk.outboxes import (
     ANN,
     BEN,
     TWO_FOLDERS,
+    command,
     engine,
     folders,
     on_postgres,
@@ -70,10 +68,10 @@ class Share(models.Model):
 """
 
 
-def output_of(outbox, command, **options):
-    lines, options = [], Namespace(command=command, **options)
-    assert outbox.run_command(lambda each: commands.run(each, options, out=lines.append, err=lines.append)) == 0
-    return "\n".join(lines)
+def output_of(outbox, name, **options):
+    code, output = command(outbox, name, **options)
+    assert code == 0, output
+    return output
 
 
 @on_postgres
@@ -84,7 +82,7 @@ def test_a_new_partition_is_reported_until_the_renewal(engine, start, ringward_c
     run(engine, partition("ben"), TWO_FOLDERS)
     assert "would miss TRUNCATE ben;" in output_of(outbox, "verify")
     caplog.clear()
-    output_of(outbox, "deliver", once=True, shard=False)
+    output_of(outbox, "deliver", once=True)
     assert "would miss TRUNCATE ben;" in caplog.text
     assert output_of(outbox, "install") == UP_TO_DATE
     run(engine, "TRUNCATE ben")
@@ -92,10 +90,10 @@ def test_a_new_partition_is_reported_until_the_renewal(engine, start, ringward_c
 
 
 @on_sqlite
-def test_a_new_unique_index_is_reported_until_the_renewal(engine, start, ringward_client):
+def test_a_new_unique_index_outdates_the_triggers_until_the_renewal(engine, start, ringward_client):
     outbox = start(folders())
     run(engine, TWO_FOLDERS, "CREATE UNIQUE INDEX one ON folders (lower(owner))")
-    assert "REPLACE deletes from folders" in output_of(outbox, "verify")
+    assert (command(outbox, "verify")[0], [*outbox.status().unrecorded]) == (1, ["folder"])
     assert output_of(outbox, "install") == UP_TO_DATE
     run(engine, "REPLACE INTO folders (id, owner) VALUES (3, 'BEN')")
     assert stored(ringward_client) == {ANN, "folder:3#owner@user:BEN"}
@@ -106,7 +104,7 @@ def test_the_worker_reports_a_deletion_in_the_replica_role(engine, start, caplog
     outbox = start(folders())
     run(engine, TWO_FOLDERS)
     run(engine, "SET LOCAL session_replication_role = replica", "DELETE FROM folders WHERE id = 2")
-    output_of(outbox, "deliver", once=True, shard=False)
+    output_of(outbox, "deliver", once=True)
     assert f"extra {BEN}" in caplog.text
 
 
@@ -115,7 +113,7 @@ def test_the_worker_reports_the_grants_of_a_recreated_table(engine, start, caplo
     run(engine, TWO_FOLDERS)
     run(engine, "DROP TABLE folders")
     base.metadata.create_all(engine)
-    output_of(outbox, "deliver", once=True, shard=False)
+    assert command(outbox, "deliver", once=True)[0] == 1
     assert "drift: found 2" in caplog.text
 
 

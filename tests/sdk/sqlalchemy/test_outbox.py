@@ -21,7 +21,6 @@ from ringward_client import (
 )
 from ringward_client.outbox import delivery, leases
 from ringward_client.outbox.tables import Mark, add_marks
-from ringward_client.outbox.triggers.installation import uninstall
 from ringward_client.rows import StoredRows
 from ringward_client.sqlalchemy import AsyncOutbox, Outbox, permitted
 from ringward_client.sqlalchemy.columns import holds
@@ -44,13 +43,10 @@ def engine(application_uri):
     engine.dispose()
 
 
-@pytest.fixture(params=["triggers", "wrappers"])
-def outbox(request, engine, ringward_client):
+@pytest.fixture
+def outbox(engine, ringward_client):
     outbox = Outbox(ringward_client, engine, Base)
     Base.metadata.create_all(engine)
-    if request.param == "wrappers":
-        with engine.begin() as connection:
-            uninstall(SqlalchemyTransaction(connection))
     yield outbox
     outbox.close()
 
@@ -214,7 +210,7 @@ def test_a_delayed_grant_does_not_overtake_its_revocation(session, outbox, ringw
     assert stored(ringward_client) == {"document:1#owner@user:ben"}
     with pytest.raises(Exception, match="DEADLINE_EXCEEDED"):
         held[0]()
-    ringward_client.write("document:1#owner@user:ann")  # as a node would that ignores the time
+    ringward_client.write("document:1#owner@user:ann")  # as a node would that was paused within its commit
     while not outbox.deliver() and len(stored(ringward_client)) > 1:
         time.sleep(0.05)
     assert stored(ringward_client) == {"document:1#owner@user:ben"}

@@ -8,8 +8,7 @@ key. A function or class is *stock* if the REST framework defines it, and not th
 
     checks, lists     backend.py, entity_types.py, expressions.py
     declarations      declared.py, managers.py (their filters)
-    the outbox        outbox.py, database.py, tracking.py (commits, migrations, flush),
-                      wrappers.py (until there are triggers)
+    the outbox        outbox.py, database.py, tracking.py (commits, migrations, flush)
     REST framework    rest_framework.py (exports), guard.py, endpoints.py (what to check), views.py, parents.py,
                       serializers.py, form_choices.py, results.py, responses.py
     access fields     field_rules.py (which fields request data may set), request_data.py (checks a serializer's input)

@@ -24,7 +24,7 @@ from .bulk_writes import BulkRules, CustomViewRules
 from .field_rules import is_access_field, model_field
 from .foreign_keys import pin_key
 from .results import narrows
-from .unguarded import ensure_strict, is_intended, message_of, refuse
+from .unguarded import is_intended, message_of, refuse
 
 _responding_to_outages = decorator_from_middleware(Middleware)
 
@@ -179,7 +179,6 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
     def _checking_keys(self, view: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(view)
         def checking(request: Any, *args: Any, **kwargs: Any) -> Any:
-            ensure_strict()
             with CustomViewRules(request.user, type(self).__name__).enforced():
                 return view(request, *args, **kwargs)
 

@@ -10,12 +10,12 @@ from functools import partial, wraps
 from typing import Any
 
 from django.core.exceptions import PermissionDenied
+from django.db import router
 from django.db.models import ExpressionWrapper, Model, QuerySet, Value
 
 from .backend import _is_superuser
 from .foreign_keys import KeyRules, enforced_rules, stored_value
 from .unguarded import is_intended, log_once, message_of
-from .wrappers import _database_of
 
 
 class BulkRules(KeyRules):
@@ -69,6 +69,11 @@ def _assigned(rows: list[Any], key: Any, *, using: str, may_exist: bool) -> set[
         if value not in values and not (may_exist and value in stored_value(row, key, using)):
             values.add(value)
     return values
+
+
+def _database_of(rows: Any) -> str:
+    """Return the alias of the database to which a queryset writes."""
+    return str(rows._db or router.db_for_write(rows.model, **rows._hints))
 
 
 def _updated(rows: Any, key: Any, value: Any) -> set[Any]:

@@ -11,7 +11,7 @@ from typing import Any
 from django.apps import apps
 from django.conf import settings
 from django.core.signals import setting_changed
-from django.db import connections, models, router
+from django.db import DEFAULT_DB_ALIAS, connections, models, router
 from django.db.backends.utils import split_identifier
 from django.db.models.functions import Coalesce
 from django.db.transaction import atomic
@@ -31,11 +31,11 @@ class DjangoDatabase:
     """
 
     sleep = staticmethod(time.sleep)
-    install_step = "run manage.py migrate"
     bypass_step = "name a connection with the same NAME in RINGWARD_DELIVERY_DATABASES"
 
     def __init__(self, using: str) -> None:
         self._using = using
+        self.install_step = "run manage.py migrate" + ("" if using == DEFAULT_DB_ALIAS else f" --database {using}")
         if connections[using].vendor not in DIALECTS:
             raise InvalidDeclaration(f"the outbox needs PostgreSQL or SQLite, not {connections[using].display_name}")
 

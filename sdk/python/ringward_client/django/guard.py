@@ -34,7 +34,7 @@ from .request_data import InputCheck
 from .responses import AuthorizationUnavailable, HiddenRow, responding_to_outages
 from .results import NotRows, restricted_result
 from .serializers import SerializerRules
-from .unguarded import ensure_strict, is_intended, log_once, message_of, refuse
+from .unguarded import is_intended, log_once, message_of, refuse
 from .views import is_stock, object_getter, url_arguments, wrap
 
 _ROW_SOURCES = ("queryset", "get_queryset", "filter_queryset", "afilter_queryset", "get_object", "aget_object")
@@ -62,7 +62,6 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
 
         It never returns False: in ``RingwardGuard | Other``, that would run the handler unguarded.
         """
-        ensure_strict()
         if not request.user or not _subject_of(request.user):
             view.permission_denied(request)
         if getattr(getattr(view, "response", None), "status_code", 0) == AuthorizationUnavailable.status_code:

@@ -22,7 +22,7 @@ from .routed_views import guarded_views, may_be_guarded, routed_views
 from .unguarded import Finding, warn
 from .views import ASYNC_NAMES, model_of_view
 
-_SETTINGS = ("ANONYMOUS", "DELIVERY_DATABASES", "STRICT", "TEST", "TYPES", "UNGUARDED")  # after RINGWARD_
+_SETTINGS = ("ANONYMOUS", "DELIVERY_DATABASES", "TEST", "TYPES", "UNGUARDED")  # after RINGWARD_
 _VIEW_ATTRIBUTES = (
     "ringward_permissions",
     "ringward_parent",

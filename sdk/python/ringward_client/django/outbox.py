@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Any
 
 from django.apps import apps
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.db import DEFAULT_DB_ALIAS, connections
+from django.db import DEFAULT_DB_ALIAS, connections, router
 
 from ..clients import Client, stored_rows
 from ..declarations import InvalidDeclaration, ensure_admitted, ensure_decided, undecided
@@ -18,7 +18,7 @@ from ..outbox import reconciliation
 from ..outbox.delivery import Delivery
 from ..outbox.reconciliation import MAX_DELETIONS, Reconciliation
 from ..outbox.tables import DIALECTS, OutboxStatus
-from ..outbox.triggers.installation import audit, verify_triggers
+from ..outbox.triggers.installation import DELETE_YOURSELF, RECONCILE_INSTEAD, audit, verify_triggers
 from ..outbox.worker import deliver_due
 from .backend import client
 from .database import DjangoDatabase, DjangoTransaction
@@ -69,9 +69,10 @@ def reconcile(
 
 
 def verify(other: Client | None = None, *, using: str = DEFAULT_DB_ALIAS) -> None:
-    """Raise InvalidDeclaration if a declaration is incomplete or does not fit the schema, or triggers are outdated.
+    """Raise InvalidDeclaration if a declaration is incomplete or does not fit the schema, or a table lacks triggers.
 
-    A database that cannot be reached, or has no triggers yet, gives a warning in the log.
+    A database that cannot be reached, or has no tables yet, gives a warning in the log. Don't call it in code that
+    ``migrate`` imports, since ``migrate`` installs the triggers.
 
     Args:
         other: The client to ask, in place of that of the settings.
@@ -101,7 +102,8 @@ def check_declarations(*, databases: Iterable[str] | None = None, **_: object) -
     try:
         if declarations() and not apps.is_installed("ringward_client"):
             raise InvalidDeclaration("declared models need ringward_client in INSTALLED_APPS")
-        found += [error_unless_migrating(each, "E004", databases) for each in undecided(declarations().values())]
+        found += [_error_unless_migrating(each, "E004", databases) for each in undecided(declarations().values())]
+        found += _unsupported_databases(databases)
         verify_schema()
     except InvalidDeclaration as error:
         found.append(checks.Error(str(error), id="ringward_client.E002"))
@@ -120,18 +122,36 @@ def check_triggers(*, databases: Iterable[str] | None = None, **_: object) -> li
     with suppress(InvalidDeclaration, ImproperlyConfigured):  # the other checks report them
         aliases = [each for each in databases or () if declarations() and connections[each].vendor in DIALECTS]
         found = [audit(DjangoDatabase(each), DjangoTransaction(each)) for each in aliases]
-        return [checks.Warning(each.text, id="ringward_client.W002") for each in found if each.types or each.gap]
+        return [checks.Warning(each.text, id="ringward_client.W002") for each in found if each.unrecorded or each.gaps]
     return []
-
-
-def error_unless_migrating(text: str, code: str, databases: Iterable[str] | None) -> Any:
-    """Return an error of the system checks, or a warning if they run for some databases, as they do for ``migrate``."""
-    return (checks.Warning if databases else checks.Error)(text, id=f"ringward_client.{code}")
 
 
 def delivery_of(using: str) -> Delivery:
     """Return the delivery for the outbox of a database."""
     return Delivery(DjangoDatabase(using), stored_rows(client(using)))
+
+
+def _error_unless_migrating(text: str, code: str, databases: Iterable[str] | None) -> Any:
+    """Return an error of the system checks, or a warning if they run for some databases, as they do for ``migrate``."""
+    return (checks.Warning if databases else checks.Error)(text, id=f"ringward_client.{code}")
+
+
+def _unsupported_databases(databases: Iterable[str] | None) -> Iterator[Any]:
+    """Yield a message for each type whose rows are written to a database for which there are no triggers."""
+    # "unknown" is the vendor of an alias without settings, which takes no writes.
+    unsupported = {each.alias for each in connections.all() if each.vendor not in (*DIALECTS, "unknown")}
+    for declaration in declarations().values() if unsupported else ():
+        alias = router.db_for_write(declaration.table)
+        if alias not in unsupported:
+            continue
+        text = (
+            f"the changes of {declaration.type} are not recorded: the outbox needs PostgreSQL or SQLite, but the"
+            f" database {alias!r} is {connections[alias].display_name}"
+        )
+        if declaration.sources:
+            yield _error_unless_migrating(f"{text}; {RECONCILE_INSTEAD}", "E005", databases)
+        else:
+            yield checks.Warning(f"{text}; {DELETE_YOURSELF}", id="ringward_client.W002")
 
 
 checks.register(check_declarations)

@@ -20,9 +20,8 @@ from .admin_checks import locked_admin_fields, unguarded_admins
 from .declared import declarations, has_own_permissions
 from .ineffective import log_ineffective
 from .managers import restriction_of
-from .outbox import error_unless_migrating
 from .routed_views import guarded_views
-from .unguarded import Finding, ensure_strict, is_intended, message_of
+from .unguarded import Finding, is_intended, message_of
 from .view_checks import (
     bypassed_guards,
     exposing_views,
@@ -77,15 +76,6 @@ def check_writes(**_: object) -> list[Any]:
     ]
 
 
-def check_strict(*, databases: Iterable[str] | None = None, **_: object) -> list[Any]:
-    """Return E003 if ``RINGWARD_STRICT`` is off."""
-    try:
-        ensure_strict()
-    except ImproperlyConfigured as error:
-        return [error_unless_migrating(str(error), "E003", databases)]
-    return []
-
-
 def check_effects(**_: object) -> list[Any]:
     """Log the settings and attributes that have no effect.
 
@@ -125,5 +115,4 @@ def _hides_rows(model: Any, *, except_by: Iterable[str]) -> bool:
 checks.register(check_unguarded, checks.Tags.urls)
 checks.register(check_handlers, checks.Tags.urls)
 checks.register(check_writes, checks.Tags.urls)
-checks.register(check_strict)
 checks.register(check_effects, checks.Tags.urls)

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import math
 import re
-from collections import defaultdict
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -17,14 +15,12 @@ from ..outbox.committed import deliver_committed
 from ..outbox.receipts import Observer, Receipt
 from ..outbox.tables import DIALECTS
 from ..outbox.triggers.installation import MigrationRun, audit
-from ..outbox.wrappers import WrappedTypes
 from .database import DjangoDatabase, DjangoTransaction, has_table
 from .outbox import delivery_of
 from .testing import is_test_database, may_deliver
 
 _TABLES = ("ringward_outbox", "ringward_leases")
 _is_insert = re.compile(r"\s*(?:INSERT|REPLACE)\b", re.IGNORECASE).match
-_wrapped: dict[tuple[str, object], WrappedTypes] = defaultdict(WrappedTypes)
 
 
 def observe(application: Any) -> None:
@@ -39,25 +35,6 @@ def observe(application: Any) -> None:
     post_migrate.connect(_after_migrations, sender=application)
 
 
-def wrapped_types(using: str) -> WrappedTypes:
-    """Return the cache of a database's types that lack triggers."""
-    return _wrapped[using, connections[using].settings_dict["NAME"]]
-
-
-def tracker_of(connection: Any) -> Tracker:
-    """Return the tracker of a connection, adding one if needed.
-
-    It is inserted as the first execute wrapper, since Django removes the last one when a wrapper's block ends.
-    """
-    wrappers = connection.execute_wrappers
-    found = next((each for each in wrappers if isinstance(each, Tracker)), None)
-    if not found:
-        found = Tracker(connection)
-        wrappers.insert(0, found)
-        _keep_outbox_in_flush(connection)
-    return found
-
-
 class Tracker:
     """An execute wrapper that delivers the marks of a connection's statements after their commit.
 
@@ -69,7 +46,6 @@ class Tracker:
         self.migration: MigrationRun | None = None
         self._connection = connection
         self._receipts: set[Receipt] = set()
-        self._entities: set[str] = set()
 
     def __call__(self, execute: Callable[..., Any], statement: Any, values: Any, many: bool, context: Any) -> Any:
         """Run a statement."""
@@ -90,18 +66,17 @@ class Tracker:
             self._receipts.update(receipts)
             cursor.close = lambda: self._close(cursor)
         elif receipts:
-            self.deliver_on_commit(receipts)
+            self._deliver_on_commit(receipts)
         return result
 
-    def deliver_on_commit(self, receipts: Iterable[Receipt] = (), entities: Iterable[str] = ()) -> None:
+    def _deliver_on_commit(self, receipts: Iterable[Receipt] = ()) -> None:
         """Deliver some marks after the current transaction commits.
 
         Each call adds a callback, since a rollback to a savepoint drops some. The first callback that runs delivers
-        everything. Receipts and entities of a transaction that was rolled back are kept until then, which is harmless:
-        their marks are gone.
+        everything. Receipts of a transaction that was rolled back are kept until then, which is harmless: their marks
+        are gone.
         """
         self._receipts.update(receipts)
-        self._entities.update(entities)
         if self._connection.in_atomic_block or self._connection.get_autocommit():
             self._connection.on_commit(self._deliver, robust=True)
         else:  # on_commit refuses manual transactions, but their callbacks run when autocommit is back
@@ -111,17 +86,29 @@ class Tracker:
         """Close a cursor with its class's own method, and then deliver the marks of its statement."""
         del cursor.close
         cursor.close()
-        self.deliver_on_commit()
+        self._deliver_on_commit()
 
     def _deliver(self) -> None:
         if not self._connection.in_atomic_block and _is_in_transaction(self._connection.connection):
             return
         receipts = self._receipts
-        entities = self._entities
         self._receipts = set()
-        self._entities = set()
-        if (receipts or entities) and may_deliver(self._connection.alias):
-            deliver_committed(delivery_of(self._connection.alias), receipts, entities)
+        if receipts and may_deliver(self._connection.alias):
+            deliver_committed(delivery_of(self._connection.alias), receipts)
+
+
+def _tracker_of(connection: Any) -> Tracker:
+    """Return the tracker of a connection, adding one if needed.
+
+    It is inserted as the first execute wrapper, since Django removes the last one when a wrapper's block ends.
+    """
+    wrappers = connection.execute_wrappers
+    found = next((each for each in wrappers if isinstance(each, Tracker)), None)
+    if not found:
+        found = Tracker(connection)
+        wrappers.insert(0, found)
+        _keep_outbox_in_flush(connection)
+    return found
 
 
 def _keep_outbox_in_flush(connection: Any) -> None:
@@ -156,19 +143,19 @@ def _is_in_transaction(driver: Any) -> bool:
 
 def _connected(*, connection: Any, **_: object) -> None:
     if connection.vendor in DIALECTS:
-        tracker_of(connection)
+        _tracker_of(connection)
 
 
 def _before_migrations(*, using: str, **_: object) -> None:
     if connections[using].vendor in DIALECTS:
         with atomic(using):
-            tracker_of(connections[using]).migration = MigrationRun(DjangoDatabase(using), DjangoTransaction(using))
+            _tracker_of(connections[using]).migration = MigrationRun(DjangoDatabase(using), DjangoTransaction(using))
 
 
 def _after_migrations(*, using: str, **_: object) -> None:
     if connections[using].vendor not in DIALECTS:
         return
-    tracker = tracker_of(connections[using])
+    tracker = _tracker_of(connections[using])
     # ``flush`` sends this signal too, without a migration.
     if not tracker.migration:
         return
@@ -176,9 +163,4 @@ def _after_migrations(*, using: str, **_: object) -> None:
     tracker.migration = None
     with atomic(using):
         migration.finish()
-    types = _wrapped[using, connections[using].settings_dict["NAME"]] = WrappedTypes()
-    found = audit(DjangoDatabase(using), DjangoTransaction(using))
-    if found.types:
-        found.logged()
-    else:
-        types.valid_until = math.inf  # so that tests which count queries never meet the lookup
+    audit(DjangoDatabase(using), DjangoTransaction(using)).log()

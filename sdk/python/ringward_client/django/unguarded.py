@@ -18,16 +18,6 @@ Finding = tuple[str, str]
 """The arguments of ``message_of``."""
 
 
-def ensure_strict() -> None:
-    """Raise ImproperlyConfigured if the setting ``RINGWARD_STRICT`` asks the guards to admit what they cannot check."""
-    value = getattr(settings, "RINGWARD_STRICT", True)
-    if not value:
-        raise ImproperlyConfigured(
-            f"RINGWARD_STRICT = {value!r} is not supported, because the guards always refuse what they cannot check;"
-            " remove the setting, and list intended exceptions in RINGWARD_UNGUARDED"
-        )
-
-
 def is_intended(name: str) -> bool:
     """Return whether ``RINGWARD_UNGUARDED`` lists a finding.
 

@@ -9,7 +9,7 @@ those that Ringward has. A *watch* is a group of columns that a trigger observes
 
     storage      tables.py (marks, and the interface that an ORM implements), leases.py,
                  journal.py (recent deliveries, which a failover may lose)
-    marking      watches.py (which columns), triggers/, wrappers.py (until there are triggers)
+    marking      watches.py (which columns), triggers/
     delivering   delivery.py, selections.py (the rows for a mark), resolution.py (marks that name no entity yet)
     when         committed.py with receipts.py (right after a commit), worker.py (the rest), commands.py
     comparing    reconciliation.py (everything, and repairs), drift.py (in the background, and only reports),

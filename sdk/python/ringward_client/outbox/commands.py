@@ -18,6 +18,7 @@ from ..rows import Difference, held_back_repair
 from .delivery import Delivery
 from .drift import compare_next_page
 from .reconciliation import MAX_DELETIONS, TooManyDeletions, reconcile
+from .tables import status_of
 from .triggers.installation import audit, install, uninstall, verify_triggers
 from .worker import deliver_due
 
@@ -33,8 +34,12 @@ def add_arguments(parser: ArgumentParser) -> None:
     """Add the commands and their options."""
     commands = parser.add_subparsers(dest="command", required=True)
     deliver = commands.add_parser("deliver", help="deliver the outbox until stopped")
-    deliver.add_argument("--once", action="store_true", help="end when nothing is due; exit with 1 if anything is left")
-    status = commands.add_parser("status", help="print what is undelivered and the drift, as JSON")
+    deliver.add_argument(
+        "--once", action="store_true", help="end when nothing is due; exit with 1 if anything is left or lacks triggers"
+    )
+    status = commands.add_parser(
+        "status", help="print what is undelivered, as JSON; exit with 1 if triggers are missing"
+    )
     status.add_argument("--max-age", type=float, metavar="SECONDS", help="exit with 1 if a change is older")
     status.add_argument("--fail-on-drift", action="store_true", help="exit with 1 if the worker has found drift")
     commands.add_parser("verify", help="check the declarations against the schema; exit with 1 if triggers are missing")
@@ -59,7 +64,7 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
     """Run a command and return its exit code.
 
     Returns:
-        0 for success, 1 if something differs or is undelivered, and 2 if the command failed.
+        0 for success, 1 if something differs, is undelivered or lacks triggers, and 2 if the command failed.
     """
     try:
         if options.command == "reconcile":
@@ -67,10 +72,7 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
         if options.command in ("verify", "install", "uninstall"):
             return _triggers(delivery, options.command, out)
         if options.command == "status":
-            status = delivery.status()
-            out(json.dumps({**status._asdict(), "drift": status.drift, "compared_at": status.compared_at}))
-            is_late = options.max_age is not None and status.oldest_age > options.max_age
-            return int(is_late or bool(status.drift and options.fail_on_drift))
+            return _status(delivery, options, out)
         # The command is ``deliver``. Without ``--once``, it never returns from here.
         if not options.once:
             _work(delivery, shard=options.shard)
@@ -86,10 +88,12 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
     except Exception:  # such as of the application's database; Python's own exit code would mean "differs"
         err(traceback.format_exc().rstrip())
         return 2
+    for reason in status.unrecorded.values():
+        err(reason)
     for reason in status.refused.values():
         err(f"refused: {_printable(reason)}")
     out(f"delivered {delivered} entities, {status.undelivered} left")
-    return int(status.undelivered > 0)
+    return int(bool(status.undelivered or status.unrecorded))
 
 
 def _work(delivery: Delivery, *, shard: bool) -> NoReturn:
@@ -101,7 +105,8 @@ def _work(delivery: Delivery, *, shard: bool) -> NoReturn:
         delivery.verify()
     except Unavailable as error:
         log.warning("the declarations are not verified: %s", error)
-    delivery.status()  # fails without the tables
+    with delivery.database.transaction(is_snapshot=True) as transaction:
+        status_of(transaction)  # fails without the tables
     rounds = count()
     while True:
         with _logging_failure("delivering"):
@@ -123,6 +128,14 @@ def _logging_failure(activity: str) -> Iterator[None]:
         log.warning("%s failed, and is retried: %s", activity, error, exc_info=not is_expected)
 
 
+def _status(delivery: Delivery, options: Namespace, out: Print) -> int:
+    status = delivery.status()
+    findings = {"drift": status.drift, "compared_at": status.compared_at, "unrecorded": status.unrecorded}
+    out(json.dumps(status._asdict() | findings))
+    is_late = options.max_age is not None and status.oldest_age > options.max_age
+    return int(bool(is_late or status.unrecorded or (status.drift and options.fail_on_drift)))
+
+
 def _triggers(delivery: Delivery, command: str, out: Print) -> int:
     database = delivery.database
     if command == "verify":
@@ -137,7 +150,7 @@ def _triggers(delivery: Delivery, command: str, out: Print) -> int:
             install(database, transaction)
         found = audit(database, transaction)
     out(found.text or "the triggers are up to date")
-    return int(bool(found.problem))
+    return int(bool(found.unrecorded) or not found.has_outbox)
 
 
 def _reconcile(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> int:

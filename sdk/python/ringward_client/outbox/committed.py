@@ -31,8 +31,8 @@ class _Outage(NamedTuple):
 _outages: dict[tuple[str, str], _Outage] = {}  # by address and tenant
 
 
-def deliver_committed(delivery: Delivery, receipts: Collection[Receipt], entities: Collection[str]) -> None:
-    """Deliver what triggers and wrappers have marked.
+def deliver_committed(delivery: Delivery, receipts: Collection[Receipt]) -> None:
+    """Deliver the marks that some receipts identify.
 
     A failure is logged instead of raised, since the commit has succeeded. During an outage, each delivery starts with a
     probe: one short call without retries. Probes take at most a tenth of the time.
@@ -50,7 +50,7 @@ def deliver_committed(delivery: Delivery, receipts: Collection[Receipt], entitie
         else:
             outage = None
         _outages.pop(target, None)
-        marked = dict.fromkeys([*entities, *_entities_of(delivery.database, receipts)])
+        marked = _entities_of(delivery.database, receipts)
         for result in delivery.deliver_waiting(marked, wait_s=_WAIT_FOR_LEASE_S):
             if result.busy:
                 log.warning("%d changes are left to the worker: another delivery has them", len(result.busy))
@@ -74,7 +74,7 @@ def _entities_of(database: Database, receipts: Collection[Receipt]) -> list[str]
         with database.transaction() as transaction:
             return receipted_entities(transaction, receipts)
 
-    found = marked() if receipts else []
+    found = marked()
     if resolve(database, found):
         # Resolving has replaced marks. The new ones keep their time, so the same receipts find them.
         found = marked()

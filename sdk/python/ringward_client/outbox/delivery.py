@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import logging
 import time
-from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
@@ -18,8 +17,9 @@ from ..rows import Difference, Row, StoredRows, differences
 from . import tables
 from .journal import JournalEntry
 from .leases import leased
-from .selections import BAD_VALUE, Selection, existing, selections_of
+from .selections import BAD_VALUE, Selection, selections_of
 from .tables import Database, Mark, OutboxStatus, Transaction, batches, by_type
+from .triggers.installation import audit
 from .twins import without_twins
 
 log = logging.getLogger("ringward_client")
@@ -34,7 +34,6 @@ class BatchResult(NamedTuple):
     Attributes:
         busy: The entities that another delivery has leased.
         marked: The entities that had marks.
-        dependents: Entities with a declared relationship to a deleted entity. This delivery has marked them.
         refused: The reason for each entity that was refused.
         unwritten: With ``only``, the reason for each row that was refused.
     """
@@ -42,7 +41,6 @@ class BatchResult(NamedTuple):
     busy: Collection[str]
     marked: Collection[str] = ()
     differences: Sequence[Difference] = ()
-    dependents: Collection[str] = ()
     refused: Mapping[str, str] = {}
     unwritten: Mapping[Difference, str] = {}
 
@@ -64,7 +62,9 @@ class Delivery:
     def status(self) -> OutboxStatus:
         """Return the status of the outbox, without calling a node."""
         with self.database.transaction(is_snapshot=True) as transaction:
-            return tables.status_of(transaction)
+            status = tables.status_of(transaction)
+            status.unrecorded = audit(self.database, transaction).unrecorded
+        return status
 
     def without_twins(self, rows: Iterable[Row]) -> Iterator[Row]:
         """Yield the stored rows, except for the twins that a rename keeps of declared ones."""
@@ -79,7 +79,7 @@ class Delivery:
         is_dry: bool = False,
         only: Callable[[Difference], bool] | None = None,
     ) -> Iterator[BatchResult]:
-        """Deliver any number of entities, and their dependents, with ``deliver_batch``.
+        """Deliver any number of entities with ``deliver_batch``.
 
         Args:
             wait_s: How long to retry entities that are busy. Only those that are still busy then are reported as such.
@@ -92,7 +92,6 @@ class Delivery:
                 left = [*result.busy] if time.monotonic() < deadline else []
                 # Entities that will be retried are not reported as busy.
                 yield result._replace(busy=()) if left else result
-                yield from self.deliver_waiting(result.dependents, wait_s=wait_s)
                 if left:
                     self.database.sleep(_PAUSE_S)
 
@@ -125,7 +124,7 @@ class Delivery:
             # ``_rows_of_deleted`` reads all rows of deleted entities, so the selections skip them.
             gone = {mark.entity for mark in deletions}
             stored = [row for each in selections for row in each.without(gone).stored(self.stored)]
-            removed, dependents = self._rows_of_deleted(deletions)
+            removed = self._rows_of_deleted(deletions)
             decided = (row for row in stored if row not in hidden)
             found = differences(wanted, self.without_twins([*decided, *removed]))
             found = [*filter(only, found)] if only else found
@@ -152,8 +151,8 @@ class Delivery:
             kept = [mark if mark.entity in refused else mark._replace(is_deleted=False) for mark in marks.values()]
             refused |= {_owner(each, lease.entities): f"{each}: {error}" for each, error in refusals}
             refused |= {f"{row[0]}:{row[1]}": reason for row, reason in hidden.items()}
-            lease.finish(marks, [*self._marks_of_dependents(dependents), *marks_of_refused(refused, kept)], entry)
-            return result._replace(dependents=dependents, refused=refused)
+            lease.finish(marks, marks_of_refused(refused, kept), entry)
+            return result._replace(refused=refused)
 
     def _read(
         self, transaction: Transaction, marks: Collection[Mark]
@@ -176,40 +175,22 @@ class Delivery:
         high = self._read(transaction, [mark for mark in marks if mark.entity >= middle])
         return low[0] + high[0], low[1] + high[1], low[2] | high[2]
 
-    def _rows_of_deleted(self, deletions: Collection[Mark]) -> tuple[list[Row], set[str]]:
-        """Return the stored rows to remove with deleted entities, and the dependents that need marks.
+    def _rows_of_deleted(self, deletions: Collection[Mark]) -> list[Row]:
+        """Return the stored rows to remove with deleted entities.
 
         If ``user:7`` is deleted, its own relationships and attributes go, and so does ``document:1#viewer@user:7``
-        if ``viewer`` is not declared. If it is declared, the application's rows decide, so ``document:1`` is a
-        dependent.
+        if ``viewer`` is not declared. If it is declared, the application's rows decide: a cascade that removes one
+        fires a trigger of its own.
         """
-        declarations = self.database.declarations
-        deleted = by_type(mark.entity for mark in deletions)
-        declared = {(each.type, name) for each in declarations.values() for name in each.relations}
-        # Only triggers give a scope, and they see cascades themselves. For the wrappers' marks, find the dependents.
-        wrapped = {mark.entity for mark in deletions if not mark.scope}
+        declared = {(each.type, name) for each in self.database.declarations.values() for name in each.relations}
         rows: list[Row] = []
-        dependents = defaultdict(set)
-        for kind, ids in deleted.items():
+        for kind, ids in by_type(mark.entity for mark in deletions).items():
             rows += self.stored.relationships(entity={"type": kind, "ids": [*ids]})
             rows += self.stored.attributes(entity={"type": kind, "ids": [*ids]})
             # The id ``*`` would match wildcard grants, and an empty list would match every subject of the type.
-            for row in self.stored.relationships(subject={"type": kind, "ids": [*ids - {"*"}] or [""]}):
-                entity_type, entity_id, relation, _, subject_id, _, _ = row
-                if (entity_type, relation) not in declared:
-                    rows.append(row)
-                elif f"{kind}:{subject_id}" in wrapped and entity_id not in deleted.get(entity_type, ()):
-                    dependents[entity_type].add(f"{entity_type}:{entity_id}")
-        kinds_here = [kind for kind in dependents if self.database.stores(declarations[kind])]
-        return rows, {each for kind in kinds_here for each in dependents[kind]}
-
-    def _marks_of_dependents(self, entities: Collection[str]) -> Iterator[Mark]:
-        """Yield a mark for each dependent, flagged as deleted if a cascade has removed its row too."""
-        for kind, ids in by_type(entities).items():
-            for part in batches(ids):
-                with self.database.transaction(is_snapshot=True) as transaction:
-                    kept = existing(transaction, self.database.declarations[kind], part)
-                yield from (Mark(f"{kind}:{name}", time.time(), name not in kept) for name in part)
+            as_subject = self.stored.relationships(subject={"type": kind, "ids": [*ids - {"*"}] or [""]})
+            rows += (row for row in as_subject if (row[0], row[2]) not in declared)
+        return rows
 
 
 def marks_of_refused(refused: Mapping[str, str], marks: Collection[Mark]) -> Iterator[Mark]:

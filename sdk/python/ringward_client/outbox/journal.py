@@ -7,8 +7,7 @@ worker verifies each entry once.
 An entry can also be lost after that. The *checkpoint* is a token that includes all verified entries, and the worker
 verifies it in every round. If it is refused, the entries are verified again.
 
-Both are rows of ``ringward_leases``, which earlier releases take for expired leases. An entry's ``ends_at`` is the time
-of its verification, or 0 before that.
+Both are rows of ``ringward_leases``. An entry's ``ends_at`` is the time of its verification, or 0 before that.
 """
 # ruff: noqa: S608 - constants
 

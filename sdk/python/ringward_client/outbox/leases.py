@@ -5,8 +5,7 @@ state never follows a newer one:
 
 - Each request tells the node a time after which it must not be applied. After a lost reply the lease lasts until then.
 - A request is sent only while the lease has most of its time left. The lease of a killed process expires.
-- A node may be paused within its commit, or run a release that ignores the request's time. So after a lost reply the
-  entities are delivered once more, ``LEASE_S`` later.
+- A node may be paused within its commit. So after a lost reply the entities are delivered once more, ``LEASE_S`` later.
 """
 
 from __future__ import annotations

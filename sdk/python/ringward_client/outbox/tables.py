@@ -4,7 +4,7 @@
 never wait for each other here. Times are Unix seconds.
 
 The column ``error`` has two uses. While ``due_at`` is 0, it holds the mark's scope, which says what part of the entity
-to deliver; a worker of 0.2.0 ignores that, and delivers the whole entity. Otherwise it holds the reason of a refusal.
+to deliver; a mark without one stands for the whole entity. Otherwise it holds the reason of a refusal.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ MARK_COLUMNS = "entity, changed_at, is_deleted, due_at, error"
 WRITE_LOCK = "UPDATE ringward_leases SET holder = holder WHERE 0"
 """Takes SQLite's write lock, since a transaction that reads first fails if another one writes before it does."""
 
-_PROGRESS = "/drift"  # in ringward_leases, where earlier releases ignore it
+_PROGRESS = "/drift"  # its row in ringward_leases
 
 
 class Transaction(Protocol):
@@ -160,7 +160,7 @@ class _Backlog(NamedTuple):
 class OutboxStatus(_Backlog):
     """The state of the outbox.
 
-    ``drift`` and ``compared_at`` are not part of the tuple.
+    ``drift``, ``compared_at`` and ``unrecorded`` are not part of the tuple.
 
     Attributes:
         undelivered: The number of entities with undelivered changes.
@@ -168,10 +168,13 @@ class OutboxStatus(_Backlog):
         refused: Up to 100 refused entities, each with the reason.
         drift: Up to 100 differences that the worker has found.
         compared_at: The Unix time at which the worker's last complete comparison ended.
+        unrecorded: The types that lack triggers, each with the reason and the remedy. ``undelivered`` does not count
+            the changes that are missed.
     """
 
     drift: Sequence[str] = ()
     compared_at: float | None = None
+    unrecorded: Mapping[str, str] = {}
 
 
 @contextmanager

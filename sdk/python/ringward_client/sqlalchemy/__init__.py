@@ -4,7 +4,7 @@ A declaration whose rows cannot be selected exactly raises InvalidDeclaration. D
 
     for applications   filters.py (``permitted``), outbox.py (``Outbox``), migrations.py (installs the triggers)
     declarations       declared.py, joins.py (relationships and subclasses), columns.py (ids and column values)
-    the outbox         database.py (transactions), tracking.py (events), wrappers.py (until there are triggers)
+    the outbox         database.py (transactions), tracking.py (events)
 
 Start at filters.py for lists, or at outbox.py for declared models.
 """

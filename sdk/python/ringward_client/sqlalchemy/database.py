@@ -35,7 +35,10 @@ class SqlalchemyDatabase:
         base: The declarative base, or its registry.
     """
 
-    install_step = "run create_all, Alembic with ringward_client.sqlalchemy.run_migrations, or the command install"
+    install_step = (
+        "run python -m ringward_client MODULE:OUTBOX install, or create_all after you create the outbox, or Alembic"
+        " with ringward_client.sqlalchemy.run_migrations"
+    )
     bypass_step = "give the outbox a delivery_engine"
 
     def __init__(

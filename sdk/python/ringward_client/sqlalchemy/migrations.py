@@ -39,15 +39,19 @@ def run_migrations(context: Any, base: Any, **options: Any) -> None:
         context.run_migrations(**options)
 
 
-def after_create_all(connection: Any, base: Any) -> None:
-    """Install the triggers, in the schemas that the connection uses."""
+def after_create_all(connection: Any, base: Any, *, created: Any) -> None:
+    """Install the triggers, in the schemas that the connection uses.
+
+    Args:
+        created: The tables that did not exist before.
+    """
     if _is_supported(connection):
-        install(_database(connection, base), SqlalchemyTransaction(connection))
+        install(_database(connection, base), SqlalchemyTransaction(connection), is_first=_has_outbox(created))
 
 
 def before_drop_all(connection: Any, tables: Any) -> None:
     """Remove the triggers if the outbox is among the tables."""
-    if _is_supported(connection) and any(each.name == "ringward_outbox" for each in tables):
+    if _is_supported(connection) and _has_outbox(tables):
         uninstall(SqlalchemyTransaction(connection))
 
 
@@ -73,8 +77,12 @@ def _migrating(connection: Connection, base: Any) -> Iterator[None]:
         for name, listener in listeners.items():
             event.remove(connection, name, listener)
     migration.finish()
-    audit(database, transaction).logged()
+    audit(database, transaction).log()
     commit()
+
+
+def _has_outbox(tables: Any) -> bool:
+    return any(each.name == "ringward_outbox" for each in tables)
 
 
 def _is_supported(connection: Any) -> bool:

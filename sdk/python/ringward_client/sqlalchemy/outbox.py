@@ -65,14 +65,14 @@ class _OutboxBase:
         self._delivery.verify()
         verify_triggers(self._database, raises=True)
 
-    def _deliver_committed(self, receipts: Collection[Receipt], entities: Collection[str]) -> None:
+    def _deliver_committed(self, receipts: Collection[Receipt]) -> None:
         """Deliver the marks of a transaction that has just committed."""
         if not self._is_async:
-            deliver_committed(self._delivery, receipts, entities)
+            deliver_committed(self._delivery, receipts)
             return
         # Use a task of its own, which outlives a cancelled request. A cancelled delivery could not even release its
         # lease.
-        task = asyncio.ensure_future(greenlet_spawn(deliver_committed, self._delivery, receipts, entities))
+        task = asyncio.ensure_future(greenlet_spawn(deliver_committed, self._delivery, receipts))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         await_only(asyncio.shield(task))
@@ -85,9 +85,9 @@ class Outbox(_OutboxBase):
     """
 
     def verify(self) -> None:
-        """Raise InvalidDeclaration if the schema does not admit the declarations, or if triggers are outdated.
+        """Raise InvalidDeclaration if the schema does not admit the declarations, or if a table lacks triggers.
 
-        A database that has no triggers yet gives a warning in the log.
+        A database that cannot be reached, or has no tables yet, gives a warning in the log.
         """
         self._verify()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
+from functools import cached_property
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -13,9 +14,8 @@ from ..declarations import InvalidDeclaration
 from ..outbox.receipts import Observer, Receipt
 from .database import SqlalchemyDatabase, schemas_of
 from .migrations import after_create_all, before_drop_all
-from .wrappers import Wrappers
 
-Deliver = Callable[[Collection[Receipt], Collection[str]], object]
+Deliver = Callable[[Collection[Receipt]], object]
 
 _trackers: list[EngineTracker] = []
 # The receipts of each connection. All trackers share them, since only the first that looks finds a notice.
@@ -26,7 +26,7 @@ class EngineTracker:
     """Listens to the events of an engine and its sessions until it is closed.
 
     Args:
-        deliver: Called after a commit, with its receipts and the entities that the wrappers marked.
+        deliver: Called after a commit, with its receipts.
     """
 
     def __init__(self, base: Any, database: SqlalchemyDatabase, deliver: Deliver) -> None:
@@ -34,11 +34,9 @@ class EngineTracker:
         self._base = base
         self._database = database
         self._deliver = deliver
-        self._wrappers = Wrappers(database)
         self._observers: WeakKeyDictionary[Any, Observer] = WeakKeyDictionary()
         self._listeners: list[tuple[Any, str, Callable[..., Any]]] = [
             (engine, "before_execute", self._before_execute),
-            (engine, "after_execute", self._wrappers.after_execute),
             (engine, "before_cursor_execute", self._before_cursor_execute),
             (engine, "after_cursor_execute", self._after_cursor_execute),
             (base.metadata, "after_create", self._after_create_all),
@@ -47,8 +45,8 @@ class EngineTracker:
             (Session, "after_transaction_end", self._after_transaction_end),
             (Session, "after_commit", self._after_commit),
         ]
-        for target, name, listener in self._listeners:
-            event.listen(target, name, listener, **({"retval": True} if name == "before_execute" else {}))
+        for each in self._listeners:
+            event.listen(*each)
         _trackers.append(self)
 
     def close(self) -> None:
@@ -65,20 +63,24 @@ class EngineTracker:
         ours = self._database.schemas
         return schemas == ours or all(
             schemas.get(each, each) == ours.get(each, each)
-            for each in (None, *(table.schema for table in self._wrappers.watches))
+            for each in (None, *(table.schema for table in self._tables))
         )
 
-    def _before_execute(self, connection: Any, statement: Any, many: Any, single: Any, options: Any) -> tuple[Any, ...]:
-        if isinstance(statement, Insert | Update | Delete) and statement.table in self._wrappers.watches:
+    @cached_property
+    def _tables(self) -> Collection[Any]:
+        """The tables of the declared types, and those that hold their relationships."""
+        declarations = self._database.declarations.values()
+        return {table for each in declarations for table in (each.table, *(source.table for source in each.sources))}
+
+    def _before_execute(self, connection: Any, statement: Any, _many: Any, _single: Any, options: Any) -> None:
+        """Refuse a write to a schema that has no outbox."""
+        if isinstance(statement, Insert | Update | Delete) and statement.table in self._tables:
             schemas = options.get("schema_translate_map") or {}
-            if self.serves(connection, schemas):
-                return self._wrappers.before_execute(connection, statement, many, single)
-            if not any(each.serves(connection, schemas) for each in _trackers):
+            if not any(each.serves(connection, schemas) for each in (self, *_trackers)):
                 raise InvalidDeclaration(
                     f"no outbox would deliver this change of {statement.table}; create one for"
                     f" engine.execution_options(schema_translate_map={dict(schemas)}), with a tenant of its own"
                 )
-        return statement, many, single
 
     def _before_cursor_execute(self, connection: Any, _cursor: Any, statement: str, *_: Any) -> None:
         driver = connection.connection.driver_connection
@@ -92,9 +94,8 @@ class EngineTracker:
         if found := observer.receipts(cursor):
             _receipts.setdefault(connection, set()).update(found)
 
-    def _after_create_all(self, _metadata: Any, connection: Any, **_: Any) -> None:
-        after_create_all(connection, self._base)
-        self._wrappers.types.valid_until = 0.0
+    def _after_create_all(self, _metadata: Any, connection: Any, tables: Any, **_: Any) -> None:
+        after_create_all(connection, self._base, created=tables)
 
     def _after_begin(self, session: Session, _transaction: Any, connection: Any) -> None:
         # A session that is bound to a connection may be inside an outer transaction, which its commit does not end.
@@ -104,10 +105,7 @@ class EngineTracker:
     def _after_commit(self, session: Session) -> None:
         if not session.in_nested_transaction():
             ours = [each for each in session.info.get((self, "connections"), ()) if self.serves(each, schemas_of(each))]
-            session.info[self, "committed"] = (
-                [receipt for each in ours for receipt in _receipts.get(each, ())],
-                [entity for each in ours for entity in self._wrappers.marked.pop(each, ())],
-            )
+            session.info[self, "committed"] = [receipt for each in ours for receipt in _receipts.get(each, ())]
 
     def _after_transaction_end(self, session: Session, transaction: Any) -> None:
         """Deliver what the session has committed, once its outermost transaction has ended.
@@ -116,6 +114,5 @@ class EngineTracker:
         """
         if transaction.parent is None:
             session.info.pop((self, "connections"), None)
-            committed = session.info.pop((self, "committed"), ())
-            if any(committed):
-                self._deliver(*committed)
+            if receipts := session.info.pop((self, "committed"), ()):
+                self._deliver(receipts)

@@ -5,16 +5,19 @@ from __future__ import annotations
 import logging
 import re
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from ...declarations import InvalidDeclaration
 from ..tables import Database, Mark, Transaction, add_marks
-from ..watches import ALL, comparison_marks
+from ..watches import ALL, Watch, comparison_marks
 from .postgres import PostgresTriggers
 from .sqlite import SqliteTriggers
 
 log = logging.getLogger("ringward_client")
+
+RECONCILE_INSTEAD = "remove the declaration, and copy its rows with the command ringward reconcile"
+DELETE_YOURSELF = "when you delete such a row, delete its relationships too"
 
 _MIGRATION_S = 3600.0  # after which a migration that has not ended counts as failed
 _changes_table = re.compile(r"\s*(?:--.*\n\s*)*(?:ALTER|DROP)\s+TABLE\b", re.IGNORECASE).match
@@ -22,10 +25,17 @@ _renames_table = re.compile(r"\bRENAME\s+TO\b", re.IGNORECASE).search
 _drops = re.compile(r"\bDROP\s", re.IGNORECASE).search
 
 
-def install(database: Database, transaction: Transaction) -> None:
-    """Make the triggers match the declarations, as far as the tables exist and the role may."""
-    # After a first installation, loading the existing rows is left to the user. A renewal has the worker compare them.
-    _renew(database, transaction, compares=bool(triggers_of(transaction).installed))
+def install(database: Database, transaction: Transaction, *, is_first: bool = False) -> None:
+    """Make the triggers match the declarations, as far as the tables exist and the role may.
+
+    The worker then compares the types whose triggers have changed.
+
+    Args:
+        is_first: Whether the outbox has just been created. Loading the existing rows is then left to the user.
+    """
+    triggers = triggers_of(transaction)
+    compares = not is_first or bool(triggers.installed)
+    _renew(database, transaction, compares=compares, unwatched=_unwatched_types(database, triggers))
 
 
 def uninstall(transaction: Transaction) -> None:
@@ -38,63 +48,65 @@ class Audit(NamedTuple):
     """The result of comparing the triggers with the declarations.
 
     Attributes:
-        types: The types whose triggers are missing, disabled or outdated.
-        problem: The message about those types.
-        is_error: Whether a table lacks triggers that it could have, although the database has others.
-        gap: A warning about triggers that miss only one kind of statement.
+        unrecorded: The reason and the remedy for each type whose triggers are missing, disabled or outdated.
+        gaps: Warnings about single kinds of statements that no trigger sees.
     """
 
-    types: Collection[str]
-    problem: str
-    is_error: bool
-    gap: str = ""
+    unrecorded: Mapping[str, str]
+    gaps: Sequence[str]
+    has_outbox: bool
 
     @property
     def text(self) -> str:
-        """The problem and the gap."""
-        return "; ".join(filter(None, (self.problem, self.gap)))
+        """All findings; empty if there are none."""
+        absent = () if self.has_outbox else ("the database lacks the table ringward_outbox",)
+        return "\n".join([*absent, *self.unrecorded.values(), *self.gaps])
 
-    def logged(self) -> Audit:
-        """Log the text, if there is one, and return the audit."""
+    def log(self) -> None:
+        """Log the findings, if there are any."""
         if self.text:
-            log.warning("%s", self.text)
-        return self
+            log.log(logging.ERROR if self.unrecorded else logging.WARNING, "%s", self.text)
 
 
 def audit(database: Database, transaction: Transaction) -> Audit:
     """Compare the triggers of the existing tables with the declarations."""
     triggers = triggers_of(transaction)
-    found = [each for each in database.watches if triggers.exists(each) and not triggers.records(each)]
-    problems = []
-    # ``columns`` is empty for what cannot have triggers, such as a view. Installing would not help those.
-    if tables := {each.key.table for each in found if triggers.columns(each)}:
-        problems.append(
-            f"the outbox triggers on {', '.join(sorted(tables))} are missing or outdated, so changes may be missed;"
-            f" as the owner of the tables, {database.install_step}"
-        )
-    if views := {each.key.table for each in found} - tables:
-        problems.append(f"{', '.join(sorted(views))} cannot have triggers, so only the ORM's usual writes are recorded")
-    if not triggers.has_outbox:
-        problems.insert(0, "the database lacks the table ringward_outbox")
-    missed = ", ".join(sorted({each for watch in database.watches for each in triggers.missed_statements(watch)}))
-    gap = missed and f"the outbox triggers would miss {missed}; as the owner of the tables, {database.install_step}"
-    return Audit({each.type for each in found}, "; ".join(problems), bool(tables and triggers.installed), gap)
+    remedy = f"as the owner of the tables, {database.install_step}"
+    lacking = [each for each in database.watches if triggers.exists(each) and not triggers.records(each)]
+    unrecorded = {}
+    gaps = []
+    for kind in dict.fromkeys(each.type for each in lacking):
+        watches = [each for each in lacking if each.type == kind]
+        # ``columns`` is empty for what cannot have triggers, such as a view. Installing would not help those.
+        views = _table_names([each for each in watches if not triggers.columns(each)])
+        reason = f"the changes of {kind} are not recorded: {views} is a view, or not a table of this database"
+        if not views:
+            tables = _table_names(watches)
+            unrecorded[kind] = f"the outbox triggers of {kind} on {tables} are missing or outdated; {remedy}"
+        elif database.declarations[kind].sources:
+            unrecorded[kind] = f"{reason}; {RECONCILE_INSTEAD}"
+        else:  # the type is only a subject, so it has no declaration to remove
+            gaps.append(f"{reason}; {DELETE_YOURSELF}")
+    if missed := sorted({each for watch in database.watches for each in triggers.missed_statements(watch)}):
+        gaps.append(f"the outbox triggers would miss {', '.join(missed)}; {remedy}")
+    return Audit(unrecorded, gaps, triggers.has_outbox)
 
 
 def verify_triggers(database: Database, *, raises: bool = False) -> None:
     """Audit the triggers, and log the findings or that the audit failed.
 
     Args:
-        raises: Raise InvalidDeclaration instead if the audit finds an error.
+        raises: Raise InvalidDeclaration instead if a type lacks triggers.
     """
     try:
         with database.transaction(is_snapshot=True) as transaction:
             found = audit(database, transaction)
     except Exception as error:  # an application may start before its database, and tests may forbid queries
-        found = Audit((), f"the outbox triggers are not verified: {error}", is_error=False)
-    if raises and found.is_error:
-        raise InvalidDeclaration(found.problem)
-    found.logged()
+        log.warning("the outbox triggers are not verified: %s", error)
+        return
+    if raises and found.unrecorded:
+        raise InvalidDeclaration(found.text)
+    found.log()
 
 
 class MigrationRun:
@@ -112,8 +124,9 @@ class MigrationRun:
         is_new = not any(triggers.exists(each) for each in database.watches if each.sources)
         # If existing tables get their first outbox, the initial load of their rows is left to the user.
         self._compares = is_new or triggers.has_outbox
+        self._unwatched = _unwatched_types(database, triggers)
         if not triggers.installed:
-            install(database, transaction)
+            self._renew_midway()
 
     def before(self, statement: str) -> None:
         """Remove the triggers that would fail the statement, or the writes after it."""
@@ -131,22 +144,29 @@ class MigrationRun:
         if _changes_table(statement) and (self._transaction.is_sqlite or _renames_table(statement)):
             tables = {each.key.table for each in self._database.watches}
             if any(_mentions(statement, table) for table in tables):
-                # Postpone the comparison, since the migrations are not finished. ``finish`` makes it due.
-                _renew(self._database, self._transaction, compares=self._compares, due_at=time.time() + _MIGRATION_S)
+                self._renew_midway()
 
     def finish(self) -> None:
         """Renew all triggers, and make the postponed comparisons due."""
-        _renew(self._database, self._transaction, compares=self._compares)
+        _renew(self._database, self._transaction, compares=self._compares, unwatched=self._unwatched)
         if triggers_of(self._transaction).may_change():
             statement = "UPDATE ringward_outbox SET due_at = 0 WHERE entity LIKE ? AND error = ''"
             self._transaction.execute(statement, [f"%/{ALL}:%"])
 
+    def _renew_midway(self) -> None:
+        """Renew the triggers, but postpone the comparisons until ``finish``, since the rows may still change."""
+        due_at = time.time() + _MIGRATION_S
+        _renew(self._database, self._transaction, compares=self._compares, unwatched=self._unwatched, due_at=due_at)
 
-def _renew(database: Database, transaction: Transaction, *, compares: bool, due_at: float = 0.0) -> None:
+
+def _renew(
+    database: Database, transaction: Transaction, *, compares: bool, unwatched: Collection[str], due_at: float = 0.0
+) -> None:
     """Create, replace and remove triggers until they match the declarations.
 
     Args:
         compares: Have the worker compare the types whose triggers change, since those may have missed something.
+        unwatched: The types to compare even if their table is empty, since its rows may have been deleted unseen.
         due_at: When that comparison is due.
     """
     if not _plan(database, transaction)[0]:
@@ -156,8 +176,8 @@ def _renew(database: Database, transaction: Transaction, *, compares: bool, due_
     statements, kinds = _plan(database, transaction)
     _run(transaction, statements)
     triggers = triggers_of(transaction)
-    for watch in database.watches:
-        if compares and watch.is_own and watch.type in kinds and triggers.may_have_rows(watch):
+    for watch in (each for each in database.watches if compares and each.is_own and each.type in kinds):
+        if watch.type in unwatched or triggers.may_have_rows(watch):
             earlier, entity = comparison_marks(watch.type, database.watches)
             transaction.execute("DELETE FROM ringward_outbox WHERE substr(entity, 1, ?) = ?", [len(earlier), earlier])
             add_marks(transaction, [Mark(entity, time.time(), due_at=due_at)])
@@ -191,6 +211,16 @@ def _plan(database: Database, transaction: Transaction) -> tuple[list[str], Coll
 def triggers_of(transaction: Transaction) -> PostgresTriggers | SqliteTriggers:
     """Return the triggers as they are now."""
     return SqliteTriggers(transaction) if transaction.is_sqlite else PostgresTriggers(transaction)
+
+
+def _unwatched_types(database: Database, triggers: PostgresTriggers | SqliteTriggers) -> set[str]:
+    """Return the types whose own table exists, but has no triggers."""
+    own = (each for each in database.watches if each.is_own and triggers.exists(each))
+    return {each.type for each in own if not triggers.installed.get(each.name)}
+
+
+def _table_names(watches: Collection[Watch]) -> str:
+    return ", ".join(sorted({each.key.table for each in watches}))
 
 
 def _run(transaction: Transaction, statements: Sequence[str]) -> None:

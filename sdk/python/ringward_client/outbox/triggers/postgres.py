@@ -232,13 +232,11 @@ class PostgresTriggers:
         # A new partition inherits only the row trigger, so the one for TRUNCATE is required only on the root.
         needed = {(truncate, tables[0].name), *((row, each.name) for each in tables)}
         body = next((each.body for each in self._triggers if each.watch == watch.name), "")
-        # Functions of 0.3.0 don't compute virtual columns. They pass if they watch the columns that those read, unless
-        # the key or the subject itself is virtual.
-        virtual = [] if "virtual_names text[]" in body else self._of_columns(_VIRTUAL, watch)
         return (
             needed <= {(each.name, each.qualified_table) for each in self._triggers if each.is_enabled}
-            and all(f"OLD.{quoted(each)}" in body for each in (*watch.columns, *(base for *_, base in virtual)))
-            and not any(name in (watch.key.name, watch.subject and watch.subject.name) for name, *_ in virtual)
+            and all(f"OLD.{quoted(each)}" in body for each in watch.columns)
+            # A column may have become virtual since the function was made.
+            and ("virtual_names text[]" in body or not self._of_columns(_VIRTUAL, watch))
         )
 
     def missed_statements(self, watch: Watch) -> list[str]:

@@ -57,26 +57,25 @@ class SqliteTriggers:
         return self.exists(watch) and bool(self._execute(f"SELECT 1 FROM {quoted(*watch.key[:2])} LIMIT 1"))
 
     def records(self, watch: Watch) -> bool:
-        """Return whether the triggers watch all columns of a watch.
+        """Return whether the triggers watch all columns of a watch, perhaps among others, and all unique keys."""
+        if not self.columns(watch) or self.installed.get(watch.name, "").lower() != watch.key.table.lower():
+            return False
+        present = self._definitions[watch.name]
+        on_update = present.get(f"ringward_{watch.name}_after_update", "")
 
-        Triggers of 0.3.0 lack some unique keys. They pass, since only REPLACE needs those; a renewal adds them.
-        """
-        present = self._definitions.get(watch.name, {})
-        keys = []
-        if present:
-            keys = [each for each in self._keys(watch) if each.is_plain and not _has_same_mark(each, watch)]
+        def are_watched(columns: Iterable[str]) -> bool:
+            return all(_differ([each]) in on_update for each in columns)
+
+        # Triggers that watch further columns may cover a key without a BEFORE trigger.
+        keys = [each for each in self._keys(watch) if not (_has_same_mark(each, watch) and are_watched(each.reads))]
         return (
-            bool(self.columns(watch))
-            and self.installed.get(watch.name, "").lower() == watch.key.table.lower()
-            and {*self._wanted(watch, keys)} <= {*present}
-            and all(_differ([each]) in present[f"ringward_{watch.name}_after_update"] for each in watch.columns)
+            {*self._wanted(watch, keys)} <= {*present}
+            and are_watched(watch.columns)
+            and all(each.conflict in present[f"ringward_{watch.name}_before_insert"] for each in keys)
         )
 
-    def missed_statements(self, watch: Watch) -> list[str]:
-        present = self._definitions.get(watch.name, {})
-        trigger = present.get(f"ringward_{watch.name}_before_insert", "")
-        is_missed = present and any(each.conflict not in trigger for each in self._keys(watch))
-        return [f"rows that REPLACE deletes from {watch.key.table}"] if is_missed else []
+    def missed_statements(self, _watch: Watch) -> list[str]:
+        return []
 
     def removal(self, name: str) -> list[str]:
         return [f"DROP TRIGGER {each}" for each in self._definitions.get(name, ())]

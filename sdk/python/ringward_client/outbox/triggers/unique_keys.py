@@ -24,13 +24,11 @@ class UniqueKey(NamedTuple):
         reads: The columns whose change may cause a conflict.
         conflict: The condition that a row conflicts with ``NEW``, for a BEFORE trigger.
         parts: The column (None for an expression) and the collation of each part.
-        is_plain: Whether all parts are declared columns.
     """
 
     reads: Sequence[str]
     conflict: str
     parts: Collection[tuple[str | None, str]]
-    is_plain: bool
 
 
 def unique_keys(transaction: Transaction, table: str) -> Iterator[UniqueKey]:
@@ -70,7 +68,7 @@ def unique_keys(transaction: Transaction, table: str) -> Iterator[UniqueKey]:
             value = new[name] if name else f"(SELECT {term} FROM (SELECT {row}) AS {quoted(table)}{where})"
             tests.append(f"{term} = {value} COLLATE {quoted(collation)}")
         conflict = " AND ".join([*tests, f"({predicate}\n)"] if predicate else tests)
-        yield UniqueKey(reads, conflict, {*map(tuple, parts)}, all(name not in (None, _ROWID) for name, _ in parts))
+        yield UniqueKey(reads, conflict, {*map(tuple, parts)})
 
 
 def _new_value(name: str, default: str | None) -> str:
