@@ -1,4 +1,4 @@
-"""A part of a request that does not reach the call is refused if it was a filter, and logged otherwise."""
+"""A part of a request that does not reach the call is refused, unless Permify's API can drop it safely."""
 
 import json
 import re
@@ -9,8 +9,7 @@ from structlog.testing import capture_logs
 
 from ringward.api import ignored_input
 from ringward.api.rest.calls import parse_request
-from ringward.api.rest.field_names import is_well_known, map_value_of, packed_type
-from ringward.api.rest.synonyms import _SPELLINGS, restrictions_of
+from ringward.api.rest.field_names import is_well_known, map_value_of
 from ringward.api.services import Rpc
 from ringward.model.errors import InvalidRequest
 from ringward.proto.served import SERVICE_FILES
@@ -54,117 +53,45 @@ def ignored(logs):
 
 
 LAB_IDS = {"type": "room", "ids": ["lab"]}
-READS = [
-    *(({name: "north-"}, "entity_id_prefix") for name in ("id_prefix", "idPrefix", "IDPrefix", "id-prefix", "prefix")),
-    *(({name: "north-"}, "entity_id_prefix") for name in ("entityIdPrefix", "entity_id_prefx")),
-    ({"filter": {**ROOMS, "entity_id_prefix": "n"}}, "entity_id_prefix"),
-    ({"filter": {"entity": {"type": "room", "id_prefix": "n"}}}, "entity_id_prefix"),
-    ({"options": {"idPrefix": "n"}}, "entity_id_prefix"),
-    ({"filter": {"entity": LAB}}, "filter.entity.ids"),
-    ({"filter": {**ROOMS, "id": "lab"}}, "filter.entity.ids"),
-    ({"filter": {"subject": KIM}}, "filter.subject.ids"),
-    ({"filter": {"subject": {"relaton": "member"}}}, "filter.subject.relation"),
-    ({"filter": {"entity_type": "room"}}, "filter.entity.type"),
-    ({"filter": {"relations": ["guest"]}}, "relations"),
-    ({"filter": {"subjet": KIM}}, "filter.subject"),
-    ({"relation": "guest"}, "relations"),
-    ({"entity": "room:lab"}, "filter.entity"),
-    ({"filter": ROOMS, "subject": "person:kim"}, "filter.subject"),
-    ({"tuple_filter": ROOMS}, "filter.entity"),
-    ({"fitler": ROOMS}, "filter"),
-    ({"user_id": "kim"}, "filter.subject.ids"),
-    ({"filter": {"user": "kim"}}, "filter.subject"),
-    ({"filter": {"permission": "guest"}}, "relations"),
-    *((body, "snap_token") for body in ({"at": "x"}, {"snapToken": "x"}, {"metadata": {"snap_token": "x"}})),
-]
 
 
 @pytest.mark.parametrize(
-    ("call", "body", "meant"),
+    ("call", "body", "message"),
     [
-        *((f"Relationships/{name}", body, meant) for name in ("Read", "Count") for body, meant in READS),
-        *(("Feed/Watch", {name: "room"}, "entity_types") for name in ("entity_type", "entityTypes", "type", "types")),
-        ("Feed/Watch", {"filter": ROOMS}, "entity_types"),
-        ("Feed/Watch", {"relation": "guest"}, "relations"),
-        ("Feed/Watch", {"since": "x"}, "snap_token"),
-        ("Insight/History", {"kind": "schema"}, "kinds"),
-        ("Insight/History", {"deleted": True}, "operation"),
-        ("Insight/History", {"filter": {"subject": "person:kim"}}, "subject"),
-        ("Insight/History", {"actor": "kim"}, "caller"),
-        *((f"Insight/{name}", {"user": "person:kim"}, "subject") for name in ("History", "Decisions")),
-        ("Inspect/ListIds", {"search": "n"}, "prefix"),
-        ("Insight/Decisions", {"denied": True}, "can"),
-        ("Insight/Decisions", {"permision": "enter"}, "permission"),
-        ("Insight/CompareSchema", {"schemaVersion": "x"}, "schema_version"),
-        ("Inspect/ListIds", {"id_prefix": "n"}, "prefix"),
-        ("Backup/ListSchemas", {"schema_version": "x"}, "version"),
-        ("Lookup/Subjects", {"relation": "member"}, "subject_reference.relation"),
-        ("Erasure/Erase", {"dryRun": True}, "dry_run"),
-        ("Erasure/Erase", {"keepBans": True}, "keep_bans"),
-        ("Changes/Apply", {"notAfter": TIME}, "not_after"),
-        ("Changes/Apply", {"must_exist": [GUEST]}, "preconditions"),
-        ("Changes/Apply", {"relationships": [{"ends_at": TIME}, {"endsAt": TIME}]}, "relationships.ends_at"),
-        ("Changes/Add", {"relationships": [{"startsAt": TIME}]}, "relationships.starts_at"),
+        ("Relationships/Read", {"limit": 9}, "^ReadRelationshipsRequest has no field 'limit'"),
+        ("Relationships/Read", {"_comment": None}, "has no field '_comment'"),
+        ("Relationships/Read", {"filter": {"entity": LAB}}, "filter.entity has no field 'id'; did you mean 'ids'"),
+        ("Relationships/Read", {"filter": {"x" * 999: 1}}, "no field 'x{100}'"),
+        ("Erasure/Erase", {"dry_run": True, "dryRun": True}, "no field 'dryRun'; did you mean 'dry_run'"),
+        ("Changes/Add", {"relationships": [{}, {"until": TIME}]}, r"relationships\[1\] has no field 'until'"),
+        ("Past/Ask", {"count_relationships": {"id_prefix": "n"}}, "count_relationships has no field 'id_prefix'"),
+        ("Lookup/Subjects", {"relation": "member"}, "has no field 'relation'"),
+        ("Insight/Decisions", {"can": "DENIED"}, "one of CHECK_RESULT_ALLOWED, CHECK_RESULT_DENIED, got 'DENIED'"),
+        ("Insight/History", {"kinds": ["schema"]}, "kinds: expected one of HISTORY_KIND_"),
+        ("Insight/Explain", {"paths": "ALL"}, "paths: expected one of"),
     ],
 )
-def test_a_misspelt_filter_is_refused_with_the_right_name(call, body, meant):
-    with pytest.raises(InvalidRequest, match=f"did you mean '{meant}'"):
+def test_ringward_v1_names_an_unknown_field_and_its_place(call, body, message):
+    with pytest.raises(InvalidRequest, match=message):
         parse(call, body)
 
 
-@pytest.mark.parametrize(
-    ("call", "body", "query", "message"),
-    [
-        ("Feed/Watch", {"id_prefix": "n"}, "", "restricted only by entity_types, relations"),
-        ("Lookup/Filter", {"scope": {"room": {"data": ["lab"]}}}, "", "no such option"),
-        ("Insight/Decisions", {"can": "DENIED"}, "", "one of CHECK_RESULT_ALLOWED, CHECK_RESULT_DENIED, got 'DENIED'"),
-        ("Insight/History", {"kinds": ["schema"]}, "", "kinds: expected one of HISTORY_KIND_"),
-        ("Insight/History", {"operation": "delete"}, "", "operation: expected one of"),
-        ("Relationships/Read", {}, "a=1&id_prefix=n", "send 'entity_id_prefix' in the body"),
-        ("Relationships/Count", {}, "filter%5Bentity%5D%5Btype%5D=room", "send 'filter.entity.type'"),
-        ("Feed/Watch", {}, "entity_types=room", "send 'entity_types'"),
-        ("Erasure/Erase", {}, "dry_run", "send 'dry_run'"),
-        ("Changes/Delete", {}, "dry_run=true", "no such option"),
-        *(
-            (f"Changes/{call}", {}, f"{name}={TIME}", f"send 'relationships.{field}'")
-            for call in ("Apply", "Add")
-            for name, field in (("ends_at", "ends_at"), ("endsAt", "ends_at"), ("starts_at", "starts_at"))
-        ),
-        ("Relationships/Read", {"pending": True}, "", "restricted only by"),
-        ("Relationships/Read", {"filter": {"colour": "red"}}, "", "no field 'filter.colour'"),
-        ("Relationships/Read", {"filter": {"active": False}}, "", "no field 'filter.active'"),
-        ("Relationships/Read", {"filter": {"metadata": {"a": 1}}}, "", "no field 'filter.metadata.a'"),
-        ("Relationships/Read", {"filter": {"x" * 999: 1}}, "", "no field 'filter.x{93}'"),
-        ("Relationships/Read", {"filter": {"subject": {"type": "person", "name": "kim"}}}, "", "filter.subject.name"),
-        ("Relationships/Read", {"filter": {"subject": {"type": "person"}, "user": "kim"}}, "", "filter.user"),
-        ("Insight/History", {"filter": {"colour": "red"}}, "", "no field 'filter.colour'"),
-    ],
-)
-def test_other_lost_filters_are_refused(call, body, query, message):
-    with pytest.raises(InvalidRequest, match=message):
-        parse(call, body, query)
+@pytest.mark.parametrize(("query", "name"), [("dry_run", "dry_run"), ("trace=1&a=2", "trace")])
+def test_ringward_v1_refuses_a_query_string(query, name):
+    with pytest.raises(InvalidRequest, match=f"the query string has '{name}'"):
+        parse("Changes/Delete", {}, query)
 
 
 @pytest.mark.parametrize(
     ("call", "body", "extra", "query"),
     [
-        ("Relationships/Read", {"filter": ROOMS}, {"comment": "x", "id": 1, "request_id": "1", "limit": 9}, "_=1"),
-        ("Relationships/Read", {}, {"id_prefix": "", "entity": {"type": ""}, "metadata": {"type": "job"}}, "prefix="),
-        ("Relationships/Read", {"entity_id_prefix": "n"}, {"id_prefix": "n"}, "id_prefix=n"),
-        ("Relationships/Read", {"filter": {"relation": "guest"}}, {"relation": "guest"}, ""),
-        ("Feed/Watch", {"entity_types": ["room"]}, {"entity_type": "room", "heartbeats": True, "s": "x"}, ""),
-        ("Insight/Decisions", {"can": "CHECK_RESULT_DENIED"}, {"denied": True}, ""),
-        ("Erasure/Erase", {"dry_run": True}, {"dryRun": True, "keepBans": False}, "keep_bans=false"),
-        ("Changes/Apply", {}, {"tenantId": "t1", "notAfter": None}, "trace=1"),
         ("Data/ReadRelationships", {"filter": ROOMS}, {"id_prefix": "n", "relation": "guest"}, "id_prefix=n"),
-        ("Watch/Watch", {}, {"entity_type": "room"}, ""),
-        ("Relationships/Read", {"filter": ROOMS}, {"filter": {**ROOMS, "_comment": "x", "comment": "x", "a": ""}}, ""),
-        ("Relationships/Read", {"filter": {"entity": LAB_IDS}}, {"filter": {"entity": LAB_IDS | LAB}}, ""),
-        ("Insight/History", {}, {"filter": {"//": "x", "a": {"b": None}}}, ""),
+        ("Watch/Watch", {}, {"entity_type": "room", "options": {"a": 1}}, ""),
         ("Data/ReadRelationships", {"filter": ROOMS}, {"filter": {**ROOMS, "colour": ""}, "colour": "red"}, ""),
+        ("Data/ReadRelationships", {"filter": ROOMS}, {"filter": {**ROOMS, "//": "x", "a": {"b": None}}}, ""),
     ],
 )
-def test_harmless_extras_and_those_of_base_v1_change_nothing(call, body, extra, query):
+def test_base_v1_drops_harmless_extras(call, body, extra, query):
     assert parse(call, body | extra, query) == parse(call, body)
 
 
@@ -242,32 +169,19 @@ def body_with(path, name, value):
 
 
 @pytest.mark.parametrize("name", RPCS)
-def test_a_field_in_camel_case_is_refused_at_any_depth_if_it_selects_data_in_ringward_v1(name):
+def test_only_base_v1_drops_a_field_in_camel_case_at_any_depth(name):
     rpc = RPCS[name]
-    safeguards = [each.field for each in restrictions_of(rpc.descriptor.input_type)]
     for path in fields_of(rpc.request_type.DESCRIPTOR):
         field = path[-1]
         camel = re.sub("_(.)", lambda found: found[1].upper(), field.name)
         if camel in (field.name, field.json_name):
             continue
-        parse_request(rpc, (), body_with(path, camel, None))
         body = body_with(path, camel, "x")
-        is_option = isinstance(field.default_value, int | float) and not field.enum_type
-        if name.startswith("/base.") or field.name == "tenant_id" or (is_option and field.name not in safeguards):
+        if name.startswith("/base."):
             parse_request(rpc, (), body)
         else:
-            with pytest.raises(InvalidRequest, match=f"{camel}.*did you mean .*{field.name}'"):
+            with pytest.raises(InvalidRequest, match=f"no field '{camel}'; did you mean"):
                 parse_request(rpc, (), body)
-
-
-@pytest.mark.parametrize("question", ["read_relationships", "count_relationships"])
-def test_a_nested_request_refuses_what_its_own_call_refuses(question):
-    for body, _ in READS:
-        with pytest.raises(InvalidRequest):
-            parse("Past/Ask", {"time": TIME, question: body})
-    with pytest.raises(InvalidRequest, match="send 'entity_id_prefix' in the body"):
-        parse("Past/Ask", {"time": TIME, question: {}}, "id_prefix=n")
-    parse("Past/Ask", {"time": TIME, question: {"entity_id_prefix": "n", "entityIdPrefix": "n"}}, "id_prefix=n")
 
 
 async def test_a_node_refuses_a_nested_filter_or_token_in_camel_case(rest):
@@ -279,15 +193,6 @@ async def test_a_node_refuses_a_nested_filter_or_token_in_camel_case(rest):
     ]:
         answer = await rest.post(T1 + path, body)
         assert (answer.status, "did you mean" in str(answer.body)) == (400, True), path
-
-
-def test_each_spelling_is_a_field_of_its_message():
-    for type_name, spellings in _SPELLINGS.items():
-        for path in filter(None, (path for each in spellings for path in (each.field, each.alternative))):
-            message = packed_type(type_name)
-            for name in path.split("."):
-                assert name in message.fields_by_name, (type_name, path)
-                message = message.fields_by_name[name].message_type
 
 
 async def test_a_node_refuses_lost_filters_and_changes_nothing(rest):
@@ -330,7 +235,6 @@ async def test_a_node_answers_and_logs_each_ignored_part_once(rest):
         (T1 + "permissions/check", CHECK, {"Ringward-Tenant": "t2"}, "the header ringward-tenant"),
         (T1 + "permissions/check", CHECK, {"ringward-reason": "1"}, "the value of the header ringward-reason"),
         (T1 + "permissions/check", CHECK, {"x-request-id": "x" * 999}, "the value of the header x-request-id"),
-        (T1 + "permissions/explain", {**CHECK, "paths": "ALL"}, {}, "the value of paths"),
         (T1 + "permissions/lookup-entity", {**lookup, "scope": {"rom": {"data": ["a"]}}}, {}, "the scope rom"),
         (
             T1 + "permissions/expand",

@@ -86,9 +86,7 @@ def test_an_any_names_its_type_and_wide_integers_are_strings() -> None:
 # --- reading ---
 
 
-@pytest.mark.parametrize(
-    "body", ["", "{}", '{"unknown": {"a": [1]}, "": 1}', '{"entity": null}', ' {"context":null}\n']
-)
+@pytest.mark.parametrize("body", ["", "{}", '{"unknown": "a", "": 1}', '{"entity": null}', ' {"context":null}\n'])
 def test_empty_body_is_an_empty_message(body: str) -> None:
     assert read(body) == pb.PermissionCheckRequest()
 

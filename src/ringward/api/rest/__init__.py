@@ -8,7 +8,7 @@ can answer a check without an asyncio task (docs/adr/0038). Starlette serves onl
                    exchange.py reads a body and writes the response; long_lines.py prints large stream messages
     web pages      origins.py refuses the requests of other sites' pages, and has the CORS headers
     JSON           json_form.py, with the fast paths json_reader.py and json_printer.py
-    unknown input  field_policy.py refuses or logs it; field_names.py finds it, and synonyms.py what it stands for
+    unknown input  field_policy.py refuses or logs it; field_names.py finds it
     other routes   console/, health.py, description.py
 
 Start at host.py.

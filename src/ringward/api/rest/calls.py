@@ -29,7 +29,6 @@ from ringward.api.rest.json_form import from_json, to_json
 from ringward.api.rest.long_lines import LongLines, line_of
 from ringward.api.rest.request import ClientLeft
 from ringward.api.services import Rpc, StreamEndpoint, UnaryEndpoint
-from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import Metadata
 
 T = TypeVar("T")
@@ -189,11 +188,7 @@ def parse_request(rpc: Rpc, fields: PathFields, body: bytes, *, query: bytes = b
     Raises InvalidRequest.
     """
     policy = FieldPolicy(rpc.descriptor.input_type, rpc.name, writes=rpc.writes)
-    try:
-        request = from_json(body, rpc.request_type, policy)
-    except InvalidRequest:
-        policy.check_refused(rpc.request_type())
-        raise
+    request = from_json(body, rpc.request_type, policy)
     policy.check_request(request, query)
     for name, value in fields:
         if getattr(request, name) not in ("", value):

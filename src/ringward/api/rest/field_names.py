@@ -21,6 +21,7 @@ class DroppedField(NamedTuple):
         choices: The names of the enum, if the field exists and only the value is unknown.
     """
 
+    name: str
     path: str
     value: Any
     message: Descriptor
@@ -33,27 +34,27 @@ def dropped_fields(members: Mapping[str, Any], message: Descriptor, place: str) 
     Args:
         place: The path of the object, beginning with the request's type.
     """
-    fields = _fields(message)
+    fields = fields_by_json_name(message)
     for name, value in members.items():
         field = fields.get(name)
         if field is None:
             # Nothing is lost if this is another spelling of a field that the client sends too.
             twin = _camel_case_names(message).get(name)
             if not (twin and members.get(twin)):
-                yield DroppedField(f"{place}.{name}".partition(".")[2], value, message)
+                yield DroppedField(name, f"{place}.{name}".partition(".")[2], value, message)
         elif (enum := field.enum_type) is not None:
             # JSON may give an enum value by its name, by its number, or by its number in quotes.
             known = [each for one in enum.values for each in (one.name, one.number, str(one.number))]
             unknown = [item for item in (value if isinstance(value, list) else [value]) if item and item not in known]
             if unknown:
                 choices = tuple(one.name for one in enum.values if one.number)
-                yield DroppedField(f"{place}.{name}".partition(".")[2], unknown[0], message, choices)
+                yield DroppedField(name, f"{place}.{name}".partition(".")[2], unknown[0], message, choices)
 
 
 def field_in_camel_case(name: str, message: Descriptor) -> FieldDescriptor | None:
     """Return the field that an unknown name spells in camel case, if any."""
     twin = _camel_case_names(message).get(name)
-    return _fields(message)[twin] if twin and twin != name else None
+    return fields_by_json_name(message)[twin] if twin and twin != name else None
 
 
 @cache
@@ -62,13 +63,13 @@ def accepted_names(message: Descriptor) -> frozenset[str]:
 
     They include the spellings of other JSON mappings, so that clients which send those too keep working.
     """
-    return frozenset((*_fields(message), *_camel_case_names(message)))
+    return frozenset((*fields_by_json_name(message), *_camel_case_names(message)))
 
 
 @cache
 def plain_names(message: Descriptor) -> frozenset[str]:
     """Return the names of the fields whose values are never dropped: all but enums."""
-    return frozenset(name for name, field in _fields(message).items() if field.enum_type is None)
+    return frozenset(name for name, field in fields_by_json_name(message).items() if field.enum_type is None)
 
 
 def packed_type(type_url: str) -> Descriptor | None:
@@ -96,10 +97,11 @@ def map_value_of(field: FieldDescriptor) -> FieldDescriptor | None:
 
 
 @cache
-def _fields(message: Descriptor) -> Mapping[str, FieldDescriptor]:
+def fields_by_json_name(message: Descriptor) -> Mapping[str, FieldDescriptor]:
+    """Return a message's fields by the names under which JSON sets them."""
     return {name: field for field in message.fields for name in (field.name, field.json_name)}
 
 
 @cache
 def _camel_case_names(message: Descriptor) -> Mapping[str, str]:
-    return {re.sub("_(.)", lambda found: found[1].upper(), name): name for name in _fields(message)}
+    return {re.sub("_(.)", lambda found: found[1].upper(), name): name for name in fields_by_json_name(message)}

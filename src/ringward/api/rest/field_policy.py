@@ -1,61 +1,50 @@
 """Decides whether a part of a REST request that does not reach its message is refused or only logged.
 
-Permify drops unknown fields, and clients rely on that. So a field is dropped and logged, unless that would do harm:
+A call of ``ringward.v1`` refuses every unknown field, enum value and query parameter.
+
+Permify drops unknown fields, and its clients rely on that. So ``base.v1`` drops and logs them, unless that may do harm:
 
 1. A write refuses every unknown field that is not known to be harmless: ``"value": 900`` in place of ``"data": 900``
-   would store 0. So do the calls that would answer another question without it.
-2. Every call refuses a misspelt part of a context: without a ban in ``context.tuple``, a check would allow too much.
-3. A call of ``ringward.v1`` refuses another name of a restriction, in the body or the query string, unless the request
-   sets that restriction too. It would return or change too much. For the same reason it refuses every unknown value
-   inside ``filter``, and a field in camel case that can select data. So does Permify's delete, for the last of these.
-4. Permify's reads of tuples and attributes refuse an unknown value inside ``filter`` too.
-
-``synonyms.py`` has the other names.
+   would store 0. A delete also refuses a filter in camel case.
+2. A context refuses every unknown value: without a ban in ``context.tuple``, a check would allow too much. The rest of
+   a request that can have a context refuses those that could be a misplaced or misnamed part of it.
+3. A read of tuples or attributes refuses every unknown value inside ``filter``.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from functools import cache
 from itertools import islice
 from typing import Any
 from urllib.parse import parse_qsl
 
-import structlog
-from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import Message
 
 from ringward.api.ignored_input import warn_ignored, warn_of_headers
-from ringward.api.rest.field_names import DroppedField, accepted_names, dropped_fields, field_in_camel_case, type_of
-from ringward.api.rest.request import HttpRequest
-from ringward.api.rest.synonyms import (
-    BLANKS,
-    WRAPPERS,
-    Spelling,
-    context_part_named,
-    is_object,
-    key_of,
-    restriction_named,
-    restrictions_of,
+from ringward.api.rest.field_names import (
+    DroppedField,
+    accepted_names,
+    dropped_fields,
+    field_in_camel_case,
+    fields_by_json_name,
 )
+from ringward.api.rest.request import HttpRequest
 from ringward.model.errors import InvalidRequest
 from ringward.model.suggestions import closest_name
 
-log = structlog.get_logger(__name__)
-
 _MAX_LOGGED = 10  # per request, so that one cannot use up the log's limit
 _MAX_LISTED = 5  # fields in an error
-_MAX_PATH_LENGTH = 100  # no restriction has a longer name
+_MAX_PATH_LENGTH = 100
 _MAX_LEVELS = 4  # how deep a dropped value is examined
 _INDEX = re.compile(r"\[.*?\]")
-# Numbers and switches only tune a call, as the size of a page does, unless they are listed as restrictions.
-_SELECTING_TYPES = (FieldDescriptor.CPPTYPE_STRING, FieldDescriptor.CPPTYPE_MESSAGE, FieldDescriptor.CPPTYPE_ENUM)
+_BLANKS: tuple[object, ...] = (None, "", [], {})  # unlike these, false and 0 say something
 _READ_OPTIONS = ("snap_token", "snapToken", "depth")
 _SCHEMA_VERSION = ("schema_version", "schemaVersion")
-_STRICT_TYPES = frozenset(
-    f"ringward.v1.{name}Request" for name in ("Explain", "CountRelationships", "Past", "Undo", "Cascade", "SetLease")
-)
+# Applications reuse parts of one question for another, which may not have them.
+_PARTS_OF_QUESTIONS = frozenset(("metadata", "entity", "subject", "subject_reference", "scope", "arguments"))
+_FACT_IN_TEXT_FORM = re.compile(r"\w+:[^#$]+[#$]\w+[@|]")
 
 _is_comment = re.compile(r"comments?|(_+|\$)(comment|note)s?(_\w*|\d+)?|//", re.IGNORECASE).fullmatch
 
@@ -77,42 +66,47 @@ class FieldPolicy:
         self._writes = writes
 
     def check_object(self, members: Mapping[str, Any], message: Descriptor, place: str) -> None:
-        """Apply rules 1 and 2 to one object of the body.
+        """Judge the members of one object of the body.
 
         Args:
             place: The path of the object, beginning with the request's type.
         """
-        self.dropped += dropped_fields(members, message, place)
-        known = accepted_names(message)
-        for name in members:
-            if name in known:
+        if self._is_own_call:
+            _refuse_unknown(members, message, place)
+            return
+        for field in dropped_fields(members, message, place):
+            self.dropped.append(field)
+            if field.name in accepted_names(message):
                 continue
-            field = DroppedField(f"{place}.{name}".partition(".")[2], members[name], message)
-            if self._is_strict and not self._is_harmless(field):
-                cause = self._harmful_member(field)
-                raise InvalidRequest(f"{place} has no field {name[:100]!r}{cause}{_suggestion(name, message)}")
-            _check_context(name, members, message, place)
-
-    def check_refused(self, empty_request: Message) -> None:
-        """Apply rule 3 to a body that could not be read, since its error names the right field, at whatever level."""
-        if self._is_strict:
-            self._check_filters(empty_request)
+            if self._writes and not self._is_harmless(field):
+                raise _unknown_field(field.name, message, place, cause=self._harmful_member(field))
+            if self._may_belong_to_context(field):
+                raise _unknown_field(field.name, message, place, cause=", which may be meant for the context")
 
     def check_request(self, request: Message, query: bytes) -> None:
-        """Apply rules 3 and 4 to a request that was read, and log the dropped fields if it is accepted."""
+        """Judge the query string and the filters of a request that was read, and log its dropped fields."""
         if query and self._is_own_call:
-            _check_query(query, request)
+            name = query.decode("latin-1").partition("&")[0].partition("=")[0][:_MAX_PATH_LENGTH]
+            raise InvalidRequest(f"the query string has {name!r}, but this call reads only its JSON body")
         if self.dropped:
             self._check_filters(request)
             self._log_dropped()
 
     @property
-    def _is_strict(self) -> bool:
-        return self._writes or self._type.full_name in _STRICT_TYPES
-
-    @property
     def _is_own_call(self) -> bool:
         return self._rpc.startswith("/ringward.v1.")
+
+    def _may_belong_to_context(self, field: DroppedField) -> bool:
+        if "context" not in self._type.fields_by_name or field.value in _BLANKS or _is_comment(field.name):
+            return False
+        if field.path.startswith("context.") and field.message != self._type:
+            return True
+        # A record of the decision log has a context too, and log shippers add objects of their own beside it.
+        if not self._type.full_name.startswith("base.v1.") or field.name in _PARTS_OF_QUESTIONS:
+            return False
+        if isinstance(field.value, str):
+            return bool(_FACT_IN_TEXT_FORM.match(field.value))
+        return isinstance(field.value, dict | list) and any(_paths_of_values(field.path, field.value))
 
     def _is_harmless(self, field: DroppedField) -> bool:
         """Return whether the RPC is one of Permify's, and writes the same without this unknown field.
@@ -122,7 +116,7 @@ class FieldPolicy:
         """
         if not self._rpc.startswith("/base.v1."):
             return False
-        if field.path == "metadata" and is_object(field.value):
+        if field.path == "metadata" and isinstance(field.value, dict):
             return all(self._is_harmless_value(f"metadata.{name}", value) for name, value in field.value.items())
         return self._is_harmless_value(field.path, field.value)
 
@@ -132,26 +126,21 @@ class FieldPolicy:
             return True
         if name in _SCHEMA_VERSION:
             # A write that has metadata takes its version there, so this one is misplaced.
-            return value in BLANKS or "metadata" not in self._type.fields_by_name
+            return value in _BLANKS or "metadata" not in self._type.fields_by_name
         # A delete that loses "id": "" would delete the rows of all ids.
         may_restrict = "/Delete" in self._rpc and path.partition(".")[0] != "metadata"
-        return value in BLANKS and not may_restrict
+        return value in _BLANKS and not may_restrict
 
     def _harmful_member(self, field: DroppedField) -> str:
         """Name the member of an unknown ``metadata`` that keeps it from being dropped; empty if none is the cause."""
-        if self._rpc.startswith("/base.v1.") and field.path == "metadata" and is_object(field.value):
+        if self._rpc.startswith("/base.v1.") and field.path == "metadata" and isinstance(field.value, dict):
             for name, value in field.value.items():
                 if not self._is_harmless_value(f"metadata.{name}", value):
                     return f", and its {name[:100]!r} cannot be ignored"
         return ""
 
     def _check_filters(self, request: Message) -> None:
-        if self._is_own_call:
-            # The first of these comes first because its error names the right field.
-            for check in (_check_restriction, _check_camel_case, _check_key_in_filter):
-                for field in self.dropped:
-                    check(field, request)
-        elif self._rpc == "/base.v1.Data/Delete" and all(map(request.HasField, ("tuple_filter", "attribute_filter"))):
+        if self._rpc == "/base.v1.Data/Delete" and all(map(request.HasField, ("tuple_filter", "attribute_filter"))):
             # The request is valid, so the call would report success without the revocation.
             for field in self.dropped:
                 _check_camel_case(field, request)
@@ -178,133 +167,44 @@ def warn_of_head(call: str, request: HttpRequest) -> None:
             warn_ignored(call, "the query parameter", "send fields in the JSON body", name=name)
 
 
-def misspelling_error(name: str, place: str, meant: Spelling) -> InvalidRequest:
-    """Return the error for a member that stands for a part of a context."""
-    return InvalidRequest(f"{place} has no field {name!r}; did you mean {meant.field!r}?")
+def _refuse_unknown(members: Mapping[str, Any], message: Descriptor, place: str) -> None:
+    for name in members:
+        if name not in fields_by_json_name(message):
+            raise _unknown_field(name, message, place)
+    for field in dropped_fields(members, message, place):
+        choices = ", ".join(field.choices)
+        raise InvalidRequest(f"{place}.{field.name}: expected one of {choices}, got {str(field.value)[:100]!a}")
 
 
-def _check_context(name: str, members: Mapping[str, Any], message: Descriptor, place: str) -> None:
-    if meant := context_part_named(name, members, message):
-        # Refuse only if the member is inside a context or stands for one. A subject or a value may be elsewhere too.
-        if "context" in place + meant.field:
-            raise misspelling_error(name, place, meant)
-    elif members[name] not in BLANKS and message.full_name == "base.v1.Context":
-        _warn_once("a field of its context other than tuples, attributes and data")
-    elif name == "data" and is_object(members[name]) and "context" in message.fields_by_name:
-        _warn_once("data outside of its context")
-
-
-@cache
-def _warn_once(problem: str) -> None:
-    """Log an ignored field once.
-
-    It is not refused: it may be meant for a rule, but clients may also count on its being ignored.
-    """
-    if structlog.is_configured():  # in a command, the log would go into its output
-        log.warning(f"a request has {problem}, which is ignored; rules see only context.data")
-
-
-def _check_query(query: bytes, request: Message) -> None:
-    """Refuse a query parameter that was meant to restrict the call or a nested one."""
-    if not restrictions_of(type_of(request)):
-        return
-    for name, value in _parameters(query):
-        if value.lower() in ("false", "0"):
-            continue
-        if restriction := _lost_restriction(name, request):
-            advice = f"send {restriction.field!r} in the body" if restriction.field else _advice(restriction, request)
-            raise InvalidRequest(f"the query string has {name!r}, but this call reads only its JSON body; {advice}")
-    for _, value in request.ListFields():
-        if isinstance(value, Message):
-            _check_query(query, value)
-
-
-def _check_restriction(field: DroppedField, request: Message) -> None:
-    if field.choices:
-        if any(field.path == each.field for each in restrictions_of(type_of(request))):
-            choices = ", ".join(field.choices)
-            raise InvalidRequest(f"{field.path}: expected one of {choices}, got {str(field.value)[:100]!a}")
-        return
-    for path in _paths_with_values(field.path, field.value):
-        if restriction := _lost_restriction(path, request):
-            raise InvalidRequest(f"{request.DESCRIPTOR.name} has no field {path!r}; {_advice(restriction, request)}")
+def _unknown_field(name: str, message: Descriptor, place: str, *, cause: str = "") -> InvalidRequest:
+    return InvalidRequest(f"{place} has no field {name[:_MAX_PATH_LENGTH]!r}{cause}{_suggestion(name, message)}")
 
 
 def _check_camel_case(field: DroppedField, request: Message) -> None:
-    meant = field_in_camel_case(field.path.rpartition(".")[2], field.message)
+    meant = field_in_camel_case(field.name, field.message)
     # The tenant comes from the path.
-    if meant is None or meant.name == "tenant_id":
-        return
-    if meant.cpp_type in _SELECTING_TYPES and not _is_empty(field.value):
+    if meant and meant.name != "tenant_id" and not _is_empty(field.value):
         path = field.path[-_MAX_PATH_LENGTH:]
         raise InvalidRequest(f"{request.DESCRIPTOR.name} has no field {path!r}; did you mean {meant.name!r}?")
 
 
 def _check_key_in_filter(field: DroppedField, request: Message) -> None:
-    # The call has no field "filter" at all.
-    is_whole_filter = field.path == "filter" and is_object(field.value)
-    if not (is_whole_filter or field.path.startswith("filter.")):
-        return
-    for path in _filter_paths(field.path, field.value):
-        if not _is_redundant(path, request):
-            hint = _suggestion(field.path.rpartition(".")[2], field.message) if field.path != "filter" else ""
-            raise InvalidRequest(
-                f"{request.DESCRIPTOR.name} has no field {path[:_MAX_PATH_LENGTH]!r}, so it cannot filter by it"
-                f"{hint or '; the API reference lists the fields of each call'}"
-            )
+    if field.path.startswith("filter.") and (path := next(_paths_of_values(field.path, field.value), "")):
+        hint = _suggestion(field.name, field.message) or "; the API reference lists the fields of each call"
+        raise InvalidRequest(
+            f"{request.DESCRIPTOR.name} has no field {path[:_MAX_PATH_LENGTH]!r}, so it cannot filter by it{hint}"
+        )
 
 
-def _restriction(path: str, request: Message) -> Spelling | None:
-    return restriction_named(path, type_of(request)) if len(path) <= _MAX_PATH_LENGTH else None
-
-
-def _lost_restriction(path: str, request: Message) -> Spelling | None:
-    """Return the restriction that a name stands for, unless the request already has it."""
-    found = _restriction(path, request)
-    if found is None or _has_value(request, found.field) or _has_value(request, found.alternative):
-        return None
-    return found
-
-
-def _is_redundant(path: str, request: Message) -> bool:
-    """Return whether the request also sets the field that a dropped path stands for.
-
-    A message does not count: it may be set only in part, such as a subject with only its type.
-    """
-    known = _restriction(path, request)
-    value = _value_at(request, known.field) if known else None
-    return bool(value) and not isinstance(value, Message)
-
-
-def _filter_paths(path: str, value: Any, level: int = 0) -> Iterator[str]:
-    """Yield the paths of the values in a part of a filter, without comments.
-
-    ``false`` and ``0`` count as values, since they can select rows too.
-    """
+def _paths_of_values(path: str, value: Any, level: int = 0) -> Iterator[str]:
+    """Yield the paths of the values in a dropped field, without comments and blanks."""
     if _is_comment(path.rpartition(".")[2]):
         return
-    if is_object(value) and level < _MAX_LEVELS:
+    if isinstance(value, dict) and level < _MAX_LEVELS:
         for name, member in value.items():
-            yield from _filter_paths(f"{path[:_MAX_PATH_LENGTH]}.{name}", member, level + 1)
-    elif value not in BLANKS:
+            yield from _paths_of_values(f"{path[:_MAX_PATH_LENGTH]}.{name}", member, level + 1)
+    elif value not in _BLANKS:
         yield path
-
-
-def _paths_with_values(path: str, value: Any, level: int = 0) -> Iterator[str]:
-    """Yield the path of a dropped field, or those of its members if it only groups them.
-
-    Empty values are skipped, since they restrict nothing.
-    """
-    if len(path) > _MAX_PATH_LENGTH or path.startswith("context.") or _is_empty(value):
-        return
-    key = key_of(path)
-    if key not in WRAPPERS or not is_object(value) or level == _MAX_LEVELS:
-        yield path
-        return
-    for name, member in value.items():
-        # Clients keep their own notes in metadata. Only the snap token counts, since other calls take it there.
-        if key != "metadata" or key_of(name) == "snaptoken":
-            yield from _paths_with_values(f"{path}.{name}", member, level + 1)
 
 
 def _parameters(query: bytes) -> list[tuple[str, str]]:
@@ -314,32 +214,9 @@ def _parameters(query: bytes) -> list[tuple[str, str]]:
 
 
 def _is_empty(value: Any, level: int = 0) -> bool:
-    if is_object(value) and level < _MAX_LEVELS:
+    if isinstance(value, dict) and level < _MAX_LEVELS:
         return all(_is_empty(member, level + 1) for member in value.values())
     return not value
-
-
-def _has_value(request: Message, path: str) -> bool:
-    """Return whether a field of the request is set.
-
-    A path through a list counts as unset, since each item needs a value of its own.
-    """
-    value = _value_at(request, path)
-    return bool(value.ListFields() if isinstance(value, Message) else value)
-
-
-def _value_at(request: Message, path: str) -> Any:
-    value: Any = request
-    for name in path.split("."):
-        value = getattr(value, name, None)
-    return value
-
-
-def _advice(restriction: Spelling, request: Message) -> str:
-    if restriction.field:
-        return f"did you mean {restriction.field!r}?"
-    fields = ", ".join(each.field for each in restrictions_of(type_of(request)) if each.field)
-    return f"the call can be restricted only by {fields}" if fields else "the call has no such option, so leave it out"
 
 
 def _suggestion(name: str, message: Descriptor) -> str:

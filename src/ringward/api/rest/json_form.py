@@ -55,7 +55,7 @@ def from_json(body: bytes, kind: type[M], policy: FieldPolicy | None = None) -> 
     """Parse JSON into a message; an empty body gives a message without fields.
 
     Args:
-        policy: Judges the unknown fields. By default they are dropped, except for a misspelt part of a context.
+        policy: Judges the unknown fields. By default they are dropped, unless they may belong to a context.
 
     Raises:
         InvalidRequest: If the body is not the JSON of such a message; it says what is wrong, and where.

@@ -9,15 +9,15 @@ for a misspelt ``context`` or ``properties``.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Collection, Mapping
+from functools import cache
 from itertools import islice
 from typing import Any, NamedTuple, TypeVar
 
 from ringward.api.ignored_input import warn_ignored
 from ringward.api.rest.authzen.exchange import DENIED, Unanswerable
-from ringward.api.rest.field_policy import misspelling_error
 from ringward.api.rest.json_form import load_json
-from ringward.api.rest.synonyms import Spelling, is_object
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
 from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault, name_fault
@@ -39,8 +39,7 @@ EVALUATION_MEMBERS = frozenset((*PARTS, "context"))
 _ENTITY_MEMBERS = frozenset(("type", "id", "properties"))
 _PART_MEMBERS = {"subject": _ENTITY_MEMBERS, "action": frozenset(("name", "properties")), "resource": _ENTITY_MEMBERS}
 _MAX_LOGGED = 10  # members of one object
-_CONTEXT = Spelling("context", "ctx", fits=is_object)
-_PROPERTIES = Spelling("properties", "property|prop", fits=is_object)
+_ABBREVIATIONS = {"context": "ctx", "properties": "property|prop"}
 _KINDS = {dict: "an object", list: "an array", str: "a string", int: "an integer"}
 
 
@@ -129,12 +128,12 @@ def check_spelling(request: JsonObject, known: frozenset[str] = EVALUATION_MEMBE
         known: The members that the endpoint reads at the top level.
     """
     if not known.issuperset(request):
-        _refuse_misspelt(request, _CONTEXT, "the request")
+        _refuse_misspelt(request, "context", "the request")
         warn_of_unknown(request, known)
     for part, members in _PART_MEMBERS.items():
         holder = request.get(part)
         if type(holder) is dict and not members.issuperset(holder):
-            _refuse_misspelt(holder, _PROPERTIES, part)
+            _refuse_misspelt(holder, "properties", part)
             warn_of_unknown(holder, members, f"{part}.")
 
 
@@ -186,10 +185,25 @@ def check_of(request: JsonObject, tenant: str, known: frozenset[str] = EVALUATIO
     return CheckRequest(tenant, (question_of(fields),), DEPTH, context=context)
 
 
-def _refuse_misspelt(members: JsonObject, spelling: Spelling, place: str) -> None:
-    for name in members:
-        if spelling.is_meant(name, members):
-            raise misspelling_error(name, place, spelling)
+def _refuse_misspelt(members: JsonObject, meant: str, place: str) -> None:
+    if members.get(meant):
+        return
+    for name, value in members.items():
+        if value and type(value) is dict and _misspellings_of(meant).fullmatch(name):
+            raise InvalidRequest(f"{place} has no field {name!r}; did you mean {meant!r}?")
+
+
+@cache
+def _misspellings_of(name: str) -> re.Pattern[str]:
+    """Return a pattern for a name with one letter added, dropped, replaced or transposed, or abbreviated.
+
+    The rule of ``field_policy.py`` does not fit here: AuthZEN requires that other unknown objects are ignored.
+    """
+    word = name.removesuffix("s")
+    cuts = [(word[:at], word[at:]) for at in range(len(word) + 1)]
+    typos = "|".join(f"{head}(?:.?{tail[1:]}|.{tail}|{tail[1::-1]}{tail[2:]})" for head, tail in cuts)
+    # "content" is one typo away from "context", but is a word of its own.
+    return re.compile(f"(?!contents?$)(?:context(?:ual)?[-_]?)?(?:{typos}|{_ABBREVIATIONS[name]})s?", re.IGNORECASE)
 
 
 def _plain(value: Any, place: str, depth: int = 0) -> Any:
