@@ -9,6 +9,7 @@ import ast
 import gc
 import re
 from collections import defaultdict
+from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
@@ -97,3 +98,32 @@ def test_a_group_with_a_possessive_quantifier_is_atomic(modules):
         lines = path.read_text("utf-8").splitlines()
         wrong += [line for line in lines if len(re.findall(r"(?<!\()\)[*+?]\+", line)) > line.count("(?>")]
     assert wrong == []
+
+
+def test_the_modules_of_the_crate_have_no_import_cycle():
+    """The files in a module's folder count as that module."""
+    source = ROOT / "native/src"
+    imports = defaultdict(set)
+    for path in source.rglob("*.rs"):
+        module = path.relative_to(source).parts[0].removesuffix(".rs")
+        imports[module] |= _rust_imports(path.read_text("utf-8")) - {module}
+    assert "call" in imports["arrivals"]
+    TopologicalSorter(imports).prepare()  # its error names the modules of a cycle
+
+
+def test_rust_imports_are_found_in_paths_and_groups():
+    text = """use crate::a::{x, y}; use super::b; use crate::{c::{x, y::{z}}, d as x,
+        e::y}; fn x() { super::super::f::x(); } // crate::x"""
+    assert _rust_imports(text) == {*"abcdef"}
+
+
+def _rust_imports(text):
+    """The first name of each path that follows ``crate::`` or ``super::``."""
+    names = set()
+    for name, group in re.findall(r"\b(?:(?:crate|super)::)+(?:(\w+)|(\{[^;]*))", re.sub(r"//.*", "", text)):
+        for first in re.finditer(r"(?<=[{,])\s*(\w+)", group):
+            before = group[: first.start()]
+            if before.count("{") - before.count("}") == 1:
+                names.add(first[1])
+        names.add(name)
+    return names - {""}
