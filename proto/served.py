@@ -9,6 +9,7 @@ from ringward.proto.ringward.v1 import (
     cascade_pb2,
     changes_pb2,
     checks_pb2,
+    cluster_pb2,
     erasure_pb2,
     feed_pb2,
     insight_pb2,
@@ -38,4 +39,5 @@ SERVICE_FILES = (
     undo_pb2.DESCRIPTOR,
     cascade_pb2.DESCRIPTOR,
     lease_pb2.DESCRIPTOR,
+    cluster_pb2.DESCRIPTOR,
 )

@@ -350,7 +350,7 @@ class Invoker:
         if router is None or not together.questions:
             return together, await completed(here())
         sent = partial(replace, together, snap_token=request.snap_token, schema_version=request.schema_version)
-        # A peer of an earlier release answers for a node that has lost the writer only in this form.
+        # The writer may have been lost since the caller looked for a peer with an exact answer.
         if self.tenants.is_writer_lost and (exact := await self._exact_results(sent(), wanted.bound)):
             if exact.state.schema_version != at.state.schema_version:
                 raise Unavailable("this node cannot reach the writer, and lacks the tenant's latest schema")

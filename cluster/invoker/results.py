@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator, Sequence
-from math import inf
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from ringward.cluster.invoker.state.offers import Offer
@@ -50,14 +49,10 @@ class ReadResult(NamedTuple, Generic[T]):
 
 
 class WriterStatus(NamedTuple):
-    """Whether a peer reaches the writer, and how long ago it last read the head of this node's database.
+    """Whether a peer reaches the writer, and how long ago it last read the head of this node's database."""
 
-    Attributes:
-        is_connected: None if the peer runs, but does not say.
-    """
-
-    is_connected: bool | None = None
-    head_age_s: float = inf
+    is_connected: bool
+    head_age_s: float
 
 
 class PeerCall(Protocol[T_co]):

@@ -13,6 +13,6 @@ and then the called node answers itself (docs/adr/0021-forwarding-in-frames.md).
     request_handler.py  answers the frames of one stream
 
     handshake.py        authenticates both ends
-    admin.py            both ends of ``ringward cluster``
+    admin.py            both ends of the calls that fetch a report from a node, or drain one
     node_info.py, wire.py, settings.py  values, messages and limits
 """

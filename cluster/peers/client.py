@@ -145,6 +145,6 @@ def _failure(address: str, error: StatusError) -> NoAnswer:
         case StatusCode.UNAUTHENTICATED | StatusCode.FAILED_PRECONDITION:
             return PeerRefused(f"{address} refuses us: {error.text}")
         case StatusCode.UNIMPLEMENTED:
-            return PeerRefused(f"{address} is not the peer port of a node, or runs an older release")
+            return PeerRefused(f"{address} is not the peer port of a node")
         case _:
             return NoAnswer(f"{address} cannot be asked: {error.code.name}, {error.text}")

@@ -28,7 +28,7 @@ from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest, Permissi
 from ringward.model.current_call import (
     current_call,
 )
-from ringward.model.errors import ErrorCode, Unavailable
+from ringward.model.errors import ErrorCode
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
 from ringward.model.tuples import EntityRef, SubjectRef
@@ -114,7 +114,7 @@ class Forwarder:
 
     def writer_status(self, address: str, offer: Offer) -> PeerCall[WriterStatus]:
         """See ``PeerChecks``."""
-        return _StatusCall(self, address, offer, pb.METHOD_WRITER_STATUS, _NO_REQUEST, lambda it: it, _writer_status)
+        return _OutgoingCall(self, address, offer, pb.METHOD_WRITER_STATUS, _NO_REQUEST, lambda it: it, _writer_status)
 
 
 def common_fields(request: CheckRequest | _Read) -> dict[str, Any]:
@@ -231,15 +231,8 @@ class _OutgoingCall(Ask, Generic[T]):
         if self.details and self.details.is_clock_uncertain and offer and not (offer.state or offer.has_fallback):
             # This node has neither the writer nor the tenant, and other holders are as uncertain.
             raise ClockUncertain(self.failure, ErrorCode.EXECUTION)
-        if self.details and offer and offer.terms.is_cut_off:
-            if self.details.HasField("error"):
-                raise error_from_proto(self.details.error)
-            if self.cause == pb.AnswerDetails.CAUSE_REQUEST:
-                # Releases up to 0.9.0 send only a text, which may quote values that the decision log must mask.
-                raise Unavailable(
-                    f"this node cannot reach the writer, and {self._address} refuses the request; "
-                    "send it to that node to learn why"
-                )
+        if self.details and self.details.HasField("error") and offer and offer.terms.is_cut_off:
+            raise error_from_proto(self.details.error)
         return result
 
     def _answered_at(self) -> State:
@@ -258,16 +251,6 @@ class _OutgoingCall(Ask, Generic[T]):
         if (state := state_of_answer(offer, reported)) is None:
             raise NoAnswer("this node knows of a newer state")
         return state
-
-
-class _StatusCall(_OutgoingCall[WriterStatus]):
-    """A poll of ``ConnectedPeers``."""
-
-    __slots__ = ()
-
-    def result(self) -> WriterStatus | None:
-        # A peer that refuses the poll, as one of an earlier release does, may still answer calls.
-        return super().result() or (WriterStatus() if self.details else None)
 
 
 def _writer_status(call: _OutgoingCall[WriterStatus], _state: State) -> WriterStatus:

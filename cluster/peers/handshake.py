@@ -3,12 +3,9 @@
     caller    its address, cluster and protocols, a nonce, and an HMAC of the nonce
     callee    its address, cluster and protocols, and an HMAC of the same nonce and its address
 
-The key itself is never sent, and each end refuses a node that does not know it. Since protocol 2 the nonce names the
-caller, the callee and the method. So a node cannot relay a handshake that it has received: others see that it was not
-meant for them. To prevent replays, a callee accepts each handshake only once (``UsedProofs``).
-
-A node of protocol 1 treats such a nonce as random text, and sends nonces that are only random. A node that speaks both
-accepts those. An attacker still cannot downgrade a nonce of protocol 2, since the HMAC covers all of it.
+The key itself is never sent, and each end refuses a node that does not know it. The nonce names the caller, the
+callee and the method. So a node cannot relay a handshake that it has received: others see that it was not meant for
+them. To prevent replays, a callee accepts each handshake only once (``UsedProofs``).
 """
 
 from __future__ import annotations
@@ -31,7 +28,6 @@ _PROTOCOLS = "ringward-protocols"
 _NONCE = "ringward-nonce"
 _PROOF = "ringward-proof"
 
-_NAMES_ITS_CALL = 2  # the first protocol whose nonces name caller, callee and method
 _NOT_A_NODE = "it does not open a call as a node of Ringward does"
 _MAX_PROOFS = 65_536  # some 10 MB; 100 nodes bring about as many in ten hours
 # The cost of scrypt: about 10 ms, once for a node, but for each guess of an attacker at a short key.
@@ -91,7 +87,7 @@ class HandshakeResult:
 
 
 class _Nonce(NamedTuple):
-    """A nonce of protocol 2.
+    """The parts of a nonce.
 
     ``callee`` comes last because it may contain the separator: it is whatever was announced as an address.
     """
@@ -129,7 +125,7 @@ class Handshake:
             random: A text that was never used before.
             callee: The address that is called.
         """
-        return str(_Nonce(random, method, self.address, callee)) if _names_calls(self.protocols) else random
+        return str(_Nonce(random, method, self.address, callee))
 
     def request_metadata(self, nonce: str) -> Metadata:
         """Return the metadata of a request."""
@@ -137,8 +133,7 @@ class Handshake:
 
     def response_metadata(self, received: Mapping[str, str]) -> Metadata:
         """Return the metadata of the response to a request that has passed ``verify_caller``."""
-        nonce = received.get(_NONCE, "")
-        signed = _with_address(nonce, self.address) if _names_calls(self.protocols) and _Nonce.parse(nonce) else nonce
+        signed = _with_address(received.get(_NONCE, ""), self.address)
         return (*self._about(), (_PROOF, self.key.callee_proof(signed)))
 
     def verify_caller(self, received: Mapping[str, str], method: str, *, by_any_name: bool = False) -> HandshakeResult:
@@ -154,12 +149,10 @@ class Handshake:
         peer = self._verified(received, self.key.caller_proof(nonce))
         named = _Nonce.parse(nonce)
         if named is None:
-            # A nonce that names nothing is accepted only from a node of protocol 1.
-            if peer.protocol >= _NAMES_ITS_CALL:
-                raise PeerRefused(_NOT_A_NODE)
-        elif (named.method, named.caller) != (method, peer.address):
+            raise PeerRefused(_NOT_A_NODE)
+        if (named.method, named.caller) != (method, peer.address):
             raise PeerRefused(f"{peer.address} calls {method} with what {named.caller} made for {named.method}")
-        elif named.callee != self.address and not by_any_name:
+        if named.callee != self.address and not by_any_name:
             raise PeerRefused(f"{peer.address} has called {named.callee}, and this is {self.address}")
         return peer
 
@@ -168,9 +161,7 @@ class Handshake:
 
         Raises as ``verify_caller``.
         """
-        address = received.get(_ADDRESS, "")
-        theirs = _read_protocols(received.get(_PROTOCOLS, ""))
-        signed = _with_address(nonce, address) if theirs and _names_calls(theirs) and _Nonce.parse(nonce) else nonce
+        signed = _with_address(nonce, received.get(_ADDRESS, ""))
         return self._verified(received, self.key.callee_proof(signed))
 
     def _about(self) -> Metadata:
@@ -213,10 +204,6 @@ class UsedProofs:
             self._known.remove(self._oldest_first.popleft())
         self._known.add(proof)
         self._oldest_first.append(proof)
-
-
-def _names_calls(protocols: Protocols) -> bool:
-    return protocols.highest >= _NAMES_ITS_CALL
 
 
 def _with_address(nonce: str, callee: str) -> str:

@@ -27,7 +27,7 @@ class Protocols:
         return str(self.lowest) if self.lowest == self.highest else f"{self.lowest} to {self.highest}"
 
 
-PROTOCOLS = Protocols(1, 2)
+PROTOCOLS = Protocols(2, 2)
 """The versions that this release speaks.
 
 They must include the highest of the previous release, so that clusters can be upgraded node by node.
@@ -72,7 +72,6 @@ WARM = f"/{SERVICE}/Warm"
 HOLDINGS = f"/{SERVICE}/Holdings"
 LEAVE = f"/{SERVICE}/Leave"
 DESCRIBE = f"/{SERVICE}/Describe"
-OWNER = f"/{SERVICE}/Owner"
 DRAIN = f"/{SERVICE}/Drain"
 DISMISS = f"/{SERVICE}/Dismiss"
 

@@ -16,7 +16,7 @@ from grpc import StatusCode
 
 from ringward.cluster.invoker.routing.handover import Holdings
 from ringward.cluster.member import Member
-from ringward.cluster.peers.admin import ClusterAdmin, admin_methods
+from ringward.cluster.peers.admin import PeerAdmin, admin_methods
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult, UsedProofs, WrongKey
 from ringward.cluster.peers.node_info import (
     CARD,
@@ -64,7 +64,7 @@ class PeerService:
         tenants_for: Returns what a joining member should load.
         holdings: See ``Handover.holdings``.
         take_over: Called with the tenants of a peer that leaves.
-        admin: Serves ``ringward cluster``; None to leave those methods out.
+        admin: Reports on this node and stops it; None to leave those methods out.
     """
 
     def __init__(  # noqa: PLR0913 - one callback for each method
@@ -78,7 +78,7 @@ class PeerService:
         tenants_for: Callable[[Member], Awaitable[PeerTenants]],
         holdings: Callable[[Sequence[str]], Holdings] = lambda _: Holdings((), ()),
         take_over: Callable[[Sequence[str]], None] = lambda _: None,
-        admin: ClusterAdmin | None = None,
+        admin: PeerAdmin | None = None,
     ) -> None:
         self._new_call = new_call
         self._handshake = handshake

@@ -1,11 +1,10 @@
-"""Converts terms, questions and errors to messages between nodes, and back."""
+"""Converts terms and errors to messages between nodes, and back."""
 
 from __future__ import annotations
 
 from functools import lru_cache
 
 from ringward.cluster.invoker.state.state import PeerTerms
-from ringward.model.check import Question
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import (
     AuthzError,
@@ -21,7 +20,6 @@ from ringward.model.errors import (
     Unavailable,
 )
 from ringward.model.snapshot import DatabaseId, Snapshot
-from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 
 _KINDS: dict[str, type[AuthzError]] = {
@@ -87,31 +85,6 @@ def snapshot_from_proto(snapshot: pb.Snapshot) -> Snapshot:
         snapshot.time,
         snapshot.epoch,
         tuple(snapshot.late),
-    )
-
-
-def question_to_proto(question: Question) -> pb.Question:
-    """Convert a question to a message."""
-    entity = question.entity
-    subject = question.subject
-    return pb.Question(
-        entity_type=entity.type,
-        entity_id=entity.id,
-        permission=question.permission,
-        subject_type=subject.type,
-        subject_id=subject.id,
-        subject_relation=subject.relation,
-        arguments=question.arguments,
-    )
-
-
-def question_from_proto(question: pb.Question) -> Question:
-    """Convert a message to a question."""
-    return Question(
-        EntityRef(question.entity_type, question.entity_id),
-        question.permission,
-        SubjectRef(question.subject_type, question.subject_id, question.subject_relation),
-        tuple(question.arguments),
     )
 
 

@@ -207,6 +207,7 @@ EXAMPLES: Mapping[str, Any] = {
         "scenarios: [{checks: [{entity: 'user:ann', subject: 'user:ben', assertions: {friend: false}}]}]\n",
     },
     "ringward.v1.Inspect.ListIds": {"type": "user", "prefix": "a", "page_size": 10},
+    "ringward.v1.Cluster.Drain": {"address": "10.0.0.2:5000"},
     "ringward.v1.Lease.Show": {},
     "ringward.v1.Lease.Set": {"lease_ms": 0},
     "ringward.v1.Lease.Wait": {},

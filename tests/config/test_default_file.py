@@ -8,7 +8,6 @@ import pytest
 
 from ringward.config.loading import Configuration, load_configuration
 from tests.support.patience import PATIENCE_S
-from tests.support.processes import free_port
 from tests.support.programs import node, started
 
 AUTHN = "authn:\n  enabled: true\n  method: preshared\n  preshared:\n    keys: [a-long-and-secret-key]\n"
@@ -107,15 +106,12 @@ def test_a_node_logs_the_file_that_it_found(tmp_path: Path) -> None:
     [
         ("config", "server.grpc.port"),
         ("health", "server.grpc.port"),
-        ("cluster status", "distributed.tls.enabled"),
         ("migrate status", "database.connect_timeout"),
     ],
 )
 def test_commands_read_config_yml_and_warn_of_other_files(tmp_path: Path, command: str, key: str) -> None:
-    port = free_port()
     save(tmp_path, {"config.yml": f"{key}: high", "config.toml": ""})
-    words = [*command.split(), *([f"--address=127.0.0.1:{port}"] if "cluster" in command else [])]
-    with started(*words, home=tmp_path) as process:
+    with started(*command.split(), home=tmp_path) as process:
         output = "".join(process.communicate(timeout=PATIENCE_S))
     assert f"config/config.yml:1: {key}" in output
     assert "config/config.toml: ignored" in output

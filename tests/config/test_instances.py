@@ -8,7 +8,7 @@ from ringward.cluster.membership.serf import serf_settings
 from ringward.cluster.service_url import ServiceUrl
 from ringward.config import loading
 from ringward.config.memory_budget import describe_memory
-from ringward.config.scopes import DATABASE_CONNECTIONS, NODE, PEER_CALLS
+from ringward.config.scopes import DATABASE_CONNECTIONS, NODE
 from ringward.model.errors import Misconfigured
 from ringward.node.cluster import address_of, zone_of
 from ringward.text.memory_limit import MemoryLimit
@@ -64,8 +64,7 @@ def test_the_machine_is_the_zone_of_an_instance_unless_it_has_one():
     assert zone_of(loading.node_settings(load(MACHINE))) == ""
 
 
-def test_commands_that_read_the_file_call_the_first_instance_and_keep_all_connections():
-    assert loading.cluster_access(load(MACHINE, PEER_CALLS)).address == "localhost:5001"
+def test_commands_that_read_the_file_keep_all_connections():
     given = {**MACHINE, "database.max_connections": "8"}
     assert load(given, DATABASE_CONNECTIONS).values["database.max_connections"] == 8
 
@@ -120,8 +119,7 @@ def test_a_limit_above_the_detected_one_is_warned_of():
 )
 def test_keys_are_read_from_files_as_people_save_them(tmp_path, content):
     (path := tmp_path / "key").write_bytes(content)
-    for scope in (NODE, PEER_CALLS):
-        assert loading.cluster_access(load({"distributed.cluster_key_file": str(path)}, scope)).key == GOSSIP_KEY
+    assert load({"distributed.cluster_key_file": str(path)}, NODE).text("distributed.cluster_key") == GOSSIP_KEY
     assert serf_settings(ServiceUrl.parse(f"serf://h?agent=start&key_file={path}")).agent.encrypt == GOSSIP_KEY
 
 

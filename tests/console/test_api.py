@@ -259,7 +259,7 @@ async def test_the_cluster_names_only_the_callers_tenants(served):
 async def test_a_node_alone_owns_every_check_and_tells_only_who_may_know(served):
     [node] = (await post(served, "cluster/describe"))["nodes"]
     found = await post(served, "tenants/t1/permissions/owner", **CHECK)
-    assert found == {"owners": [{"address": node["address"], "zone": ""}]}
+    assert found["owners"] == [{"address": node["address"], "zone": ""}]
     await post(served, "tenants/t1/permissions/owner", key="reader", status=403, **CHECK)
     stored, absent = [
         await post(served, f"tenants/{tenant}/permissions/owner", key="regional-auditor", status=403, **CHECK)

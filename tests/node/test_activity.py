@@ -107,11 +107,11 @@ async def test_a_check_is_counted_on_the_owner_that_was_named(database, size, mo
     addresses = [f"127.0.0.1:{port}" for port in ports]
     store = DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(database))
     async with AsyncExitStack() as stack:
-        clients = []
+        nodes = []
         for port in ports:
             cluster = ClusterSettings(f"static://{','.join(addresses)}", port=port, joining_s=0.01, grace_s=0.1)
-            clients.append((await opened(stack, console=not clients, database=store, cluster=cluster))[1])
-        client, me = clients[0], addresses[0]
+            nodes.append(await opened(stack, console=not nodes, database=store, cluster=cluster))
+        (first, client), me = nodes[0], addresses[0]
 
         async def sees_all():
             return sum(bool(node.share and node.load.intervals) for node in (await described(client)).nodes) == size
@@ -131,7 +131,7 @@ async def test_a_check_is_counted_on_the_owner_that_was_named(database, size, mo
 
         with pytest.raises(grpc.aio.AioRpcError):
             await client.can("doc:a#nope@user:ann")
-        command = ["cluster", "status", f"--address={me}"]
+        command = ["cluster", "status", f"--address={first.grpc_address}"]
         text = (await asyncio.to_thread(CliRunner().invoke, main, command)).stdout
         listed = json.loads((await asyncio.to_thread(CliRunner().invoke, main, [*command, "--output=json"])).stdout)
     assert [line.split()[2:5] for line in text.split("\n\n")[-3].splitlines()[1:]] == [

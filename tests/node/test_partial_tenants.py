@@ -8,13 +8,10 @@ from click.testing import CliRunner
 
 from ringward.api.health import Health
 from ringward.cli.main import main
-from ringward.cluster.invoker.cache import CacheCounts
-from ringward.cluster.invoker.routing.router import RoutingCounts
-from ringward.cluster.member import Member, MembershipCounts
-from ringward.cluster.peers.admin import NodeCounts, NodeReport, RemoteClusterAdmin
-from ringward.cluster.peers.node_info import PROTOCOLS, NodeInfo, NodeState
 from ringward.node.load import LoadReporter
 from ringward.node.metrics.calls import declare_checks
+from ringward.node.overview.description import describe_single_node
+from ringward.node_access.connection import NodeClient
 from ringward.telemetry.metrics import Metrics
 from tests.support.pipeline import Pipeline, storage, write
 
@@ -48,12 +45,9 @@ async def scrape(pipeline):
 
 
 def status(monkeypatch, pipeline, *options):
-    async def describe(_self, *, tenants=(), **_):
-        info = NodeInfo("digest", PROTOCOLS, Member("a:1", "", 1, ""), NodeState.SERVING)
-        counts = NodeCounts(CacheCounts(0, 0, 0, 0), RoutingCounts(0, 0, 0, 0), MembershipCounts(0, 0, 0), 0)
-        return [NodeReport(info, False, (), {}, counts, (), await report(pipeline, tenants))]
-
-    monkeypatch.setattr(RemoteClusterAdmin, "describe", describe)
+    load = LoadReporter(pipeline.stack, Health(), None).report
+    found = asyncio.run(describe_single_node(load, ["*"], "", True))
+    monkeypatch.setattr(NodeClient, "call", lambda *_: found)
     return CliRunner().invoke(main, ["cluster", "status", *options], catch_exceptions=False).stdout
 
 
@@ -103,7 +97,7 @@ async def test_types_are_limited_in_reports_and_metrics(storage):
 
 def test_status_lists_held_and_missing_types(partial, monkeypatch):
     tenants = status(monkeypatch, partial).split("\n\n")[1]
-    assert tenants.splitlines()[-1].split()[:4] == ["a:1", "t1", "group", "doc"]
+    assert tenants.splitlines()[-1].split()[1:4] == ["t1", "group", "doc"]
     [node] = json.loads(status(monkeypatch, partial, "--output=json"))
     assert node["index"]["needed_bytes"] == partial.indexes.needed_bytes
     assert [each["state"] for each in node["index"]["partial_tenants"][0]["types"]] == ["missing", "held"]

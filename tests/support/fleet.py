@@ -9,9 +9,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any
 
-from ringward.cluster.peers.admin import NodeReport, RemoteClusterAdmin, UnreachableNode
+import grpc
+
+from ringward.cluster.peers.admin import NodeReport, RemotePeerAdmin
 from ringward.cluster.peers.handshake import ClusterKey
+from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterRequest, DescribeClusterResponse
 from tests.support.cables import Cables
+from tests.support.client import Client
 from tests.support.eventually import eventually
 from tests.support.peers import calling
 from tests.support.processes import OwnProcess, free_port
@@ -110,15 +114,14 @@ class ClusterNode(OwnProcess):
         await eventually(it_does)
 
     async def report(self) -> NodeReport:
-        """Its state and counts, as ``ringward cluster status`` reads them."""
-        (found,) = await self.reports(with_others=False)
-        assert isinstance(found, NodeReport)
-        return found
-
-    async def reports(self, *, with_others: bool) -> Sequence[NodeReport | UnreachableNode]:
-        """Its own report and, if wanted, what it learns of the other nodes."""
+        """Its state and counts, as its peers read them."""
         async with calling("test:1", ClusterKey(self._key)) as client:
-            return await RemoteClusterAdmin(client, f"127.0.0.1:{self.peer_port}").describe(with_others=with_others)
+            return await RemotePeerAdmin(client, f"127.0.0.1:{self.peer_port}").report()
+
+    async def describe_cluster(self) -> DescribeClusterResponse:
+        """The cluster as it sees it."""
+        async with grpc.aio.insecure_channel(self.client_address) as channel:
+            return await Client(channel).call("Inspect.DescribeCluster", DescribeClusterRequest())
 
     async def tells(self, event: str, **values: object) -> dict[str, Any]:
         """An event with such values, once it has been logged since the last start."""

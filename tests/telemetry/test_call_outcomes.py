@@ -36,10 +36,10 @@ def outcome(rpc, error, taken_s=0.001, *, waits_s=(), **more):
 def test_writes_are_the_rpcs_that_change_what_is_stored():
     writes = {name for name in RPCS if kind_of(name) == "write"}
     roles = (Role.WRITE_DATA, Role.WRITE_SCHEMA, Role.ADMIN)
-    # The lease is a setting: a failure to change it says nothing about grants and revocations.
-    of_lease = {"ringward.v1.Lease/Show", "ringward.v1.Lease/Set"}
+    # The lease and the members are settings: a failure to change them says nothing about grants and revocations.
+    of_settings = {"ringward.v1.Lease/Show", "ringward.v1.Lease/Set", "ringward.v1.Cluster/Drain"}
     previews = {"ringward.v1.Restrictions/PlanDelete"}
-    assert writes | of_lease | previews == {name for name in RPCS if REQUIREMENTS[f"/{name}"].role in roles}
+    assert writes | of_settings | previews == {name for name in RPCS if REQUIREMENTS[f"/{name}"].role in roles}
     assert writes == {name for name, rpc in RPCS.items() if rpc.writes}
     services = {"Data", "Changes", "Schema", "Tenancy", "Bundle", "Erasure", "Backup", "Undo", "Cascade"}
     assert {RPCS[name].descriptor.containing_service.name for name in writes} == services

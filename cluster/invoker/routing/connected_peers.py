@@ -5,7 +5,7 @@ first, and is answered from memory only if none of them answers exactly.
 
 In a real outage that would cost each call a round trip to each peer. So the node polls its peers while the writer is
 lost, and calls skip those that are *disconnected*: their last poll found them without the writer, or got no answer.
-A peer that has not been polled yet is asked, and so is one whose release has no such poll.
+A peer that has not been polled yet is asked.
 
 If the peers lose the writer too, those that are *ahead* still answer first: they have read the head after this node
 first failed to. That is so for a peer that has acknowledged a write which this node could not read back, because it
@@ -116,7 +116,7 @@ class ConnectedPeers:
         disconnected = self._disconnected
         sent_at = self._tenants.now()
         status = await peer_answer(self._peers.writer_status(address, exact_offer(self._tenants)), left_s)
-        if status is None or status.is_connected is False:
+        if status is None or not status.is_connected:
             disconnected.add(address)
         else:
             self._disconnected.discard(address)
@@ -125,4 +125,4 @@ class ConnectedPeers:
         known = self._read_at.get(address, -inf)
         # A slow reply makes a read seem later than it was. So keep the earliest time, unless there was another read.
         self._read_at[address] = read_at if known < sent_at - age_s else min(known, read_at)
-        return status is not None and status.is_connected is True
+        return status is not None and status.is_connected

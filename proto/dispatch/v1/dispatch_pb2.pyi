@@ -197,24 +197,6 @@ class EntityStream(_message.Message):
     responses: _containers.RepeatedCompositeFieldContainer[_service_pb2.PermissionLookupEntityStreamResponse]
     def __init__(self, responses: _Optional[_Iterable[_Union[_service_pb2.PermissionLookupEntityStreamResponse, _Mapping[str, object]]]] = ...) -> None: ...
 
-class Question(_message.Message):
-    __slots__ = ("entity_type", "entity_id", "permission", "subject_type", "subject_id", "subject_relation", "arguments")
-    ENTITY_TYPE_FIELD_NUMBER: _ClassVar[int]
-    ENTITY_ID_FIELD_NUMBER: _ClassVar[int]
-    PERMISSION_FIELD_NUMBER: _ClassVar[int]
-    SUBJECT_TYPE_FIELD_NUMBER: _ClassVar[int]
-    SUBJECT_ID_FIELD_NUMBER: _ClassVar[int]
-    SUBJECT_RELATION_FIELD_NUMBER: _ClassVar[int]
-    ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
-    entity_type: str
-    entity_id: str
-    permission: str
-    subject_type: str
-    subject_id: str
-    subject_relation: str
-    arguments: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, entity_type: _Optional[str] = ..., entity_id: _Optional[str] = ..., permission: _Optional[str] = ..., subject_type: _Optional[str] = ..., subject_id: _Optional[str] = ..., subject_relation: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ...) -> None: ...
-
 class Error(_message.Message):
     __slots__ = ("kind", "message", "code", "is_outside_schema", "token_fault", "is_rule_failure")
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -268,36 +250,22 @@ class CardResponse(_message.Message):
     def __init__(self, cluster: _Optional[str] = ..., lowest_protocol: _Optional[int] = ..., highest_protocol: _Optional[int] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[int] = ..., release: _Optional[str] = ..., state: _Optional[_Union[CardResponse.State, str]] = ..., database: _Optional[_Union[Database, _Mapping[str, object]]] = ...) -> None: ...
 
 class WarmRequest(_message.Message):
-    __slots__ = ("address", "zone", "weight", "most")
+    __slots__ = ("address", "zone", "weight")
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
     WEIGHT_FIELD_NUMBER: _ClassVar[int]
-    MOST_FIELD_NUMBER: _ClassVar[int]
     address: str
     zone: str
     weight: int
-    most: int
-    def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[int] = ..., most: _Optional[int] = ...) -> None: ...
+    def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[int] = ...) -> None: ...
 
 class WarmAnswers(_message.Message):
-    __slots__ = ("answers", "tenants", "all_tenants")
-    ANSWERS_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ("tenants", "all_tenants")
     TENANTS_FIELD_NUMBER: _ClassVar[int]
     ALL_TENANTS_FIELD_NUMBER: _ClassVar[int]
-    answers: _containers.RepeatedCompositeFieldContainer[KeptAnswer]
     tenants: _containers.RepeatedScalarFieldContainer[str]
     all_tenants: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, answers: _Optional[_Iterable[_Union[KeptAnswer, _Mapping[str, object]]]] = ..., tenants: _Optional[_Iterable[str]] = ..., all_tenants: _Optional[_Iterable[str]] = ...) -> None: ...
-
-class KeptAnswer(_message.Message):
-    __slots__ = ("key", "depth", "outcome")
-    KEY_FIELD_NUMBER: _ClassVar[int]
-    DEPTH_FIELD_NUMBER: _ClassVar[int]
-    OUTCOME_FIELD_NUMBER: _ClassVar[int]
-    key: _containers.RepeatedScalarFieldContainer[str]
-    depth: int
-    outcome: bytes
-    def __init__(self, key: _Optional[_Iterable[str]] = ..., depth: _Optional[int] = ..., outcome: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, tenants: _Optional[_Iterable[str]] = ..., all_tenants: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class HoldingsRequest(_message.Message):
     __slots__ = ("tenants",)
@@ -314,25 +282,21 @@ class HoldingsResponse(_message.Message):
     def __init__(self, held: _Optional[_Iterable[str]] = ..., loading: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DescribeRequest(_message.Message):
-    __slots__ = ("with_others", "tenants", "tenant_search")
-    WITH_OTHERS_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ("tenants", "tenant_search")
     TENANTS_FIELD_NUMBER: _ClassVar[int]
     TENANT_SEARCH_FIELD_NUMBER: _ClassVar[int]
-    with_others: bool
     tenants: _containers.RepeatedScalarFieldContainer[str]
     tenant_search: str
-    def __init__(self, with_others: _Optional[bool] = ..., tenants: _Optional[_Iterable[str]] = ..., tenant_search: _Optional[str] = ...) -> None: ...
+    def __init__(self, tenants: _Optional[_Iterable[str]] = ..., tenant_search: _Optional[str] = ...) -> None: ...
 
 class DescribeResponse(_message.Message):
-    __slots__ = ("descriptions", "silences")
-    DESCRIPTIONS_FIELD_NUMBER: _ClassVar[int]
-    SILENCES_FIELD_NUMBER: _ClassVar[int]
-    descriptions: _containers.RepeatedCompositeFieldContainer[Description]
-    silences: _containers.RepeatedCompositeFieldContainer[Silence]
-    def __init__(self, descriptions: _Optional[_Iterable[_Union[Description, _Mapping[str, object]]]] = ..., silences: _Optional[_Iterable[_Union[Silence, _Mapping[str, object]]]] = ...) -> None: ...
+    __slots__ = ("description",)
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    description: Description
+    def __init__(self, description: _Optional[_Union[Description, _Mapping[str, object]]] = ...) -> None: ...
 
 class Description(_message.Message):
-    __slots__ = ("card", "is_zonal", "places", "refused", "counts", "peers", "load", "verdict", "busiest_tenants")
+    __slots__ = ("card", "is_zonal", "places", "refused", "counters", "peers", "load")
     class RefusedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -344,21 +308,17 @@ class Description(_message.Message):
     IS_ZONAL_FIELD_NUMBER: _ClassVar[int]
     PLACES_FIELD_NUMBER: _ClassVar[int]
     REFUSED_FIELD_NUMBER: _ClassVar[int]
-    COUNTS_FIELD_NUMBER: _ClassVar[int]
+    COUNTERS_FIELD_NUMBER: _ClassVar[int]
     PEERS_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
-    VERDICT_FIELD_NUMBER: _ClassVar[int]
-    BUSIEST_TENANTS_FIELD_NUMBER: _ClassVar[int]
     card: CardResponse
     is_zonal: bool
     places: _containers.RepeatedCompositeFieldContainer[MemberPlace]
     refused: _containers.ScalarMap[str, str]
-    counts: Counts
-    peers: _containers.RepeatedCompositeFieldContainer[PeerState]
+    counters: _inspect_pb2.NodeCounters
+    peers: _containers.RepeatedCompositeFieldContainer[_inspect_pb2.PeerConnection]
     load: _inspect_pb2.NodeLoad
-    verdict: _inspect_pb2.ClusterVerdict
-    busiest_tenants: _inspect_pb2.BusiestTenants
-    def __init__(self, card: _Optional[_Union[CardResponse, _Mapping[str, object]]] = ..., is_zonal: _Optional[bool] = ..., places: _Optional[_Iterable[_Union[MemberPlace, _Mapping[str, object]]]] = ..., refused: _Optional[_Mapping[str, str]] = ..., counts: _Optional[_Union[Counts, _Mapping[str, object]]] = ..., peers: _Optional[_Iterable[_Union[PeerState, _Mapping[str, object]]]] = ..., load: _Optional[_Union[_inspect_pb2.NodeLoad, _Mapping[str, object]]] = ..., verdict: _Optional[_Union[_inspect_pb2.ClusterVerdict, _Mapping[str, object]]] = ..., busiest_tenants: _Optional[_Union[_inspect_pb2.BusiestTenants, _Mapping[str, object]]] = ...) -> None: ...
+    def __init__(self, card: _Optional[_Union[CardResponse, _Mapping[str, object]]] = ..., is_zonal: _Optional[bool] = ..., places: _Optional[_Iterable[_Union[MemberPlace, _Mapping[str, object]]]] = ..., refused: _Optional[_Mapping[str, str]] = ..., counters: _Optional[_Union[_inspect_pb2.NodeCounters, _Mapping[str, object]]] = ..., peers: _Optional[_Iterable[_Union[_inspect_pb2.PeerConnection, _Mapping[str, object]]]] = ..., load: _Optional[_Union[_inspect_pb2.NodeLoad, _Mapping[str, object]]] = ...) -> None: ...
 
 class MemberPlace(_message.Message):
     __slots__ = ("address", "zone", "weight", "release", "share_ratio")
@@ -374,66 +334,6 @@ class MemberPlace(_message.Message):
     share_ratio: float
     def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., weight: _Optional[int] = ..., release: _Optional[str] = ..., share_ratio: _Optional[float] = ...) -> None: ...
 
-class Counts(_message.Message):
-    __slots__ = ("cached_answers", "cached_bytes", "cache_asked", "cache_given", "owned", "near", "passed_on", "unanswered", "answered_for_peers", "joined", "left", "engine_losses")
-    CACHED_ANSWERS_FIELD_NUMBER: _ClassVar[int]
-    CACHED_BYTES_FIELD_NUMBER: _ClassVar[int]
-    CACHE_ASKED_FIELD_NUMBER: _ClassVar[int]
-    CACHE_GIVEN_FIELD_NUMBER: _ClassVar[int]
-    OWNED_FIELD_NUMBER: _ClassVar[int]
-    NEAR_FIELD_NUMBER: _ClassVar[int]
-    PASSED_ON_FIELD_NUMBER: _ClassVar[int]
-    UNANSWERED_FIELD_NUMBER: _ClassVar[int]
-    ANSWERED_FOR_PEERS_FIELD_NUMBER: _ClassVar[int]
-    JOINED_FIELD_NUMBER: _ClassVar[int]
-    LEFT_FIELD_NUMBER: _ClassVar[int]
-    ENGINE_LOSSES_FIELD_NUMBER: _ClassVar[int]
-    cached_answers: int
-    cached_bytes: int
-    cache_asked: int
-    cache_given: int
-    owned: int
-    near: int
-    passed_on: int
-    unanswered: int
-    answered_for_peers: int
-    joined: int
-    left: int
-    engine_losses: int
-    def __init__(self, cached_answers: _Optional[int] = ..., cached_bytes: _Optional[int] = ..., cache_asked: _Optional[int] = ..., cache_given: _Optional[int] = ..., owned: _Optional[int] = ..., near: _Optional[int] = ..., passed_on: _Optional[int] = ..., unanswered: _Optional[int] = ..., answered_for_peers: _Optional[int] = ..., joined: _Optional[int] = ..., left: _Optional[int] = ..., engine_losses: _Optional[int] = ...) -> None: ...
-
-class PeerState(_message.Message):
-    __slots__ = ("address", "is_connected", "breaker", "in_flight", "asked", "answered", "failed", "protocol", "trouble")
-    ADDRESS_FIELD_NUMBER: _ClassVar[int]
-    IS_CONNECTED_FIELD_NUMBER: _ClassVar[int]
-    BREAKER_FIELD_NUMBER: _ClassVar[int]
-    IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
-    ASKED_FIELD_NUMBER: _ClassVar[int]
-    ANSWERED_FIELD_NUMBER: _ClassVar[int]
-    FAILED_FIELD_NUMBER: _ClassVar[int]
-    PROTOCOL_FIELD_NUMBER: _ClassVar[int]
-    TROUBLE_FIELD_NUMBER: _ClassVar[int]
-    address: str
-    is_connected: bool
-    breaker: str
-    in_flight: int
-    asked: int
-    answered: int
-    failed: int
-    protocol: int
-    trouble: str
-    def __init__(self, address: _Optional[str] = ..., is_connected: _Optional[bool] = ..., breaker: _Optional[str] = ..., in_flight: _Optional[int] = ..., asked: _Optional[int] = ..., answered: _Optional[int] = ..., failed: _Optional[int] = ..., protocol: _Optional[int] = ..., trouble: _Optional[str] = ...) -> None: ...
-
-class Silence(_message.Message):
-    __slots__ = ("address", "reason", "zone")
-    ADDRESS_FIELD_NUMBER: _ClassVar[int]
-    REASON_FIELD_NUMBER: _ClassVar[int]
-    ZONE_FIELD_NUMBER: _ClassVar[int]
-    address: str
-    reason: str
-    zone: str
-    def __init__(self, address: _Optional[str] = ..., reason: _Optional[str] = ..., zone: _Optional[str] = ...) -> None: ...
-
 class LeaveRequest(_message.Message):
     __slots__ = ("all_tenants",)
     ALL_TENANTS_FIELD_NUMBER: _ClassVar[int]
@@ -444,41 +344,17 @@ class LeaveResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
-class OwnerRequest(_message.Message):
-    __slots__ = ("tenant", "schema_version", "question")
-    TENANT_FIELD_NUMBER: _ClassVar[int]
-    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
-    QUESTION_FIELD_NUMBER: _ClassVar[int]
-    tenant: str
-    schema_version: str
-    question: Question
-    def __init__(self, tenant: _Optional[str] = ..., schema_version: _Optional[str] = ..., question: _Optional[_Union[Question, _Mapping[str, object]]] = ...) -> None: ...
-
-class OwnerResponse(_message.Message):
-    __slots__ = ("schema_version", "owners", "error")
-    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
-    OWNERS_FIELD_NUMBER: _ClassVar[int]
-    ERROR_FIELD_NUMBER: _ClassVar[int]
-    schema_version: str
-    owners: _containers.RepeatedCompositeFieldContainer[MemberPlace]
-    error: Error
-    def __init__(self, schema_version: _Optional[str] = ..., owners: _Optional[_Iterable[_Union[MemberPlace, _Mapping[str, object]]]] = ..., error: _Optional[_Union[Error, _Mapping[str, object]]] = ...) -> None: ...
-
 class DrainRequest(_message.Message):
-    __slots__ = ("address", "force")
+    __slots__ = ("address",)
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
-    FORCE_FIELD_NUMBER: _ClassVar[int]
     address: str
-    force: bool
-    def __init__(self, address: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
+    def __init__(self, address: _Optional[str] = ...) -> None: ...
 
 class DrainResponse(_message.Message):
-    __slots__ = ("error", "was_unreachable")
+    __slots__ = ("error",)
     ERROR_FIELD_NUMBER: _ClassVar[int]
-    WAS_UNREACHABLE_FIELD_NUMBER: _ClassVar[int]
     error: Error
-    was_unreachable: bool
-    def __init__(self, error: _Optional[_Union[Error, _Mapping[str, object]]] = ..., was_unreachable: _Optional[bool] = ...) -> None: ...
+    def __init__(self, error: _Optional[_Union[Error, _Mapping[str, object]]] = ...) -> None: ...
 
 class DismissRequest(_message.Message):
     __slots__ = ("address",)

@@ -9,10 +9,12 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class DescribeClusterRequest(_message.Message):
-    __slots__ = ("tenant_search",)
+    __slots__ = ("tenant_search", "with_details")
     TENANT_SEARCH_FIELD_NUMBER: _ClassVar[int]
+    WITH_DETAILS_FIELD_NUMBER: _ClassVar[int]
     tenant_search: str
-    def __init__(self, tenant_search: _Optional[str] = ...) -> None: ...
+    with_details: bool
+    def __init__(self, tenant_search: _Optional[str] = ..., with_details: _Optional[bool] = ...) -> None: ...
 
 class DescribeClusterResponse(_message.Message):
     __slots__ = ("nodes", "distributed", "zonal", "decision_sink", "verdict", "busiest_tenants")
@@ -77,7 +79,7 @@ class TenantCalls(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., calls: _Optional[int] = ..., errors: _Optional[int] = ..., time_s: _Optional[float] = ...) -> None: ...
 
 class ClusterNode(_message.Message):
-    __slots__ = ("address", "zone", "release", "share", "state", "problem", "load", "absence")
+    __slots__ = ("address", "zone", "release", "share", "state", "problem", "load", "absence", "details")
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
@@ -86,6 +88,7 @@ class ClusterNode(_message.Message):
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
     ABSENCE_FIELD_NUMBER: _ClassVar[int]
+    DETAILS_FIELD_NUMBER: _ClassVar[int]
     address: str
     zone: str
     release: str
@@ -94,7 +97,81 @@ class ClusterNode(_message.Message):
     problem: str
     load: NodeLoad
     absence: str
-    def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., release: _Optional[str] = ..., share: _Optional[float] = ..., state: _Optional[str] = ..., problem: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping[str, object]]] = ..., absence: _Optional[str] = ...) -> None: ...
+    details: NodeDetails
+    def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., release: _Optional[str] = ..., share: _Optional[float] = ..., state: _Optional[str] = ..., problem: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping[str, object]]] = ..., absence: _Optional[str] = ..., details: _Optional[_Union[NodeDetails, _Mapping[str, object]]] = ...) -> None: ...
+
+class NodeDetails(_message.Message):
+    __slots__ = ("weight", "members", "refused", "counters", "peers")
+    class RefusedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    WEIGHT_FIELD_NUMBER: _ClassVar[int]
+    MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
+    COUNTERS_FIELD_NUMBER: _ClassVar[int]
+    PEERS_FIELD_NUMBER: _ClassVar[int]
+    weight: int
+    members: _containers.RepeatedScalarFieldContainer[str]
+    refused: _containers.ScalarMap[str, str]
+    counters: NodeCounters
+    peers: _containers.RepeatedCompositeFieldContainer[PeerConnection]
+    def __init__(self, weight: _Optional[int] = ..., members: _Optional[_Iterable[str]] = ..., refused: _Optional[_Mapping[str, str]] = ..., counters: _Optional[_Union[NodeCounters, _Mapping[str, object]]] = ..., peers: _Optional[_Iterable[_Union[PeerConnection, _Mapping[str, object]]]] = ...) -> None: ...
+
+class NodeCounters(_message.Message):
+    __slots__ = ("cached_answers", "cached_bytes", "cache_lookups", "cache_hits", "owned", "near", "passed_on", "unanswered", "answered_for_peers", "joined", "left", "engine_losses")
+    CACHED_ANSWERS_FIELD_NUMBER: _ClassVar[int]
+    CACHED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    CACHE_LOOKUPS_FIELD_NUMBER: _ClassVar[int]
+    CACHE_HITS_FIELD_NUMBER: _ClassVar[int]
+    OWNED_FIELD_NUMBER: _ClassVar[int]
+    NEAR_FIELD_NUMBER: _ClassVar[int]
+    PASSED_ON_FIELD_NUMBER: _ClassVar[int]
+    UNANSWERED_FIELD_NUMBER: _ClassVar[int]
+    ANSWERED_FOR_PEERS_FIELD_NUMBER: _ClassVar[int]
+    JOINED_FIELD_NUMBER: _ClassVar[int]
+    LEFT_FIELD_NUMBER: _ClassVar[int]
+    ENGINE_LOSSES_FIELD_NUMBER: _ClassVar[int]
+    cached_answers: int
+    cached_bytes: int
+    cache_lookups: int
+    cache_hits: int
+    owned: int
+    near: int
+    passed_on: int
+    unanswered: int
+    answered_for_peers: int
+    joined: int
+    left: int
+    engine_losses: int
+    def __init__(self, cached_answers: _Optional[int] = ..., cached_bytes: _Optional[int] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., owned: _Optional[int] = ..., near: _Optional[int] = ..., passed_on: _Optional[int] = ..., unanswered: _Optional[int] = ..., answered_for_peers: _Optional[int] = ..., joined: _Optional[int] = ..., left: _Optional[int] = ..., engine_losses: _Optional[int] = ...) -> None: ...
+
+class PeerConnection(_message.Message):
+    __slots__ = ("address", "is_connected", "breaker", "in_flight", "asked", "answered", "failed", "protocol", "trouble", "given_up")
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    IS_CONNECTED_FIELD_NUMBER: _ClassVar[int]
+    BREAKER_FIELD_NUMBER: _ClassVar[int]
+    IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    ASKED_FIELD_NUMBER: _ClassVar[int]
+    ANSWERED_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    PROTOCOL_FIELD_NUMBER: _ClassVar[int]
+    TROUBLE_FIELD_NUMBER: _ClassVar[int]
+    GIVEN_UP_FIELD_NUMBER: _ClassVar[int]
+    address: str
+    is_connected: bool
+    breaker: str
+    in_flight: int
+    asked: int
+    answered: int
+    failed: int
+    protocol: int
+    trouble: str
+    given_up: int
+    def __init__(self, address: _Optional[str] = ..., is_connected: _Optional[bool] = ..., breaker: _Optional[str] = ..., in_flight: _Optional[int] = ..., asked: _Optional[int] = ..., answered: _Optional[int] = ..., failed: _Optional[int] = ..., protocol: _Optional[int] = ..., trouble: _Optional[str] = ..., given_up: _Optional[int] = ...) -> None: ...
 
 class NodeLoad(_message.Message):
     __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes", "intervals", "memory_limit_bytes", "index_bytes", "busiest_tenants", "latest_calls", "warning", "unacknowledged_commits", "lease", "own_findings", "unfit_preload_count", "max_outage_staleness_s")
@@ -252,22 +329,26 @@ class CallOutcomes(_message.Message):
     def __init__(self, ok: _Optional[int] = ..., failed: _Optional[int] = ..., refused: _Optional[int] = ..., invalid: _Optional[int] = ...) -> None: ...
 
 class FindOwnerRequest(_message.Message):
-    __slots__ = ("tenant_id", "entity", "permission", "subject")
+    __slots__ = ("tenant_id", "entity", "permission", "subject", "schema_version")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     ENTITY_FIELD_NUMBER: _ClassVar[int]
     PERMISSION_FIELD_NUMBER: _ClassVar[int]
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     entity: _base_pb2.Entity
     permission: str
     subject: _base_pb2.Subject
-    def __init__(self, tenant_id: _Optional[str] = ..., entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., permission: _Optional[str] = ..., subject: _Optional[_Union[_base_pb2.Subject, _Mapping[str, object]]] = ...) -> None: ...
+    schema_version: str
+    def __init__(self, tenant_id: _Optional[str] = ..., entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., permission: _Optional[str] = ..., subject: _Optional[_Union[_base_pb2.Subject, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ...) -> None: ...
 
 class FindOwnerResponse(_message.Message):
-    __slots__ = ("owners",)
+    __slots__ = ("owners", "schema_version")
     OWNERS_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     owners: _containers.RepeatedCompositeFieldContainer[CheckOwner]
-    def __init__(self, owners: _Optional[_Iterable[_Union[CheckOwner, _Mapping[str, object]]]] = ...) -> None: ...
+    schema_version: str
+    def __init__(self, owners: _Optional[_Iterable[_Union[CheckOwner, _Mapping[str, object]]]] = ..., schema_version: _Optional[str] = ...) -> None: ...
 
 class CheckOwner(_message.Message):
     __slots__ = ("address", "zone")

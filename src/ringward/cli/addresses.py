@@ -10,19 +10,14 @@ _URL = re.compile(r"(https?|grpcs?)://(?:[^/]*@)?(\[[^]]*]|[^:/?#]*)", re.IGNORE
 _LOOPBACK = ("127.0.0.1", "[::1]")
 
 
-def url_error_message(address: str, *, port: str = "gRPC", default: int = 3478) -> str:
-    """Return an error message if the address is a URL, else an empty string.
-
-    Args:
-        port: The kind of port that the address should name, such as ``gRPC`` or ``peer``.
-        default: The usual number of that port.
-    """
+def url_error_message(address: str) -> str:
+    """Return an error message if the address is a URL, else an empty string."""
     if not (url := _URL.match(address)):
         return ""
-    tls = ", and --tls for encryption" if port == "gRPC" and url[1].lower().endswith("s") else ""
+    tls = ", and --tls for encryption" if url[1].lower().endswith("s") else ""
     return (
-        f"expected HOST:PORT, got a URL ({url[1]}://{url[2]}…). Give the node's {port} port{tls}:"
-        f" by default {url[2] or 'HOST'}:{default}, while 3476 is for REST and the console"
+        f"expected HOST:PORT, got a URL ({url[1]}://{url[2]}…). Give the node's gRPC port{tls}:"
+        f" by default {url[2] or 'HOST'}:3478, while 3476 is for REST and the console"
     )
 
 

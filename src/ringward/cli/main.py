@@ -91,7 +91,7 @@ _NAME_WIDTH = len("completion")  # so that the descriptions of all groups begin 
 
 # These commands don't warn of an unknown RINGWARD_ variable. `completion` runs at the start of each shell. The others
 # load a node's configuration, which refuses such a variable.
-_WITHOUT_VARIABLE_WARNINGS = ("serve", "config", "migrate", "repair", "cluster", "completion")
+_WITHOUT_VARIABLE_WARNINGS = ("serve", "config", "migrate", "repair", "completion")
 
 
 class _LazyGroup(click.Group):

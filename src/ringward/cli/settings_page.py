@@ -52,9 +52,8 @@ database:
 - **A setting that your other settings make ineffective** causes a warning. For example, the node warns if you set
   `metrics.port` but not `metrics.enabled`.
 - **Commands other than `serve`** validate only the settings that they use. You can therefore give them a node's
-  configuration file without also setting that node's environment variables. `ringward cluster` uses the settings for
-  calls between nodes: the port, the cluster key and the certificates. `ringward migrate`, `ringward repair` and
-  `ringward lease` use the settings for connections to PostgreSQL's primary. For these four commands, an unknown key in
+  configuration file without also setting that node's environment variables. `ringward migrate`, `ringward repair` and
+  `ringward lease` use the settings for connections to PostgreSQL's primary. For these three commands, an unknown key in
   a section that the command doesn't use causes only a warning.
 - **Durations** have units: `30s`, `15m`, `1h30m`.
 - **Sizes** have a unit, as in `10MiB` or `512kB`, or are a number of bytes. A percentage, such as `5%`, refers to the

@@ -50,7 +50,6 @@ from ringward.config.sources import RawSetting, SourceSettings, from_environment
 from ringward.model.caller import Role
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import InvalidRequest
-from ringward.node.cluster_access import ClusterAccess
 from ringward.node.settings import (
     ClusterSettings,
     DatabaseEngine,
@@ -258,25 +257,6 @@ def node_settings(configuration: Configuration) -> NodeSettings:
         operations=_operations_settings(configuration),
         profiler=_profiler_settings(configuration),
         decisions=_decision_log_settings(configuration),
-    )
-
-
-def cluster_access(configuration: Configuration, address: str = "") -> ClusterAccess:
-    """Return what is needed to connect to the nodes of a cluster with this configuration.
-
-    Args:
-        address: The peer address of one node; empty for localhost.
-
-    Raises:
-        InvalidConfiguration: The configuration has problems.
-    """
-    if configuration.problems:
-        raise InvalidConfiguration(configuration.problems)
-    return ClusterAccess(
-        address=address or f"localhost:{configuration.integer('distributed.port')}",
-        key=configuration.text("distributed.cluster_key"),
-        tls=_tls_settings(configuration, "distributed.tls"),
-        server_name=configuration.text("server.name_override"),
     )
 
 
@@ -531,7 +511,6 @@ def _rest_settings(configuration: Configuration) -> RestSettings | None:
 def _cluster_settings(configuration: Configuration) -> ClusterSettings | None:
     if not configuration.is_on("distributed.enabled"):
         return None
-    access = cluster_access(configuration)
     return ClusterSettings(
         engine=configuration.text("distributed.address"),
         host=configuration.text("distributed.host"),
@@ -544,9 +523,9 @@ def _cluster_settings(configuration: Configuration) -> ClusterSettings | None:
         release=installed_version(),
         is_zonal=configuration.text("distributed.scope") == "zone",
         forwarding=Forwarding(configuration.text("distributed.forward")),
-        key=access.key,
-        tls=access.tls,
-        server_name=access.server_name,
+        key=configuration.text("distributed.cluster_key"),
+        tls=_tls_settings(configuration, "distributed.tls"),
+        server_name=configuration.text("server.name_override"),
     )
 
 

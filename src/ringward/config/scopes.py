@@ -1,6 +1,6 @@
 """Says which settings a command uses, and how they are checked.
 
-Commands such as ``migrate`` and ``cluster status`` read a node's configuration file, but often run without that node's
+Commands such as ``migrate`` and ``health`` read a node's configuration file, but often run without that node's
 variables and flags. The settings that they don't use may then be incomplete, which must not stop them.
 """
 
@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
 from ringward.config.checks import check_database, check_together
-from ringward.config.security_checks import tls_problems
 from ringward.config.setting import Value
 from ringward.config.settings_table import SETTINGS_BY_KEY
 from ringward.config.unused_settings import unused_setting_warnings
@@ -30,18 +29,10 @@ class SettingScope(NamedTuple):
     keys: frozenset[str]
     check: Callable[[_Values, _Places], _Findings]
 
-    def without(self, key: str) -> SettingScope:
-        """Return the scope for a command that has no use for one of the settings."""
-        return self._replace(keys=self.keys - {key})
-
 
 def _check_node(values: _Values, places: _Places) -> _Findings:
     problems, warnings = check_together(values, places)
     return problems, [*warnings, *unused_setting_warnings(values, places)]
-
-
-def _check_peer_calls(values: _Values, _places: _Places) -> _Findings:
-    return tls_problems(values, "distributed.tls"), ()
 
 
 def _keys(*prefixes: str) -> frozenset[str]:
@@ -65,8 +56,5 @@ DATABASE_CONNECTIONS = SettingScope(
 )
 """The settings for connections to the writer, for commands that work on the database without a node."""
 
-PEER_CALLS = SettingScope(
-    _keys("distributed.port", "distributed.cluster_key", "distributed.tls.", "server.name_override"),
-    _check_peer_calls,
-)
-"""The settings for calls to a node's peer port."""
+PEER_PORT = SettingScope(_keys("distributed.port"), lambda _values, _places: ((), ()))
+"""The setting that tells the nodes of one machine apart."""

@@ -24,7 +24,7 @@ from ringward.cluster.member import Member
 from ringward.cluster.membership.backends import membership_of
 from ringward.cluster.membership.base import PeerTls
 from ringward.cluster.membership.member_tracker import MemberTracker
-from ringward.cluster.peers.admin import NodeCounts, RemoteClusterAdmin
+from ringward.cluster.peers.admin import NodeCounts, RemotePeerAdmin
 from ringward.cluster.peers.client import PeerClient
 from ringward.cluster.peers.forwarding import Forwarder
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
@@ -168,7 +168,6 @@ class Cluster:
             member_tracker=self.member_tracker,
             peers=self.peers,
             placement=self.router.placement,
-            resolver=check_stack.resolver,
             peer_client=self._peer_client,
             is_zonal=settings.is_zonal,
             stop=stop,
@@ -248,10 +247,10 @@ class Cluster:
         other_zones = {each.address for each in self.member_tracker.members if not self._shares_ring(each)}
 
         async def tell(address: str) -> None:
-            with suppress(NoAnswer):  # also raised if the peer's release does not have this call
+            with suppress(NoAnswer):
                 await self._peer_client.tell_leave(address, () if address in other_zones else tenants)
                 if self.admin.is_drained:
-                    await RemoteClusterAdmin(self._peer_client, address).dismiss(self.address)
+                    await RemotePeerAdmin(self._peer_client, address).dismiss(self.address)
 
         members = [member.address for member in self.member_tracker.members]
         # In a rollout, a new node counts this one as a member before this one has found it.

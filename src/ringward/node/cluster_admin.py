@@ -1,24 +1,22 @@
-"""Handles operators' cluster commands on a node, and collects the reports of its peers."""
+"""Handles operators' calls about the cluster on a node, and collects the reports of its peers."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import replace
 
 import structlog
 
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.placement import Placement
-from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
-from ringward.cluster.invoker.state.state import StateRequest
+from ringward.cluster.member import Member
 from ringward.cluster.membership.absences import Absence
 from ringward.cluster.membership.member_tracker import MemberTracker
 from ringward.cluster.peers.admin import (
-    KeyOwners,
+    MemberShare,
     NodeCounts,
     NodeReport,
-    RemoteClusterAdmin,
+    RemotePeerAdmin,
     UnreachableNode,
     places_of,
     rings_of,
@@ -29,7 +27,6 @@ from ringward.cluster.peers.peers import Peers
 from ringward.cluster.task_group import all_results
 from ringward.model.check import Question
 from ringward.model.errors import AuthzError, NotFound, Unavailable
-from ringward.node.busiest_tenants import keep_listed
 from ringward.node.overview.description import description_of, refused_nodes, unreachable_node
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, DescribeClusterResponse, NodeLoad
 
@@ -39,7 +36,7 @@ _ASKED_AT_ONCE = 64
 
 
 class NodeClusterAdmin:
-    """Implements ``ClusterAdmin`` for one node.
+    """Implements ``ClusterAdmin`` for the API, and ``PeerAdmin`` for the other nodes.
 
     Args:
         info: Returns the node's identity and current state.
@@ -60,7 +57,6 @@ class NodeClusterAdmin:
         member_tracker: MemberTracker,
         peers: Peers,
         placement: Placement,
-        resolver: SnapshotResolver,
         peer_client: PeerClient,
         is_zonal: bool,
         stop: Callable[[], None],
@@ -72,7 +68,6 @@ class NodeClusterAdmin:
         self._member_tracker = member_tracker
         self._peers = peers
         self._placement = placement
-        self._resolver = resolver
         self._peer_client = peer_client
         self._is_zonal = is_zonal
         self._stop = stop
@@ -80,57 +75,62 @@ class NodeClusterAdmin:
     def __repr__(self) -> str:
         return f"<NodeClusterAdmin of {self._info().member.address}>"
 
-    async def describe(
-        self, *, with_others: bool, tenants: Sequence[str] = (), search: str = ""
-    ) -> Sequence[NodeReport | UnreachableNode]:
-        """Return this node's report, followed by those of the others if requested; see ``ClusterAdmin``."""
-        own, others = await self._reports(with_others=with_others, tenants=tenants, search=search)
-        if not with_others:
-            return [own]
-        description = description_of(own, others, tenants)
-        for report in (own, *others):
-            if isinstance(report, NodeReport) and report.load and report.load.HasField("busiest_tenants"):
-                keep_listed(report.load.busiest_tenants)
-        busiest = description.busiest_tenants if description.HasField("busiest_tenants") else None
-        return [replace(own, verdict=description.verdict, busiest_tenants=busiest), *others]
+    async def report(self, tenants: Sequence[str] = (), search: str = "") -> NodeReport:
+        """Return this node's report; see ``PeerAdmin``."""
+        places = await asyncio.to_thread(places_of, self._member_tracker.members, is_zonal=self._is_zonal)
+        return await self._own_report(places, tenants, search)
 
-    async def describe_cluster(self, tenants: Sequence[str], search: str) -> DescribeClusterResponse:
-        """Return the description of the whole cluster for the API; see ``describe`` for the arguments."""
-        own, others = await self._reports(with_others=True, tenants=tenants, search=search)
-        return description_of(own, others, tenants)
+    async def describe_cluster(
+        self, tenants: Sequence[str], search: str, with_details: bool
+    ) -> DescribeClusterResponse:
+        """Return the description of the whole cluster; see ``Describe``."""
+        members = self._member_tracker.members
+        others = self._expected()
+        places = await asyncio.to_thread(places_of, members, is_zonal=self._is_zonal)
+        room = asyncio.Semaphore(_ASKED_AT_ONCE)
+        # A TaskGroup refers to this task, which leaves a reference cycle if the call is cancelled.
+        reports = await all_results(self._report_of(other, tenants, search, room) for other in others)
+        own = await self._own_report(places, tenants, search)
+        return description_of(own, reports, tenants, with_details=with_details)
 
-    async def owners(self, tenant: str, schema_version: str, question: Question) -> KeyOwners:
+    async def owners(self, tenant: str, question: Question) -> Sequence[Member]:
         """Return the owner of a question in each ring; see ``ClusterAdmin``."""
-        resolved = await self._resolver.resolve(StateRequest(tenant, schema_version=schema_version))
         members = {member.address: member for member in self._member_tracker.members}
         rings = await asyncio.to_thread(rings_of, members.values(), is_zonal=self._is_zonal)
-        owners = [self._placement.owner(tenant, question, ring) for ring in rings]
-        return KeyOwners(resolved.state.schema_version, tuple(members[owner] for owner in owners))
+        return [members[self._placement.owner(tenant, question, ring)] for ring in rings]
 
-    async def drain(self, address: str, *, force: bool = False) -> bool:
-        """Make a member leave the cluster and stop, or dismiss an unreachable node; see ``ClusterAdmin``."""
+    async def stop(self, address: str) -> None:
+        """Make this node leave the cluster and stop; see ``PeerAdmin``."""
         me = self._info().member.address
-        if address in ("", me):
-            log.info("told to leave the cluster and stop", address=me)
-            self.is_drained = True
-            self._stop()
+        if address not in ("", me):
+            raise NotFound(f"{address} was not drained: the node that was called is {me}")
+        log.info("told to leave the cluster and stop", address=me)
+        self.is_drained = True
+        self._stop()
+
+    async def drain(self, address: str, *, force: bool) -> bool:
+        """Make a member leave the cluster and stop, or dismiss an unreachable node; see ``ClusterAdmin``."""
+        if address == self._info().member.address:
+            await self.stop(address)
             return True
         if address in self._others():
             try:
-                return await RemoteClusterAdmin(self._peer_client, address).drain("")
+                await RemotePeerAdmin(self._peer_client, address).stop(address)
             except NoAnswer as silence:
                 # One failed call does not show that a member is gone.
                 if not force or address not in self._member_tracker.unreachable:
                     self._member_tracker.suspect(address)
                     advice = "if it is gone for good, repeat the command with --force in a few seconds"
                     raise Unavailable(f"{silence}; {advice}") from silence
+            else:
+                return True
         if not force:
             raise NotFound(f"{self._no_member(address)}; if it is gone for good, add --force")
         await self._dismiss_everywhere(address)
         return False
 
     async def dismiss(self, address: str) -> bool:
-        """Stop expecting a drained node; see ``ClusterAdmin``."""
+        """Stop expecting a drained node; see ``PeerAdmin``."""
         was_unreachable = self._member_tracker.dismiss(address)
         if was_unreachable:
             log.info("an unreachable node was drained", peer=address)
@@ -158,7 +158,7 @@ class NodeClusterAdmin:
         async def tell(member: str) -> bool:
             try:
                 async with room:
-                    return await RemoteClusterAdmin(self._peer_client, member).dismiss(address)
+                    return await RemotePeerAdmin(self._peer_client, member).dismiss(address)
             except NoAnswer as silence:
                 failures.append(str(silence))
                 return False
@@ -180,9 +180,8 @@ class NodeClusterAdmin:
         me = self._info().member.address
         return sorted(member.address for member in self._member_tracker.members if member.address != me)
 
-    async def _reports(
-        self, *, with_others: bool, tenants: Sequence[str], search: str
-    ) -> tuple[NodeReport, Sequence[NodeReport | UnreachableNode]]:
+    def _expected(self) -> Sequence[Absence]:
+        """Return the other members and the absent nodes, sorted by address."""
         members = self._member_tracker.members
         me = self._info().member
         others = {member.address: Absence(member) for member in members if member.address != me.address}
@@ -191,12 +190,11 @@ class NodeClusterAdmin:
                 # Without a reason the member is still called, since it may have recovered since its last probe.
                 others[address] = Absence(absence.member, kind=absence.kind)
         # Include the absent nodes, so that they are reported as unreachable. A member's entry overrides an absence.
-        others = {**self._member_tracker.absent, **others} if with_others else {}
-        places = await asyncio.to_thread(places_of, members, is_zonal=self._is_zonal)
-        room = asyncio.Semaphore(_ASKED_AT_ONCE)
-        # A TaskGroup refers to this task, which leaves a reference cycle if the call is cancelled.
-        reports = await all_results(self._report_of(others[key], tenants, search, room) for key in sorted(others))
-        mine = NodeReport(
+        others = {**self._member_tracker.absent, **others}
+        return [others[address] for address in sorted(others)]
+
+    async def _own_report(self, places: tuple[MemberShare, ...], tenants: Sequence[str], search: str) -> NodeReport:
+        return NodeReport(
             info=self._info(),
             is_zonal=self._is_zonal,
             places=places,
@@ -206,7 +204,6 @@ class NodeClusterAdmin:
             peers=self._peers.states,
             load=await self._load(tenants, search),
         )
-        return mine, reports
 
     async def _report_of(
         self, node: Absence, tenants: Sequence[str], search: str, room: asyncio.Semaphore
@@ -219,11 +216,9 @@ class NodeClusterAdmin:
             return _unreachable(node)
         try:
             async with room:
-                other = RemoteClusterAdmin(self._peer_client, node.member.address)
-                (found,) = await other.describe(with_others=False, tenants=tenants, search=search)
+                return await RemotePeerAdmin(self._peer_client, node.member.address).report(tenants, search)
         except (NoAnswer, AuthzError) as error:
             return _unreachable(node._replace(reason=str(error)))
-        return found
 
 
 def _unreachable(absence: Absence) -> UnreachableNode:

@@ -9,6 +9,7 @@ from ringward.api.limits.background import BackgroundCalls
 from ringward.api.limits.send_budget import SendBudget
 from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
+from ringward.api.rpc.cluster import ClusterService
 from ringward.api.rpc.commit_messages import CommitEncoder, CommitMessages
 from ringward.api.rpc.data import ChangesService, DataService
 from ringward.api.rpc.feed_options import FeedOptions
@@ -92,6 +93,7 @@ def services_of(  # noqa: PLR0913 - the composition root
             "Bundles": BundleListService(storage.bundles),
             "Backup": BackupService(storage, invoker),
             "Inspect": inspect,
+            "Cluster": ClusterService(cluster.admin if cluster else None),
             "Lease": LeaseService(storage.lease, invoker.tenants.commit_wait, describe=describe),
             "Erasure": erasure,
             "Past": PastService(Moments(storage, invoker), invoker, present),

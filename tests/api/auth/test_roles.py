@@ -37,7 +37,8 @@ RPCS = [
     Rpc.of(each) for file in SERVICE_FILES for service in file.services_by_name.values() for each in service.methods
 ]
 LEASE_RPCS = [rpc for rpc in RPCS if rpc.name.startswith("/ringward.v1.Lease/")]
-OTHER_RPCS = [rpc for rpc in RPCS if rpc not in LEASE_RPCS]
+DRAIN = next(rpc for rpc in RPCS if rpc.name == "/ringward.v1.Cluster/Drain")
+OTHER_RPCS = [rpc for rpc in RPCS if rpc not in (*LEASE_RPCS, DRAIN)]
 CHECK = next(rpc for rpc in RPCS if rpc.name == "/base.v1.Permission/Check")
 UNSCOPED = "a-preshared-key-of-the-node"
 LESSER_ROLES = [role for role in Role if role is not Role.ADMIN]
@@ -201,6 +202,17 @@ async def test_the_lease_needs_admin_on_all_tenants_but_any_key_may_wait(tmp_pat
             assert (await call(rpc, secret("root"), request))[0] is StatusCode.OK
             for name in ("only-admin", "stranger", "lesser", "only-check"):
                 assert (await call(rpc, secret(name), request))[0] is of_others, (rpc.name, name)
+
+
+@EVERY_WAY
+async def test_a_drain_needs_admin_and_insight_on_all_tenants(tmp_path, way, grpc_transport):
+    keys = KEYS + entry("root", ["admin"], "['*']") + entry("lesser", LESSER_ROLES, "['*']")
+    async with serving(tmp_path, grpc_transport, keys) as served:
+        call, request = getattr(served, way), DRAIN.request_type(address="a:1")
+        assert (await call(DRAIN, "no-key", request))[0] is StatusCode.UNAUTHENTICATED
+        for key in (secret("only-admin"), secret("lesser"), UNSCOPED):
+            assert (await call(DRAIN, key, request))[0] is StatusCode.PERMISSION_DENIED
+        assert "is in no cluster" in (await call(DRAIN, secret("root"), request))[1]
 
 
 @EVERY_WAY

@@ -212,14 +212,6 @@ async def test_a_bad_item_does_not_send_a_bulk_check_to_memory(storage, node):
     assert (view.outcome, type(typo.outcome), editor.outcome) == (Verdict.DENIED, OutsideSchema, Verdict.ALLOWED)
 
 
-async def test_the_refusal_of_an_earlier_release_is_not_answered_from_memory(storage, node, monkeypatch):
-    monkeypatch.setattr("ringward.api.rpc.peer_calls._IncomingCall._sends_back", lambda *_: False)
-    await lose_writer(node)
-    await storage.tenants.delete("t1")
-    with pytest.raises(Unavailable, match=f"{PEER} refuses the request"):
-        await views(node, "check", IN_OUTAGE)
-
-
 @every_method
 async def test_a_third_node_answers_if_the_owner_is_cut_off_too(storage, node, method):
     async with TwoStacks(storage).connected() as third:
@@ -281,21 +273,6 @@ async def test_the_write_of_a_peer_counts_before_the_next_poll(storage, node):
     await node.peer.heads.read([])
     await write(storage, deleted=[GRANT])
     node.routed.connected.record_peer_write()
-    assert not await views(node, "check", IN_OUTAGE)
-
-
-async def test_a_peer_that_refuses_the_poll_is_still_asked(storage, node):
-    """As one of an earlier release does."""
-
-    def ask_unknown_method(ask, send=node.ask):
-        if ask.options and ask.options.method == pb.METHOD_WRITER_STATUS:
-            ask.options.method = 99
-        send(ask)
-
-    node.ask = ask_unknown_method
-    await lose_writer(node)
-    assert await node.routed.connected.find() is None
-    await write(storage, deleted=[GRANT])
     assert not await views(node, "check", IN_OUTAGE)
 
 

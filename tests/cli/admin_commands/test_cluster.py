@@ -19,14 +19,24 @@ import pytest
 from click.testing import CliRunner, Result
 
 from ringward.cli.main import main
+from ringward.cluster.peers.admin import RemotePeerAdmin
+from ringward.cluster.peers.handshake import ClusterKey
+from ringward.model.errors import NotFound
 from tests.support.client import Client
 from tests.support.patience import PATIENCE_S
+from tests.support.peers import calling
 from tests.support.postgres import Databases
 from tests.support.processes import free_ports
 from tests.support.programs import RINGWARD, ROOT, finished, read_until, started
 
 SCHEMA = "entity user {}\nentity doc {\n relation viewer @user\n permission view = viewer\n}"
 KEY = "a key of the cluster"
+ADMIN, AUDITOR, TENANT_ADMIN, APPLICATION = (f"the-secret-key-of-{name}" for name in ("ann", "bob", "eve", "app"))
+KEYS = [
+    {"name": "admin", "key": ADMIN, "roles": ["admin"], "tenants": ["*"]},
+    {"name": "auditor", "key": AUDITOR, "roles": ["insight"], "tenants": ["*"]},
+    {"name": "tenant-admin", "key": TENANT_ADMIN, "roles": ["admin"], "tenants": ["other"]},
+]
 ZONES = ("east", "east", "west")
 
 
@@ -46,15 +56,10 @@ class Nodes:
         self.running = running
         self.home = home
 
-    def command(self, *arguments: str, at: str = "", key: str = KEY) -> list[str]:
-        return [
-            "cluster",
-            *arguments,
-            f"--address={at or self.running[0].peer}",
-            f"--distributed-cluster-key={key}",
-        ]
+    def command(self, *arguments: str, at: str = "", key: str = ADMIN) -> list[str]:
+        return ["cluster", *arguments, f"--address={at or self.running[0].grpc}", f"--token={key}"]
 
-    def ask(self, *arguments: str, at: str = "", key: str = KEY) -> Result:
+    def ask(self, *arguments: str, at: str = "", key: str = ADMIN) -> Result:
         """What the command gives, in this process."""
         return CliRunner().invoke(main, self.command(*arguments, at=at, key=key), catch_exceptions=False)
 
@@ -81,6 +86,7 @@ class Nodes:
 def three_nodes(uri: str, home: Path, *more: str) -> Iterator[Nodes]:
     ports = free_ports(len(ZONES))
     peers = [f"127.0.0.1:{port}" for port in ports]
+    (home / "keys.yaml").write_text(json.dumps(KEYS))
     with ExitStack() as stack:
         processes = [
             stack.enter_context(
@@ -89,6 +95,7 @@ def three_nodes(uri: str, home: Path, *more: str) -> Iterator[Nodes]:
                     *("--database-engine=postgres", f"--database-uri={uri}", "--distributed-enabled"),
                     *(f"--distributed-address=static://{','.join(peers)}", f"--distributed-cluster-key={KEY}"),
                     *(f"--distributed-port={port}", f"--distributed-advertise=127.0.0.1:{port}"),
+                    *(f"--authn-keys-file={home / 'keys.yaml'}", f"--authn-preshared-keys={APPLICATION}"),
                     *(f"--distributed-zone={zone}", "--log-level=error", *more),
                     home=home,
                 )
@@ -117,7 +124,7 @@ def shared(databases: Databases, tmp_path_factory: pytest.TempPathFactory) -> It
 
 async def _use(nodes: Nodes) -> None:
     async with grpc.aio.insecure_channel(nodes.running[0].grpc) as channel:
-        client = Client(channel)
+        client = Client(channel, authorization=f"Bearer {APPLICATION}")
         await client.write_schema(SCHEMA)
         await client.write("doc:1#viewer@user:ann")
         for _ in range(2):
@@ -128,9 +135,9 @@ async def _use(nodes: Nodes) -> None:
 @pytest.mark.extended
 def test_every_node_lists_all_members_with_their_shares(shared: Nodes) -> None:
     peers = sorted(node.peer for node in shared.running)
-    views = [shared.known("members", at=peer) for peer in peers]
-    for peer, view in zip(peers, views, strict=True):
-        assert view["asked"] == peer
+    for node in shared.running:
+        view = shared.known("members", at=node.grpc)
+        assert view["asked"] == node.peer
         assert [member["address"] for member in view["members"]] == peers
         assert [member["state"] for member in view["members"]] == ["serving"] * 3
         assert sum(member["share_ratio"] for member in view["members"]) == pytest.approx(1)
@@ -157,7 +164,7 @@ def test_zones_are_shown_with_their_totals(shared: Nodes) -> None:
 
 def test_all_nodes_agree_on_who_owns_a_question(shared: Nodes) -> None:
     question = ("owner", "t1", "doc:1", "view", "user:ann")
-    found = [shared.known(*question, at=node.peer) for node in shared.running]
+    found = [shared.known(*question, at=node.grpc) for node in shared.running]
     assert found[0] == found[1] == found[2]
     (owner,) = found[0]["owners"]
     assert owner["address"] in {node.peer for node in shared.running}
@@ -201,31 +208,77 @@ def test_status_reports_cache_and_peer_statistics_per_node(shared: Nodes) -> Non
     assert asking.count("closed") == 2
 
 
-@pytest.mark.extended
-def test_wrong_cluster_key_is_rejected_without_output(shared: Nodes) -> None:
-    for arguments in (("members",), ("status",), ("drain", shared.running[1].peer)):
-        result = shared.ask(*arguments, key="another key")
+@pytest.mark.parametrize(
+    ("command", "key", "complaint"),
+    [
+        ("status", "an-unknown-key", "token"),
+        ("status", APPLICATION, "insight"),
+        ("drain", APPLICATION, "insight"),
+        ("drain", AUDITOR, "admin"),
+        ("drain", TENANT_ADMIN, "all tenants"),
+    ],
+)
+def test_a_key_without_the_roles_is_rejected_without_output(
+    shared: Nodes, command: str, key: str, complaint: str
+) -> None:
+    result = shared.ask(command, *([shared.running[1].peer] if command == "drain" else []), key=key)
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert complaint in result.stderr
+    assert {node["state"] for node in shared.known("status")} == {"serving"}
+
+
+def test_a_key_for_some_tenants_gets_no_details(shared: Nodes) -> None:
+    result = shared.ask("status", "--json", key=TENANT_ADMIN)
+    assert "a key that is valid for all tenants" in result.stderr
+    assert json.loads(shared.ask("status", "--json", key=AUDITOR).stdout)[0]["cache"]
+    nodes = json.loads(result.stdout)
+    assert [node["health"] for node in nodes] == ["serving"] * 3
+    assert {node[name] for node in nodes for name in ("members", "cache", "requests", "events", "peers")} == {None}
+    assert shared.ask("status", key=TENANT_ADMIN).stdout.splitlines()[1].split()[2:] == ["?"] * 12
+    assert [line.split()[2] for line in shared.ask("zones", key=TENANT_ADMIN).stdout.splitlines()[1:]] == ["?", "?"]
+    assert shared.ask("owner", "t1", "doc:1", "view", "user:ann", key=TENANT_ADMIN).exit_code == 1
+
+
+def test_a_peer_port_is_answered_with_the_port_that_is_meant(shared: Nodes) -> None:
+    for arguments in (("status",), ("drain", shared.running[1].peer)):
+        result = shared.ask(*arguments, at=shared.running[0].peer)
         assert (result.exit_code, result.stdout) == (1, "")
-        assert "have different cluster keys" in result.stderr
-        assert KEY not in result.stderr
-    assert shared.running[1].process.poll() is None
+        assert "Give the gRPC port of a node" in result.stderr
+
+
+def test_a_peer_port_in_the_settings_requires_an_address(shared: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ringward.cli.node_commands.command.NodeClient.call", None)  # nothing may be called
+    variables = {"RINGWARD_DISTRIBUTED_PORT": "5002", "RINGWARD_TOKEN": ADMIN}
+    result = CliRunner().invoke(main, ["cluster", "zones"], env=variables, catch_exceptions=False)
+    assert (result.exit_code, "distributed.port 5002" in result.stderr) == (1, True)
+    monkeypatch.undo()
+    variables["RINGWARD_ADDRESS"] = shared.running[2].grpc
+    assert "west" in CliRunner().invoke(main, ["cluster", "zones"], env=variables).stdout
+
+
+async def test_the_peer_port_stops_no_node_in_place_of_another(shared: Nodes) -> None:
+    called, meant, _ = shared.running
+    async with calling("test:1", ClusterKey(KEY)) as client:
+        with pytest.raises(NotFound, match=f"{meant.peer} was not drained"):
+            await RemotePeerAdmin(client, called.peer).stop(meant.peer)
+
+
+def test_a_node_without_a_cluster_is_shown_but_not_drained(tmp_path: Path) -> None:
+    with started("serve", "--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1", home=tmp_path) as process:
+        single = Nodes([Running(process, read_until(process, "gRPC").split()[1], "")], tmp_path)
+        result = single.ask("status")
+        assert (result.exit_code, "Verdict: " in result.stdout, "is in no cluster" in result.stderr) == (0, True, True)
+        (member,) = single.known("members")["members"]
+        result = single.ask("drain", member["address"])
+        assert (result.exit_code, "is in no cluster" in result.stderr) == (1, True)
 
 
 def test_unreachable_node_is_reported_in_one_line() -> None:
     (port,) = free_ports(1)
     result = CliRunner().invoke(main, ["cluster", "members", f"--address=127.0.0.1:{port}"])
     assert result.exit_code == 1
-    assert result.stderr.startswith(f"error: 127.0.0.1:{port} cannot be asked")
+    assert result.stderr.startswith(f"error: 127.0.0.1:{port} cannot be reached")
     assert result.stderr.count("\n") == 1
-
-
-def test_key_and_port_come_from_the_configuration_of_a_node(shared: Nodes, tmp_path: Path) -> None:
-    port = int(shared.running[2].peer.rpartition(":")[2])
-    file = tmp_path / "node.yaml"
-    file.write_text(json.dumps({"distributed": {"enabled": True, "port": port, "cluster_key": KEY}}))
-    result = CliRunner().invoke(main, ["cluster", "zones", f"--config={file}"])
-    assert result.exit_code == 0, result.stderr
-    assert "west" in result.stdout
 
 
 def test_drain_of_an_unknown_node_fails(shared: Nodes) -> None:
@@ -294,7 +347,7 @@ async def _call_while_draining(nodes: Nodes, drained: Running) -> Answers:
     """Calls through the first node until well after another one has ended; none may fail or be wrong."""
     answers, is_over = Answers(), asyncio.Event()
     async with grpc.aio.insecure_channel(nodes.running[0].grpc) as channel:
-        client = Client(channel)
+        client = Client(channel, authorization=f"Bearer {APPLICATION}")
         await client.write_schema(SCHEMA)
         await client.write(*(f"doc:1#viewer@user:{number}" for number in range(40)))
 
@@ -327,9 +380,9 @@ def test_a_node_may_be_asked_to_drain_itself(database: str, tmp_path: Path) -> N
 @pytest.mark.extended
 def test_lines_are_not_truncated_without_a_terminal(shared: Nodes) -> None:
     """As wide as it is, also where a terminal would be narrow."""
-    command = [sys.executable, "-c", RINGWARD, "cluster", "status", f"--address={shared.running[0].peer}"]
+    command = [sys.executable, "-c", RINGWARD, "cluster", "status", f"--address={shared.running[0].grpc}"]
     environment = {"PYTHONPATH": str(ROOT), "HOME": str(shared.home), "COLUMNS": "40"}
-    environment["RINGWARD_DISTRIBUTED_CLUSTER_KEY"] = KEY
+    environment["RINGWARD_TOKEN"] = ADMIN
     result = subprocess.run(command, env=environment, capture_output=True, text=True, check=True, timeout=PATIENCE_S)
     heading, *rows = result.stdout.split("\n\n")[0].splitlines()
     assert heading.endswith("ENGINE LOST")

@@ -23,7 +23,7 @@ UNUSED = [
     {"database.reader.uri": "${READER}"},
     {"decisions.mask": {"a": "b"}},
 ]
-COMMANDS = ["cluster status", "cluster drain other:1", "migrate status", "repair datastore", "lease show", "health"]
+COMMANDS = ["migrate status", "repair datastore", "lease show", "health"]
 
 
 def run(command: str, settings: dict[str, object], folder: Path, **variables: str) -> Result:
@@ -31,8 +31,7 @@ def run(command: str, settings: dict[str, object], folder: Path, **variables: st
     port = free_port()
     places = {"database.writer.uri": f"postgres://me@127.0.0.1:{port}/d", "server.grpc.port": port}
     (folder / "node.yaml").write_text(json.dumps({"server.host": "127.0.0.1"} | places | settings))
-    address = [f"--address=127.0.0.1:{port}"] if command.startswith("cluster") else []
-    words = [*command.split(), "-c", str(folder / "node.yaml"), *address]
+    words = [*command.split(), "-c", str(folder / "node.yaml")]
     result = CliRunner().invoke(main, words, env=variables, catch_exceptions=False)
     assert result.exit_code
     return result
@@ -54,10 +53,7 @@ def test_settings_that_a_command_does_not_use_do_not_stop_it(command: str, tmp_p
 @pytest.mark.parametrize(
     ("command", "settings", "error"),
     [
-        ("cluster status", {"distributed.tls.enabled": True}, "distributed.tls.cert: must be given"),
-        ("cluster status", {"distributed.tls.enabled": "maybe"}, "distributed.tls.enabled: expected"),
-        ("cluster status", {"distributed": {"cluster_kye": "k"}}, "distributed.cluster_kye: unknown key"),
-        ("cluster status", {"distribted": {"cluster_key": "k"}}, "distribted: unknown key"),
+        ("migrate status", {"databse": {"uri": "postgres://other"}}, "databse: unknown key"),
         ("migrate status", {"database.connect_timeout": "soon"}, "database.connect_timeout: expected"),
         ("migrate status", {"database": {"url": "postgres://other"}}, "database.url: unknown key"),
         ("health", {"server.grpc.tls.enabled": True}, "server.grpc.tls.cert: must be given"),
@@ -70,8 +66,7 @@ def test_settings_that_it_uses_or_that_may_be_meant_for_it_do(
     assert error in run(command, settings, tmp_path).stderr.partition("error: ")[2]
 
 
-@pytest.mark.parametrize("command", ["cluster status", "migrate status"])
-def test_an_unknown_key_in_another_section_causes_a_warning(command: str, tmp_path: Path) -> None:
-    result = run(command, {"tracer": {"new": 1}}, tmp_path)
+def test_an_unknown_key_in_another_section_causes_a_warning(tmp_path: Path) -> None:
+    result = run("migrate status", {"tracer": {"new": 1}}, tmp_path)
     assert has_tried_to_connect(result)
     assert result.stderr.startswith(f"warning: {tmp_path}/node.yaml:1: tracer.new: unknown key")

@@ -6,7 +6,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from ringward.cli.admin_commands import cluster, health
+from ringward.cli.admin_commands import health
 from ringward.cli.main import main
 from ringward.cli.node_commands import command
 from ringward.node_access.connection import NodeAccess
@@ -25,7 +25,7 @@ def attempt(monkeypatch):
         seen.append(replace(access, request_id="") if isinstance(access, NodeAccess) else access)
         raise click.exceptions.Exit(CONNECTED)
 
-    for module, name in ((command, "connected"), (health, "_state_of"), (cluster, "cluster_admin_of")):
+    for module, name in ((command, "connected"), (health, "_state_of")):
         monkeypatch.setattr(module, name, record)
 
     def attempt(words, **variables):

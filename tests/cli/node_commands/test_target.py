@@ -16,7 +16,7 @@ ALL_THREE = {"ADDRESS": STAGING, "TENANT": "test", "CONTEXT": "staging"}
 CHANGING = [
     "schema write f", "data apply", "data delete doc", "data write x", "data watch --to other", "import f",
     "reconcile db --repair", "erase user:zoe", "tenant create x", "tenant delete x", "bench load", "undo",
-    "lease set 0",
+    "lease set 0", "cluster drain m",
 ]  # fmt: skip
 READING = [
     "schema diff f", "schema list", "schema read", "schema write f --dry-run", "data count doc", "data read doc",
@@ -24,8 +24,8 @@ READING = [
     "replay f", "import f --dry-run", "export f", "compare f", "reconcile db",
     "decisions", "history", "erase user:zoe --dry-run", "tenant list", "undo --dry-run", "lease show",
     "bench checks f", "shadow --host localhost --primary localhost:3",
+    "cluster members", "cluster zones", "cluster status", "cluster owner t a:1 b c:1",
 ]  # fmt: skip
-ON_PEER_PORT = ["cluster members", "cluster zones", "cluster status", "cluster owner t a:1 b c:1", "cluster drain m"]
 CALLING_NO_GIVEN_NODE = [
     "serve", "quickstart", "validate", "coverage", "ast", "schema format", "schema types", "lsp", "key create",
     "key list", "key revoke", "key rotate", "context delete", "context list", "context set", "context use",
@@ -53,7 +53,7 @@ def test_every_command_is_classified():
     assert names([*CHANGING, *READING]) == {
         words for words, one in leaves(main) if isinstance(one, command.ClientCommand)
     }
-    others = names([*CHANGING, *READING, *ON_PEER_PORT, *CALLING_NO_GIVEN_NODE, "health"])
+    others = names([*CHANGING, *READING, *CALLING_NO_GIVEN_NODE, "health"])
     assert [words for words, _ in leaves(main) if words not in others] == []
 
 
@@ -156,22 +156,13 @@ def test_health_finds_the_local_node_if_the_context_of_the_variable_has_no_addre
     assert attempt("health --context bare", GRPC_PORT="4000").access.address == "localhost:3478"
 
 
-@pytest.mark.parametrize("words", ON_PEER_PORT)
-def test_cluster_commands_do_not_ignore_the_variables_in_silence(attempt, words):
-    result = attempt(words, ADDRESS=STAGING)
-    assert f"RINGWARD_ADDRESS is '{STAGING}', but this command calls the peer port" in result.stderr
-    assert result.exit_code == (1 if "drain" in words else CONNECTED)
-    result = attempt(f"{words} --address {PROD}", **ALL_THREE)
-    assert (result.access.address, result.stderr) == (PROD, "")
-
-
 @pytest.mark.parametrize(
     ("words", "variables", "advice"),
     [
         ("tenant list --address http://localhost:3476", {}, "gRPC port: by default localhost:3478"),
         ("tenant list", {"ADDRESS": "https://ann:secret@[::1]/"}, "and --tls for encryption: by default [::1]:3478"),
         ("health --address http://localhost", {}, "gRPC port: by default localhost:3478"),
-        ("cluster status --address http://localhost:3476", {}, "peer port: by default localhost:5000"),
+        ("cluster status --address http://localhost:3476", {}, "gRPC port: by default localhost:3478"),
         ("context set x --address http://localhost:3476", {}, "gRPC port: by default localhost:3478"),
     ],
 )

@@ -124,10 +124,6 @@ def test_health_follows_the_variables_except_for_the_local_node(attempt):
     assert (result.access.credentials, "RINGWARD_TLS is ignored" in result.stderr) == (None, True)
 
 
-def test_cluster_commands_warn_that_the_peer_port_has_its_own_tls(attempt):
-    assert "RINGWARD_TLS is ignored" in attempt(f"cluster members --address {PROD}", TLS="true").stderr
-
-
 @pytest.mark.parametrize("words", ["data delete doc", "health", "context list", "version"])
 def test_an_unknown_variable_is_named_with_the_nearest(attempt, words):
     result = attempt(words, TENANT_ID="stage")

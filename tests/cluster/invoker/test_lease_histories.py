@@ -157,7 +157,7 @@ class LeaseHistory:
         await self._ask_any()
         if not self.database.leases[-1].wait_ms and self.chance.random() < 0.3:
             await write(self.database.storage, f"doc:{number}#banned@user:ann")
-            self._told("an earlier release", number)
+            self._told("a write that does not wait", number)
             return
         self._start_task(self._on(self.chance.choice((0, WRITER, WRITER)), self._write, number))
         await asyncio.sleep(self.chance.uniform(0, 0.05))

@@ -92,7 +92,7 @@ def test_node_info_overrides_the_backend(stage: Stage) -> None:
     ("stranger", "reason"),
     [
         (replace(info("a"), cluster="there"), "it is of cluster there, this node of cluster here"),
-        (replace(info("a"), protocols=Protocols(7, 9)), "it speaks peer protocol 7 to 9, this node speaks 1 to 2"),
+        (replace(info("a"), protocols=Protocols(7, 9)), "it speaks peer protocol 7 to 9, this node speaks 2"),
         (info("a", weight=101), "its weight is 101, not 1 to 100"),
         (info("me", weight=5), "it says that peers reach it at me:5000, as this node does"),
         (

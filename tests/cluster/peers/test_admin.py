@@ -2,34 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 import pytest
 
 from ringward.cluster.invoker.cache import CacheCounts
+from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.router import RoutingCounts
 from ringward.cluster.member import Member, MembershipCounts
-from ringward.cluster.peers.admin import (
-    KeyOwners,
-    NodeCounts,
-    NodeReport,
-    RemoteClusterAdmin,
-    UnreachableNode,
-    admin_methods,
-    places_of,
-    reports_from_proto,
-    rings_of,
-)
+from ringward.cluster.peers.admin import NodeCounts, NodeReport, RemotePeerAdmin, admin_methods, places_of, rings_of
 from ringward.cluster.peers.breaker import BreakerState
 from ringward.cluster.peers.node_info import PROTOCOLS, NodeInfo, NodeState
 from ringward.cluster.peers.peer import PeerState
-from ringward.model.check import Question
 from ringward.model.errors import NotFound
-from ringward.model.tuples import EntityRef, SubjectRef
-from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad
 
-QUESTION = Question(EntityRef("doc", "1"), "view", SubjectRef("group", "g", "member"), ("10", "x"))
 MEMBERS = (Member("a:1", "east", 1, "1.0"), Member("b:1", "east", 3, "1.1"), Member("c:1", "west", 2, ""))
 
 
@@ -46,97 +31,58 @@ def description(member: Member) -> NodeReport:
             MembershipCounts(31, 32, 33),
             answered_for_peers=41,
         ),
-        peers=(PeerState("b:1", True, BreakerState.HALF_OPEN, 51, 52, 53, 54, 55, "it broke"),),
-        load=NodeLoad(cache_hits=61) if member.release else None,
+        peers=(PeerState("b:1", True, BreakerState.HALF_OPEN, 51, 52, 53, 54, 55, "it broke", 56),),
+        load=NodeLoad(cache_hits=61),
     )
 
 
 class FakeAdmin:
-    """Says what it was asked, or what it was told to say."""
+    """The node a:1, which is also the client that calls it, byte for byte as over a wire."""
 
-    def __init__(self) -> None:
-        self.drained: list[str] = []
-        self.tenants: list[str] = []
-        self.asked: list[tuple[str, str, Question]] = []
+    is_stopped = False
 
-    async def describe(self, *, with_others: bool, tenants=(), search="") -> Sequence[NodeReport | UnreachableNode]:
+    async def request(self, _address: str, method: str, message: bytes, **_: float) -> bytes:
+        return await admin_methods(self)[method](message)
+
+    async def report(self, tenants=(), search="") -> NodeReport:
         self.tenants, self.search = list(tenants), search
-        others: list[NodeReport | UnreachableNode] = [description(MEMBERS[2]), UnreachableNode("b:1", "nobody there")]
-        return [description(MEMBERS[0]), *(others if with_others else [])]
+        return description(MEMBERS[0])
 
-    async def owners(self, tenant: str, schema_version: str, question: Question) -> KeyOwners:
-        if tenant == "none":
-            raise NotFound("tenant 'none' has no schema")
-        self.asked.append((tenant, schema_version, question))
-        return KeyOwners("v7", MEMBERS[1:])
-
-    async def drain(self, address: str, *, force: bool = False) -> bool:
-        if address == "nobody:1":
-            raise NotFound("nobody:1 is none of the members")
-        self.drained.append(address)
-        return not (force and address == "lost:1")
+    async def stop(self, address: str) -> None:
+        if address != "a:1":
+            raise NotFound(f"{address} was not drained")
+        self.is_stopped = True
 
     async def dismiss(self, address: str) -> bool:
         return address == "lost:1"
 
 
-class Wired(RemoteClusterAdmin):
-    """Asks what answers in this process, byte for byte as over a wire."""
-
-    def __init__(self, admin: FakeAdmin) -> None:
-        self._rpcs = admin_methods(admin)
-
-    async def _request(self, rpc: str, request: bytes, *, answering_s: float) -> bytes:  # noqa: ARG002
-        return await self._rpcs[rpc](request)
-
-
-async def test_descriptions_arrive_whole_the_asked_node_first_and_the_others_in_order() -> None:
-    wired = Wired(FakeAdmin())
-    assert await wired.describe(with_others=False) == [description(MEMBERS[0])]
-    assert await wired.describe(with_others=True) == [
-        description(MEMBERS[0]),
-        UnreachableNode("b:1", "nobody there"),
-        description(MEMBERS[2]),
-    ]
-
-
-async def test_describe_passes_the_tenant_filter() -> None:
+async def test_a_report_and_its_tenant_filter_arrive_whole() -> None:
     admin = FakeAdmin()
-    await Wired(admin).describe(with_others=False, tenants=["t1", "acme-*"], search="eu")
-    assert admin.search == "eu"
-    assert admin.tenants == ["t1", "acme-*"]
+    assert await RemotePeerAdmin(admin, "a:1").report(["t1", "acme-*"], "eu") == description(MEMBERS[0])
+    assert (admin.tenants, admin.search) == (["t1", "acme-*"], "eu")
 
 
-async def test_a_question_arrives_whole_and_so_do_its_owners() -> None:
+async def test_a_stop_names_the_node_and_its_error_is_raised_at_the_caller() -> None:
     admin = FakeAdmin()
-    assert await Wired(admin).owners("t1", "v1", QUESTION) == KeyOwners("v7", MEMBERS[1:])
-    assert admin.asked == [("t1", "v1", QUESTION)]
+    with pytest.raises(NotFound, match="b:1 was not drained"):
+        await RemotePeerAdmin(admin, "a:1").stop("b:1")
+    await RemotePeerAdmin(admin, "a:1").stop("a:1")
+    assert admin.is_stopped
 
 
-async def test_a_drain_names_the_node() -> None:
-    admin = FakeAdmin()
-    await Wired(admin).drain("b:1")
-    await Wired(admin).drain("")
-    assert admin.drained == ["b:1", ""]
+async def test_the_caller_learns_whether_a_dismissed_node_was_unreachable() -> None:
+    remote = RemotePeerAdmin(FakeAdmin(), "a:1")
+    assert [await remote.dismiss(address) for address in ("b:1", "lost:1")] == [False, True]
 
 
-async def test_the_caller_learns_whether_a_drained_node_was_unreachable() -> None:
-    wired = Wired(FakeAdmin())
-    assert [await wired.drain(address, force=True) for address in ("b:1", "lost:1")] == [True, False]
-    assert [await wired.dismiss(address) for address in ("b:1", "lost:1")] == [False, True]
+async def test_an_empty_report_is_no_answer() -> None:
+    class Mute:
+        async def request(self, *_: object) -> bytes:
+            return b""
 
-
-async def test_remote_errors_are_raised_at_the_caller() -> None:
-    wired = Wired(FakeAdmin())
-    with pytest.raises(NotFound, match="tenant 'none' has no schema"):
-        await wired.owners("none", "", QUESTION)
-    with pytest.raises(NotFound, match="nobody:1 is none of the members"):
-        await wired.drain("nobody:1")
-
-
-def test_an_empty_describe_response_is_rejected() -> None:
-    with pytest.raises(ValueError, match="not enough values"):
-        reports_from_proto(pb.DescribeResponse())
+    with pytest.raises(NoAnswer, match="cannot be read"):
+        await RemotePeerAdmin(Mute(), "a:1").report()
 
 
 def test_shares_are_of_the_cluster_or_of_each_zone() -> None:

@@ -32,7 +32,7 @@ CODES = {
     503: StatusCode.UNAVAILABLE,
     504: StatusCode.UNAVAILABLE,
 }
-REFUSALS = {401: "refuses us", 404: "is not the peer port of a node, or runs an older release"}
+REFUSALS = {401: "refuses us", 404: "is not the peer port of a node"}
 
 
 @pytest.fixture(

@@ -57,7 +57,7 @@ def test_another_cluster_of_the_same_key_is_named() -> None:
 
 def test_protocols_without_a_common_number_are_named() -> None:
     future = Handshake("there:5000", KEY, Protocols(3, 4))
-    with pytest.raises(PeerRefused, match="here:5000 speaks peer protocol 1 to 2, there:5000 speaks 3 to 4"):
+    with pytest.raises(PeerRefused, match="here:5000 speaks peer protocol 2, there:5000 speaks 3 to 4"):
         future.verify_caller(calling()[1], METHOD)
 
 
@@ -69,25 +69,6 @@ def test_a_newer_release_negotiates_a_common_protocol() -> None:
     assert next_release.verify_caller(calling(caller=next_release)[1], METHOD).protocol == 3
 
 
-@pytest.mark.parametrize(("caller", "callee"), [(PROTOCOLS, Protocols(1, 1)), (Protocols(1, 1), PROTOCOLS)])
-def test_handshake_succeeds_with_protocol_1(caller: Protocols, callee: Protocols) -> None:
-    one, other = Handshake("here:5000", KEY, caller), Handshake("there:5000", KEY, callee)
-    nonce, opening = calling(caller=one)
-    assert other.verify_caller(opening, METHOD).protocol == 1
-    assert one.verify_callee(dict(other.response_metadata(opening)), nonce) == HandshakeResult("there:5000", 1)
-
-
-def test_proofs_of_the_first_release_are_accepted() -> None:
-    """Proofs as release dc73235 makes them for the same key."""
-    about = {"ringward-address": "old:5000", "ringward-cluster": KEY.digest, "ringward-protocols": "1-1"}
-    nonce = "00112233445566778899aabbccddeeff"
-    proof = "a0df54f28c878924808aa6afcc0b386a3491e62f826d523b1c0b51891b841dfe"
-    opening = {**about, "ringward-nonce": nonce, "ringward-proof": proof}
-    assert HERE.verify_caller(opening, METHOD) == HandshakeResult("old:5000", 1)
-    proof = "502bb1198145af34cfad529aeb9e3fbf4a08276e63a8f0c8f2eca535e51c06c6"
-    assert HERE.verify_callee({**about, "ringward-proof": proof}, "x|y") == HandshakeResult("old:5000", 1)
-
-
 def test_a_proof_is_bound_to_callee_and_method() -> None:
     _, opening = calling("stranger:5000")
     with pytest.raises(PeerRefused, match="here:5000 has called stranger:5000, and this is there:5000"):
@@ -97,22 +78,16 @@ def test_a_proof_is_bound_to_callee_and_method() -> None:
         THERE.verify_caller(calling()[1], "/peer/Stop")
 
 
-@pytest.mark.parametrize(
-    "changed", [{"ringward-address": "stranger:5000"}, {"ringward-protocols": "1-1", "ringward-address": "x"}]
-)
-def test_the_caller_address_cannot_be_tampered_with(changed: dict[str, str]) -> None:
+def test_the_caller_address_cannot_be_tampered_with() -> None:
     with pytest.raises(PeerRefused, match="with what here:5000 made"):
-        THERE.verify_caller(calling()[1] | changed, METHOD)
+        THERE.verify_caller(calling()[1] | {"ringward-address": "stranger:5000"}, METHOD)
 
 
-def test_neither_end_can_be_downgraded_to_protocol_1() -> None:
+def test_the_callee_address_cannot_be_tampered_with() -> None:
     nonce, opening = calling("stranger:5000")
-    with pytest.raises(PeerRefused, match="has called stranger:5000"):
-        THERE.verify_caller(opening | {"ringward-protocols": "1-1"}, METHOD)
     answer = dict(THERE.response_metadata(opening))
-    for changed in ({"ringward-protocols": "1-1"}, {"ringward-address": "stranger:5000"}):
-        with pytest.raises(WrongKey):
-            HERE.verify_callee(answer | changed, nonce)
+    with pytest.raises(WrongKey):
+        HERE.verify_callee(answer | {"ringward-address": "stranger:5000"}, nonce)
 
 
 def test_a_separator_in_the_callee_address_is_refused() -> None:
@@ -121,9 +96,10 @@ def test_a_separator_in_the_callee_address_is_refused() -> None:
             THERE.verify_caller(calling(callee)[1], METHOD)
 
 
-def test_protocol_2_refuses_a_nonce_not_bound_to_the_call() -> None:
-    with pytest.raises(PeerRefused, match="as a node of Ringward does"):
-        THERE.verify_caller(dict(HERE.request_metadata("only random")), METHOD)
+@pytest.mark.parametrize(("spoken", "reason"), [("2-2", "as a node of Ringward does"), ("1-1", "peer protocol 1,")])
+def test_a_nonce_not_bound_to_the_call_is_refused(spoken: str, reason: str) -> None:
+    with pytest.raises(PeerRefused, match=reason):
+        THERE.verify_caller(dict(HERE.request_metadata("only random")) | {"ringward-protocols": spoken}, METHOD)
 
 
 def test_a_recent_proof_cannot_be_replayed() -> None:

@@ -332,7 +332,7 @@ async def test_fetch_node_info_returns_member_and_state(state: NodeState) -> Non
     [
         (ClusterKey("another", "test"), PROTOCOLS, "asking:1 and {there} have different cluster keys"),
         (ClusterKey("a secret of the cluster", "x"), PROTOCOLS, "asking:1 is of cluster .*, {there} of "),
-        (KEY, Protocols(3, 3), "asking:1 speaks peer protocol 3, {there} speaks 1 to 2"),
+        (KEY, Protocols(3, 3), "asking:1 speaks peer protocol 3, {there} speaks 2"),
     ],
 )
 async def test_a_foreign_node_is_refused_with_a_reason_at_both_ends(
@@ -366,14 +366,6 @@ async def test_a_newer_release_negotiates_a_common_protocol() -> None:
         assert await ask(peers, there.address) == answered(request())
         assert peers.states[0].protocol == 2
         assert (await peers.fetch_node_info(there.address)).protocols == Protocols(2, 3)
-
-
-@pytest.mark.parametrize(("ours", "theirs"), [(PROTOCOLS, Protocols(1, 1)), (Protocols(1, 1), PROTOCOLS)])
-async def test_nodes_of_this_release_and_of_protocol_1_ask_each_other(ours: Protocols, theirs: Protocols) -> None:
-    async with serving(FakeOwn(), protocols=theirs) as there, asking(protocols=ours) as peers:
-        assert await ask(peers, there.address) == answered(request())
-        assert peers.states[0].protocol == 1
-        assert (await peers.fetch_node_info(there.address)).member.address == there.address
 
 
 async def test_a_node_that_passes_calls_on_to_another_is_no_member() -> None:

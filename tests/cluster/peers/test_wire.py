@@ -1,13 +1,10 @@
-"""Hot questions, errors and node information arrive as they were sent."""
+"""Errors and node information arrive as they were sent."""
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from ringward.cluster.member import Member
 from ringward.cluster.peers.node_info import NodeInfo, NodeState, Protocols, node_info_from_proto, node_info_to_proto
-from ringward.cluster.peers.wire import error_from_proto, error_to_proto, question_from_proto, question_to_proto
-from ringward.model.check import Question
+from ringward.cluster.peers.wire import error_from_proto, error_to_proto
 from ringward.model.errors import (
     Conflict,
     ErrorCode,
@@ -20,22 +17,7 @@ from ringward.model.errors import (
     TokenFault,
     Unavailable,
 )
-from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-
-texts = st.text(max_size=8)
-questions = st.builds(
-    Question,
-    st.builds(EntityRef, texts, texts),
-    texts,
-    st.builds(SubjectRef, texts, texts, texts),
-    st.lists(texts, max_size=2).map(tuple),
-)
-
-
-@given(questions)
-def test_questions_arrive_unchanged(question):
-    assert question_from_proto(question_to_proto(question)) == question
 
 
 @pytest.mark.parametrize(

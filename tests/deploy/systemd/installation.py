@@ -38,9 +38,10 @@ class Installation:
         as_root("cp", "-a", first.root / "root/ringward/balancer", self.balancer.root / "etc/ringward-balancer")
         self.balancer.run(START_BALANCER)
 
-    def cluster(self, command):
+    def cluster(self, command, address="10.0.0.1:3501"):
         """The JSON of a ``ringward cluster`` command on the first machine."""
-        options = "--address 10.0.0.1:5001 -c /etc/ringward/config.yaml --json"
+        tls = "--tls-ca /etc/ringward/ca.crt --tls-name ringward.internal"
+        options = f"--address {address} {tls} --token $(cat ~/ringward/admin.key) --json"
         return json.loads(self.machines[0].run(f"/opt/ringward/bin/ringward cluster {command} {options}"))
 
     def balanced(self):

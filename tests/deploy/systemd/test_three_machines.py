@@ -131,14 +131,16 @@ def test_reloading_the_balancer_fails_no_call(site, callers):
 def test_a_node_with_another_gossip_key_says_that_the_cluster_is_split(site):
     machine = site.machines[2]
     key = "/etc/ringward/secrets/gossip-key"
-    status = "/opt/ringward/bin/ringward cluster status --address 10.0.0.3:5002 -c /etc/ringward/config.yaml"
     machine.run(f"mv {key} ~/gossip-key; openssl rand -base64 32 >{key}; systemctl restart ringward@2")
     try:
-        until(lambda: "so the cluster is split" in machine.run(status), "the verdict names the split")
+        until(
+            lambda: "so the cluster is split" in str(site.cluster("status", "10.0.0.3:3502")),
+            "the verdict names the split",
+        )
     finally:
         machine.run(f"mv ~/gossip-key {key}; systemctl restart ringward@2")
     wait_until_complete(site)
-    assert "so the cluster is split" not in machine.run(status)
+    assert "so the cluster is split" not in str(site.cluster("status", "10.0.0.3:3502"))
 
 
 def test_a_killed_node_comes_back_and_only_its_calls_in_progress_fail(site, callers):

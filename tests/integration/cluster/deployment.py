@@ -8,7 +8,7 @@ from itertools import count
 import grpc
 import trustme
 
-from ringward.cluster.invoker.results import NoAnswer
+from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterRequest
 from tests.integration.cluster.monitoring import (
     _OF_A_BUSY_MACHINE,
     _RULES,
@@ -22,7 +22,7 @@ from tests.support.client import Client
 from tests.support.consul import consul_server
 from tests.support.dns_server import dns_server
 from tests.support.eventually import wait_until
-from tests.support.fleet import KEY, ClusterNode, fleet_of
+from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.programs import finished
@@ -121,7 +121,7 @@ class Deployment:
 
     async def cluster(self, *arguments, on="a", exit_code=0):
         """Run ``ringward cluster``, and return all its output."""
-        access = (f"--address={self.fleet[on].address}", f"--distributed-cluster-key={KEY}")
+        access = (f"--address={self.fleet[on].client_address}", "--tls-ca=ca.crt", f"--token={self.key}")
         done = await asyncio.to_thread(finished, "cluster", *arguments, *access, home=self.folder)
         assert done.returncode == exit_code, done.stderr
         return done.stdout + done.stderr
@@ -194,15 +194,19 @@ class Deployment:
         """Ask also the nodes that are joining or leaving."""
         while True:
             for node in self.fleet.nodes:
-                with suppress(NoAnswer):
+                with suppress(grpc.aio.AioRpcError):
                     if node.is_running and node._program == WITH_SHORT_MEMORY:
                         await self._findings(node.name)
                 await asyncio.sleep(_TICK_S * len(self.balanced))  # each verdict costs calls to all nodes
 
     async def _findings(self, name):
-        own, *_ = await self.fleet[name].reports(with_others=True)
-        self.failing += [(name, each) for each in own.verdict.findings if each.severity == "failing"]
-        return {(each.kind, each.severity) for each in own.verdict.findings}
+        credentials = grpc.ssl_channel_credentials(self.ca.cert_pem.bytes())
+        own_connection = [("grpc.use_local_subchannel_pool", 1)]
+        async with grpc.aio.secure_channel(self.fleet[name].client_address, credentials, own_connection) as channel:
+            client = Client(channel, authorization=f"Bearer {self.key}")
+            findings = (await client.call("Inspect.DescribeCluster", DescribeClusterRequest())).verdict.findings
+        self.failing += [(name, each) for each in findings if each.severity == "failing"]
+        return {(each.kind, each.severity) for each in findings}
 
     async def _wait_for(self, claim, names=""):
         for name in names or [*self.balanced]:

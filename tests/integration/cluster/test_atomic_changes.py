@@ -1,4 +1,4 @@
-"""Atomic changes on a ring of two current nodes and one of the previous release, under checks and plain writes."""
+"""Atomic changes on a ring of three nodes, under checks and plain writes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from ringward.node_access.data_text import DataPattern, parse_item
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.cluster_load import SCHEMA, client_of
 from tests.support.fleet import ClusterNode, fleet_of
-from tests.support.releases import program_of
 
 PAGES = """
 entity shelf { relation reader @user }
@@ -24,15 +23,14 @@ ROUNDS = 25
 
 @pytest.fixture
 async def clients(databases, tmp_path):
-    """Clients of the current nodes a and b, and of the old node o."""
+    """Clients of the nodes a, b and c."""
     database = databases.new()
     uri = f"--database-uri={databases.server.uri(database)}"
-    nodes = [ClusterNode(name, tmp_path, uri) for name in "ab"]
-    nodes.append(ClusterNode("o", tmp_path, uri, program=program_of("0.1.0-2")))
+    nodes = [ClusterNode(name, tmp_path, uri) for name in "abc"]
     with fleet_of(nodes) as fleet:
-        await fleet.begins_anew("abo")
+        await fleet.begins_anew("abc")
         async with AsyncExitStack() as stack:
-            yield [await stack.enter_async_context(client_of(fleet[name].client_address)) for name in "abo"]
+            yield [await stack.enter_async_context(client_of(fleet[name].client_address)) for name in "abc"]
         assert not fleet.troubles()
     databases.remove(database)
 
@@ -57,10 +55,8 @@ async def shelves_of(client, page, snap_token=""):
 
 async def race_moves(clients):
     """Ann reads every shelf, so she is denied only if a check sees the page on none."""
-    a, b, old = clients
-    await old.write(
-        "page:1#shelf@shelf:0a", *(f"shelf:{n}{x}#reader@user:ann" for n in range(ROUNDS + 1) for x in "ab")
-    )
+    a, b, c = clients
+    await c.write("page:1#shelf@shelf:0a", *(f"shelf:{n}{x}#reader@user:ann" for n in range(ROUNDS + 1) for x in "ab"))
 
     async def move():
         shelf = "0a"
@@ -69,7 +65,7 @@ async def race_moves(clients):
             targets = {f"{number}a": a, f"{number}b": b}
             calls = (applied(node, **change, write=[f"page:1#shelf@shelf:{name}"]) for name, node in targets.items())
             (shelf,) = (name for name, token in zip(targets, await asyncio.gather(*calls), strict=True) if token)
-            assert await shelves_of(old, "page:1") == [shelf]
+            assert await shelves_of(c, "page:1") == [shelf]
 
     async def check(client):
         while not moving.done():
@@ -80,24 +76,24 @@ async def race_moves(clients):
 
 
 async def race_plain_writes(clients):
-    """The change either fails, or commits before the old node's write or delete."""
-    a, _, old = clients
+    """The change either fails, or commits before another node's write or delete."""
+    a, _, c = clients
     for number in range(ROUNDS):
         page = f"page:w{number}"
         plain, own = f"{page}#shelf@shelf:plain", f"{page}#shelf@shelf:own"
-        written, token = await asyncio.gather(old.write(plain), applied(a, forbid=[page], write=[own]))
+        written, token = await asyncio.gather(c.write(plain), applied(a, forbid=[page], write=[own]))
         assert await shelves_of(a, page, written) == (["own", "plain"] if token else ["plain"])
 
         page = f"page:d{number}"
         plain, own = f"{page}#shelf@shelf:plain", f"{page}#shelf@shelf:own"
-        await old.write(plain)
+        await c.write(plain)
         deletion = pb.RelationshipDeleteRequest(tenant_id="t1", filter=DataPattern.parse(page).tuple_filter)
-        await asyncio.gather(old.call("Data.DeleteRelationships", deletion), applied(a, require=[plain], write=[own]))
+        await asyncio.gather(c.call("Data.DeleteRelationships", deletion), applied(a, require=[plain], write=[own]))
         assert await shelves_of(a, page) == []
 
 
 @pytest.mark.extended
-async def test_changes_are_atomic_across_nodes_and_releases(clients):
+async def test_changes_are_atomic_across_nodes(clients):
     await clients[0].write_schema(SCHEMA + PAGES)
     await race_moves(clients)
     await race_plain_writes(clients)

@@ -23,7 +23,6 @@ from tests.support.loopback import serving
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import postgres_server
 from tests.support.processes import free_port
-from tests.support.releases import program_of
 
 pytestmark = [pytest.mark.extended, pytest.mark.alone]  # a peer that stands still for a second is skipped
 
@@ -129,15 +128,14 @@ def server():
 
 
 @asynccontextmanager
-async def ring(server, folder, *options, released="", own_options=lambda _name: (BOUND,)):
-    """Yield three members that hold a tenant with 30 grants. released: those that run 0.9.0."""
+async def ring(server, folder, *options, own_options=lambda _name: (BOUND,)):
+    """Yield three members that hold a tenant with 30 grants."""
     async with AsyncExitStack() as stack:
         links, nodes = [Link(server.port) for _ in "abc"], []
         for name, link in zip("abc", links, strict=True):
             port = await stack.enter_async_context(serving(link.connect))
             uri = server.uri().replace(f":{server.port}", f":{port}")
-            program = {"program": program_of("0.9.0")} if name in released else {}
-            nodes.append(LinkedNode(name, folder, f"--database-uri={uri}", *options, *own_options(name), **program))
+            nodes.append(LinkedNode(name, folder, f"--database-uri={uri}", *options, *own_options(name)))
         fleet = stack.enter_context(fleet_of(nodes))
         await fleet.begins_anew()
         clients = [await stack.enter_async_context(client_of(node.client_address)) for node in nodes]
@@ -235,28 +233,6 @@ async def test_a_cut_off_member_explains_nothing_from_memory(server, tmp_path):
         await b.revoke()
         with pytest.raises(grpc.aio.AioRpcError, match="send the call to that node"):
             await a.client.call("Insight.Explain", request)
-
-
-async def test_members_of_the_last_release_answer_for_a_cut_off_member(server, tmp_path):
-    async with ring(server, tmp_path, released="bc") as (a, b, c):
-        cut("refuses", a)
-        await b.revoke()
-        for member in (a, b):
-            await member.assert_allows(0)
-
-        a.link.lead_to(server.port)
-        await eventually(partial(_can_write, a))
-        cut("refuses", a, b, c)
-        for member in (a, b):
-            await member.assert_allows(30)
-
-
-async def _can_write(member):
-    try:
-        await member.grant()
-    except grpc.aio.AioRpcError:
-        return False
-    return True
 
 
 async def test_the_verdict_reports_unequal_outage_bounds(server, tmp_path):

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from ringward.cluster.peers.admin import UnreachableNode
 from tests.support.cluster_load import ensure_soon, load_on
 from tests.support.consul import consul_server
 from tests.support.eventually import eventually
@@ -47,7 +46,7 @@ async def loses_one(fleet: Fleet) -> None:
 
 
 async def unreachable(node: ClusterNode) -> list[str]:
-    return [one.address for one in await node.reports(with_others=True) if isinstance(one, UnreachableNode)]
+    return [one.address for one in (await node.describe_cluster()).nodes if one.state == "unreachable"]
 
 
 @pytest.mark.slow
@@ -59,7 +58,7 @@ async def test_an_idle_node_that_leaves_is_not_reported_unreachable(database_uri
         await fleet["a"].tells("a peer leaves", peer=f"127.0.0.1:{fleet['c'].peer_port}")
 
         async def is_forgotten() -> bool:
-            return len(await fleet["a"].reports(with_others=True)) == 2
+            return len((await fleet["a"].describe_cluster()).nodes) == 2
 
         await eventually(is_forgotten)
         assert await unreachable(fleet["a"]) == []

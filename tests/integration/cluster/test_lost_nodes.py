@@ -9,7 +9,6 @@ from tests.integration.cluster.monitoring import WITH_SHORT_MEMORY
 from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.programs import FORKED
-from tests.support.releases import program_of
 
 pytestmark = pytest.mark.extended
 
@@ -57,13 +56,12 @@ async def test_the_last_node_can_drain_its_only_peer(tmp_path, database):
 
 
 async def test_a_drain_fails_if_a_member_cannot_be_told(tmp_path, database):
-    async with deployed(tmp_path, database, ring="ab", spare="c", program=IMPATIENT) as site:
-        await site.list_in_dns("abc")
-        await site.start("c", program_of("0.6.0"))
-        await site.ring_is_whole()
+    async with deployed(tmp_path, database, program=IMPATIENT) as site:
         await site.kill("b")
         await site.finds("node_unreachable", "failing", on="a")
-        said = await site.cluster("drain", "--force", site.fleet["b"].address, exit_code=1)
+        await site.stop_calling("c")
+        with site.fleet["c"].frozen():
+            said = await site.cluster("drain", "--force", site.fleet["b"].address, exit_code=1)
         assert site.fleet["c"].address in said
 
 
@@ -94,8 +92,8 @@ async def test_both_sides_of_a_partition_are_failing(tmp_path, database):
     nodes = [ClusterNode(name, tmp_path, f"--database-uri={database}", program=IMPATIENT) for name in "abc"]
 
     async def failing():
-        reports = await asyncio.gather(*(node.reports(with_others=True) for node in nodes))
-        return {own.verdict.state == "failing" for own, *_ in reports}
+        views = await asyncio.gather(*(node.describe_cluster() for node in nodes))
+        return {view.verdict.state == "failing" for view in views}
 
     async def all_are():
         return await failing() == {True}

@@ -14,7 +14,7 @@ import pytest
 from tests.integration.cluster.deployment import SCHEMA, deployed
 from tests.support.certificates import chain_of, issue, shown_by
 from tests.support.eventually import eventually
-from tests.support.releases import program_of
+from tests.support.releases import NEWEST, program_of
 
 # --- nodes ---
 
@@ -201,7 +201,7 @@ async def test_routine_work_is_never_failing_and_does_not_page(tmp_path, databas
 
 @pytest.mark.extended
 async def test_an_upgrade_is_never_failing_on_upgraded_nodes_and_fires_no_alert(tmp_path, database):
-    site = await went_well(rolling_restart, tmp_path, database, program=program_of("0.6.0"))
+    site = await went_well(rolling_restart, tmp_path, database, program=program_of(NEWEST))
     await asyncio.to_thread(site.verify_alerts)
 
 

@@ -1,6 +1,6 @@
-"""Three nodes go from a release to the current code and back, one at a time and under load, and lose nothing.
+"""Three nodes go from the last release to the current code and back, one at a time and under load, and lose nothing.
 
-The steps are those of docs/reference/upgrades.md. The read lease is on wherever the releases allow it.
+The steps are those of docs/reference/upgrades.md. The read lease is turned on while the releases are mixed.
 Temporary grants start and end throughout. The old release first gives another tenant a long past.
 """
 
@@ -26,15 +26,14 @@ from tests.support.eventually import eventually, wait_until
 from tests.support.fleet import ClusterNode, addresses, fleet_of
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import RINGWARD, started
-from tests.support.releases import program_of, since
+from tests.support.releases import NEWEST, program_of
 
 BEFORE = "opq"
 UPGRADED = "abc"
 ROLLED_BACK = "xyz"
 CALLERS = ("first", "second", "third")  # each has one writer and three askers
 LEASE = "200ms"  # long enough for nodes on a busy machine to renew it in time
-LAST_MIGRATION = {"0.5.0": 8, "0.6.0": 9, "0.7.0": 13, "0.8.0": 13, "0.9.0": 14}
-WITHOUT_LEASE = ("0.5.0", "0.6.0")
+LAST_MIGRATION = 14  # of the last release
 FAR_PERIODS = {  # written by an old node and by a new one
     "o": "doc:far#viewer@user:old from 2099-01-01T09:00:00Z until 2099-02-01T17:00:00Z",
     "b": "doc:far#viewer@user:new from 2099-03-01T09:00:00Z until 2099-04-01T17:00:00Z",
@@ -50,12 +49,11 @@ class Rollout:
         changes: For each row that a command has changed, its writes (+) and deletions (-) in order.
     """
 
-    def __init__(self, fleet, home, release):
+    def __init__(self, fleet, home):
         self.running = set(BEFORE)
         self.changes = defaultdict(str)
         self._fleet = fleet
         self._home = home
-        self._release = release
 
     async def replace(self, leaving, joining, load):
         assert await asyncio.to_thread(self._fleet[leaving].end) == 0
@@ -72,12 +70,12 @@ class Rollout:
 
         await eventually(is_forwarding)
 
-    async def run(self, name, *words, exit_code=0):
-        """Return the standard output and error of a command that calls a node."""
-        code = RINGWARD if name in UPGRADED else program_of(self._release)
+    async def run(self, name, *words, code=""):
+        """Return the standard output and error of a command that calls a node; by default, of that node's release."""
+        code = code or (RINGWARD if name in UPGRADED else program_of(NEWEST))
         with started(*words, "--address", self._fleet[name].client_address, home=self._home, code=code) as process:
             output, errors = await asyncio.to_thread(process.communicate, timeout=PATIENCE_S)
-        assert process.returncode == exit_code, errors
+        assert process.returncode == 0, errors
         return output, errors
 
     async def turn_lease_on(self, name, load):
@@ -91,12 +89,29 @@ class Rollout:
         await eventually(all_use_it)
         await load.goes_on(*CALLERS, more=200)
 
-    async def try_lease_beside_old_node(self, name, load):
-        if self._release in WITHOUT_LEASE:
-            _, refusal = await self.run(name, "lease", "set", LEASE, exit_code=2)
-            assert "0.6.0 or earlier" in refusal
-        else:
-            await self.turn_lease_on(name, load)
+    async def ensure_status(self):
+        """The current command shows all nodes through any of them, and their counters through an upgraded one."""
+        for name in self.running:
+            words = ("cluster", "status", "--json")
+            nodes = json.loads((await self.run(name, *words, code=RINGWARD))[0])
+            assert {node["address"] for node in nodes} == {self._fleet[each].address for each in self.running}
+            assert {node["health"] for node in nodes} == {"serving"}
+            assert nodes[0]["verdict"]["state"] != "failing"
+            if name in UPGRADED:
+                assert all(len(node["members"]) == 3 and node["cache"]["asked"] for node in nodes)
+            else:
+                assert {node["cache"] for node in nodes} == {None}
+
+    async def ensure_forwarding(self):
+        """Wait until an old node has answered for an upgraded one, and the other way round."""
+        upgraded = {self._fleet[name].address for name in self.running if name in UPGRADED}
+
+        async def goes_both_ways():
+            reports = [await self._fleet[name].report() for name in self.running]
+            answered = [(one.address, peer.address) for one in reports for peer in one.peers if peer.answered]
+            return {(True, False), (False, True)} <= {(one in upgraded, other in upgraded) for one, other in answered}
+
+        await eventually(goes_both_ways)
 
     async def import_rows(self, name, rows):
         """Return the import's standard error, which has the command that undoes it."""
@@ -127,7 +142,7 @@ class Rollout:
 
 
 def list_three_hosts(fleet):
-    """Give each node the peer address of the one that it replaces. A lease needs every listed node to answer."""
+    """Give each node the peer address of the one that it replaces."""
     listed = [f"127.0.0.1:{fleet[name].peer_port}" for name in BEFORE]
     for generation in (BEFORE, UPGRADED, ROLLED_BACK):
         for name, first, address in zip(generation, BEFORE, listed, strict=True):
@@ -224,6 +239,8 @@ async def upgrade(rollout, uri, load, grants):
     # Beside two old nodes, the first new one migrates, and looks into and undoes what they did.
     await rollout.replace("o", "a", load)
     assert await migration_of(uri) == max(step_files())
+    await rollout.ensure_forwarding()
+    await rollout.ensure_status()
     past, _ = await rollout.run("a", "data", "read", "doc:old0", "--as-of", before_mistake.strip())
     assert sorted(past.split()) == sorted(old_rows)
     mistake = await rollout.history("a", "doc:old0", "--deleted")
@@ -231,11 +248,10 @@ async def upgrade(rollout, uri, load, grants):
     await rollout.expect("+", old_rows)
     await rollout.import_rows("a", viewers("large", LARGE_IMPORT))
     await rollout.replace("p", "b", load)
-    await rollout.try_lease_beside_old_node("a", load)
+    await rollout.turn_lease_on("a", load)
     await grants.one_passes()
     await rollout.replace("q", "c", load)
 
-    await rollout.turn_lease_on("a", load)
     await rollout.write_far_period("b")
     await grants.one_passes()
     wrong_rows = viewers("wrong", 500)
@@ -244,30 +260,25 @@ async def upgrade(rollout, uri, load, grants):
     await rollout.expect("-", wrong_rows)
 
 
-async def roll_back(rollout, release, load):
-    # Going back needs no migration, but the database refuses writes of nodes that don't know the lease.
-    if release in WITHOUT_LEASE:
-        await rollout.run("b", "lease", "set", "0")
+async def roll_back(rollout, load):
     for leaving, joining in zip(UPGRADED, ROLLED_BACK, strict=True):
         await rollout.replace(leaving, joining, load)
     await rollout.import_rows("x", viewers("wrong", 100))
 
 
 @pytest.mark.extended  # starts nine nodes
-@since("0.5.0")
-async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_path, release):
-    migration = LAST_MIGRATION[release]
-    database = "upgrade_from_" + release.replace(".", "_")
+async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_path):
+    database = "upgrade_and_rollback"
     databases.server.execute(f"CREATE DATABASE {database}")  # those of new() have all migrations already
     uri = databases.server.uri(database)
     options = (f"--database-uri={uri}", "--server-drain-delay=2s", "--service-watch-enabled")
-    nodes = [ClusterNode(name, tmp_path, *options, program=program_of(release)) for name in BEFORE + ROLLED_BACK]
+    nodes = [ClusterNode(name, tmp_path, *options, program=program_of(NEWEST)) for name in BEFORE + ROLLED_BACK]
     nodes += [ClusterNode(name, tmp_path, *options) for name in UPGRADED]
     with fleet_of(nodes, is_wired=False) as fleet:
         list_three_hosts(fleet)
         await fleet.begins_anew(BEFORE)
-        assert await migration_of(uri) == migration
-        rollout = Rollout(fleet, tmp_path, release)
+        assert await migration_of(uri) == LAST_MIGRATION
+        rollout = Rollout(fleet, tmp_path)
         target = "ipv4:" + ",".join(addresses(fleet, BEFORE + UPGRADED + ROLLED_BACK).values())
         async with client_of(fleet["o"].client_address) as client:
             await client.write_schema(SCHEMA)
@@ -282,7 +293,7 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
             ):
                 await upgrade(rollout, uri, load, grants)
                 await aged.ensure_whole(fleet["c"].client_address)
-                await roll_back(rollout, release, load)
+                await roll_back(rollout, load)
 
             load.ensure_exact()
             expected = rollout.changes | changes_of(load)

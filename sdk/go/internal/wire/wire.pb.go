@@ -180,7 +180,7 @@ func (x Condition_Operator) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Condition_Operator.Descriptor instead.
 func (Condition_Operator) EnumDescriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{65, 0}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{64, 0}
 }
 
 type FeedChange_Operation int32
@@ -232,7 +232,7 @@ func (x FeedChange_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FeedChange_Operation.Descriptor instead.
 func (FeedChange_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{73, 0}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{72, 0}
 }
 
 type Attribute struct {
@@ -1479,50 +1479,6 @@ func (x *PermissionBulkCheckRequestItem) GetSubject() *Subject {
 	return nil
 }
 
-type PermissionBulkCheckResponse struct {
-	state         protoimpl.MessageState     `protogen:"open.v1"`
-	Results       []*PermissionCheckResponse `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *PermissionBulkCheckResponse) Reset() {
-	*x = PermissionBulkCheckResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[22]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *PermissionBulkCheckResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*PermissionBulkCheckResponse) ProtoMessage() {}
-
-func (x *PermissionBulkCheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[22]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use PermissionBulkCheckResponse.ProtoReflect.Descriptor instead.
-func (*PermissionBulkCheckResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{22}
-}
-
-func (x *PermissionBulkCheckResponse) GetResults() []*PermissionCheckResponse {
-	if x != nil {
-		return x.Results
-	}
-	return nil
-}
-
 type PermissionCheckRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	TenantId      string                          `protobuf:"bytes,1,opt,name=tenant_id,proto3" json:"tenant_id,omitempty"`
@@ -1537,7 +1493,7 @@ type PermissionCheckRequest struct {
 
 func (x *PermissionCheckRequest) Reset() {
 	*x = PermissionCheckRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[23]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1505,7 @@ func (x *PermissionCheckRequest) String() string {
 func (*PermissionCheckRequest) ProtoMessage() {}
 
 func (x *PermissionCheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[23]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1518,7 @@ func (x *PermissionCheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionCheckRequest.ProtoReflect.Descriptor instead.
 func (*PermissionCheckRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{23}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PermissionCheckRequest) GetTenantId() string {
@@ -1618,7 +1574,7 @@ type PermissionCheckRequestMetadata struct {
 
 func (x *PermissionCheckRequestMetadata) Reset() {
 	*x = PermissionCheckRequestMetadata{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[24]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1630,7 +1586,7 @@ func (x *PermissionCheckRequestMetadata) String() string {
 func (*PermissionCheckRequestMetadata) ProtoMessage() {}
 
 func (x *PermissionCheckRequestMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[24]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1643,7 +1599,7 @@ func (x *PermissionCheckRequestMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionCheckRequestMetadata.ProtoReflect.Descriptor instead.
 func (*PermissionCheckRequestMetadata) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{24}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PermissionCheckRequestMetadata) GetSchemaVersion() string {
@@ -1677,7 +1633,7 @@ type PermissionCheckResponse struct {
 
 func (x *PermissionCheckResponse) Reset() {
 	*x = PermissionCheckResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[25]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1689,7 +1645,7 @@ func (x *PermissionCheckResponse) String() string {
 func (*PermissionCheckResponse) ProtoMessage() {}
 
 func (x *PermissionCheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[25]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1702,7 +1658,7 @@ func (x *PermissionCheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionCheckResponse.ProtoReflect.Descriptor instead.
 func (*PermissionCheckResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{25}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PermissionCheckResponse) GetCan() CheckResult {
@@ -1728,7 +1684,7 @@ type PermissionCheckResponseMetadata struct {
 
 func (x *PermissionCheckResponseMetadata) Reset() {
 	*x = PermissionCheckResponseMetadata{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[26]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +1696,7 @@ func (x *PermissionCheckResponseMetadata) String() string {
 func (*PermissionCheckResponseMetadata) ProtoMessage() {}
 
 func (x *PermissionCheckResponseMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[26]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +1709,7 @@ func (x *PermissionCheckResponseMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionCheckResponseMetadata.ProtoReflect.Descriptor instead.
 func (*PermissionCheckResponseMetadata) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{26}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PermissionCheckResponseMetadata) GetCheckCount() int32 {
@@ -1776,7 +1732,7 @@ type PermissionExpandRequest struct {
 
 func (x *PermissionExpandRequest) Reset() {
 	*x = PermissionExpandRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[27]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1788,7 +1744,7 @@ func (x *PermissionExpandRequest) String() string {
 func (*PermissionExpandRequest) ProtoMessage() {}
 
 func (x *PermissionExpandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[27]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1801,7 +1757,7 @@ func (x *PermissionExpandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionExpandRequest.ProtoReflect.Descriptor instead.
 func (*PermissionExpandRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{27}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PermissionExpandRequest) GetTenantId() string {
@@ -1849,7 +1805,7 @@ type PermissionExpandRequestMetadata struct {
 
 func (x *PermissionExpandRequestMetadata) Reset() {
 	*x = PermissionExpandRequestMetadata{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[28]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1861,7 +1817,7 @@ func (x *PermissionExpandRequestMetadata) String() string {
 func (*PermissionExpandRequestMetadata) ProtoMessage() {}
 
 func (x *PermissionExpandRequestMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[28]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1874,7 +1830,7 @@ func (x *PermissionExpandRequestMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionExpandRequestMetadata.ProtoReflect.Descriptor instead.
 func (*PermissionExpandRequestMetadata) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{28}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PermissionExpandRequestMetadata) GetSchemaVersion() string {
@@ -1900,7 +1856,7 @@ type PermissionExpandResponse struct {
 
 func (x *PermissionExpandResponse) Reset() {
 	*x = PermissionExpandResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[29]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1912,7 +1868,7 @@ func (x *PermissionExpandResponse) String() string {
 func (*PermissionExpandResponse) ProtoMessage() {}
 
 func (x *PermissionExpandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[29]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1925,7 +1881,7 @@ func (x *PermissionExpandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionExpandResponse.ProtoReflect.Descriptor instead.
 func (*PermissionExpandResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{29}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PermissionExpandResponse) GetTree() *Expand {
@@ -1951,7 +1907,7 @@ type PermissionLookupEntityRequest struct {
 
 func (x *PermissionLookupEntityRequest) Reset() {
 	*x = PermissionLookupEntityRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[30]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1963,7 +1919,7 @@ func (x *PermissionLookupEntityRequest) String() string {
 func (*PermissionLookupEntityRequest) ProtoMessage() {}
 
 func (x *PermissionLookupEntityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[30]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1976,7 +1932,7 @@ func (x *PermissionLookupEntityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionLookupEntityRequest.ProtoReflect.Descriptor instead.
 func (*PermissionLookupEntityRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{30}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PermissionLookupEntityRequest) GetTenantId() string {
@@ -2046,7 +2002,7 @@ type PermissionLookupEntityRequestMetadata struct {
 
 func (x *PermissionLookupEntityRequestMetadata) Reset() {
 	*x = PermissionLookupEntityRequestMetadata{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[31]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2058,7 +2014,7 @@ func (x *PermissionLookupEntityRequestMetadata) String() string {
 func (*PermissionLookupEntityRequestMetadata) ProtoMessage() {}
 
 func (x *PermissionLookupEntityRequestMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[31]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2071,7 +2027,7 @@ func (x *PermissionLookupEntityRequestMetadata) ProtoReflect() protoreflect.Mess
 
 // Deprecated: Use PermissionLookupEntityRequestMetadata.ProtoReflect.Descriptor instead.
 func (*PermissionLookupEntityRequestMetadata) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{31}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PermissionLookupEntityRequestMetadata) GetSchemaVersion() string {
@@ -2105,7 +2061,7 @@ type PermissionLookupEntityResponse struct {
 
 func (x *PermissionLookupEntityResponse) Reset() {
 	*x = PermissionLookupEntityResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[32]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2073,7 @@ func (x *PermissionLookupEntityResponse) String() string {
 func (*PermissionLookupEntityResponse) ProtoMessage() {}
 
 func (x *PermissionLookupEntityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[32]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2086,7 @@ func (x *PermissionLookupEntityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionLookupEntityResponse.ProtoReflect.Descriptor instead.
 func (*PermissionLookupEntityResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{32}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PermissionLookupEntityResponse) GetEntityIds() []string {
@@ -2163,7 +2119,7 @@ type PermissionLookupSubjectRequest struct {
 
 func (x *PermissionLookupSubjectRequest) Reset() {
 	*x = PermissionLookupSubjectRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[33]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2175,7 +2131,7 @@ func (x *PermissionLookupSubjectRequest) String() string {
 func (*PermissionLookupSubjectRequest) ProtoMessage() {}
 
 func (x *PermissionLookupSubjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[33]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2188,7 +2144,7 @@ func (x *PermissionLookupSubjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionLookupSubjectRequest.ProtoReflect.Descriptor instead.
 func (*PermissionLookupSubjectRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{33}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PermissionLookupSubjectRequest) GetTenantId() string {
@@ -2258,7 +2214,7 @@ type PermissionLookupSubjectRequestMetadata struct {
 
 func (x *PermissionLookupSubjectRequestMetadata) Reset() {
 	*x = PermissionLookupSubjectRequestMetadata{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[34]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2270,7 +2226,7 @@ func (x *PermissionLookupSubjectRequestMetadata) String() string {
 func (*PermissionLookupSubjectRequestMetadata) ProtoMessage() {}
 
 func (x *PermissionLookupSubjectRequestMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[34]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2283,7 +2239,7 @@ func (x *PermissionLookupSubjectRequestMetadata) ProtoReflect() protoreflect.Mes
 
 // Deprecated: Use PermissionLookupSubjectRequestMetadata.ProtoReflect.Descriptor instead.
 func (*PermissionLookupSubjectRequestMetadata) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{34}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PermissionLookupSubjectRequestMetadata) GetSchemaVersion() string {
@@ -2320,7 +2276,7 @@ type PermissionSubjectPermissionRequest struct {
 
 func (x *PermissionSubjectPermissionRequest) Reset() {
 	*x = PermissionSubjectPermissionRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[35]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2332,7 +2288,7 @@ func (x *PermissionSubjectPermissionRequest) String() string {
 func (*PermissionSubjectPermissionRequest) ProtoMessage() {}
 
 func (x *PermissionSubjectPermissionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[35]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2345,7 +2301,7 @@ func (x *PermissionSubjectPermissionRequest) ProtoReflect() protoreflect.Message
 
 // Deprecated: Use PermissionSubjectPermissionRequest.ProtoReflect.Descriptor instead.
 func (*PermissionSubjectPermissionRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{35}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PermissionSubjectPermissionRequest) GetTenantId() string {
@@ -2395,7 +2351,7 @@ type PermissionSubjectPermissionRequestMetadata struct {
 
 func (x *PermissionSubjectPermissionRequestMetadata) Reset() {
 	*x = PermissionSubjectPermissionRequestMetadata{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[36]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2407,7 +2363,7 @@ func (x *PermissionSubjectPermissionRequestMetadata) String() string {
 func (*PermissionSubjectPermissionRequestMetadata) ProtoMessage() {}
 
 func (x *PermissionSubjectPermissionRequestMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[36]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2420,7 +2376,7 @@ func (x *PermissionSubjectPermissionRequestMetadata) ProtoReflect() protoreflect
 
 // Deprecated: Use PermissionSubjectPermissionRequestMetadata.ProtoReflect.Descriptor instead.
 func (*PermissionSubjectPermissionRequestMetadata) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{36}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PermissionSubjectPermissionRequestMetadata) GetSchemaVersion() string {
@@ -2460,7 +2416,7 @@ type PermissionSubjectPermissionResponse struct {
 
 func (x *PermissionSubjectPermissionResponse) Reset() {
 	*x = PermissionSubjectPermissionResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[37]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2428,7 @@ func (x *PermissionSubjectPermissionResponse) String() string {
 func (*PermissionSubjectPermissionResponse) ProtoMessage() {}
 
 func (x *PermissionSubjectPermissionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[37]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2441,7 @@ func (x *PermissionSubjectPermissionResponse) ProtoReflect() protoreflect.Messag
 
 // Deprecated: Use PermissionSubjectPermissionResponse.ProtoReflect.Descriptor instead.
 func (*PermissionSubjectPermissionResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{37}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PermissionSubjectPermissionResponse) GetResults() map[string]CheckResult {
@@ -2505,7 +2461,7 @@ type RelationReference struct {
 
 func (x *RelationReference) Reset() {
 	*x = RelationReference{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[38]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2517,7 +2473,7 @@ func (x *RelationReference) String() string {
 func (*RelationReference) ProtoMessage() {}
 
 func (x *RelationReference) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[38]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2530,7 +2486,7 @@ func (x *RelationReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelationReference.ProtoReflect.Descriptor instead.
 func (*RelationReference) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{38}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RelationReference) GetType() string {
@@ -2557,7 +2513,7 @@ type SchemaWriteRequest struct {
 
 func (x *SchemaWriteRequest) Reset() {
 	*x = SchemaWriteRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[39]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2525,7 @@ func (x *SchemaWriteRequest) String() string {
 func (*SchemaWriteRequest) ProtoMessage() {}
 
 func (x *SchemaWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[39]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2538,7 @@ func (x *SchemaWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaWriteRequest.ProtoReflect.Descriptor instead.
 func (*SchemaWriteRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{39}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SchemaWriteRequest) GetTenantId() string {
@@ -2608,7 +2564,7 @@ type SchemaWriteResponse struct {
 
 func (x *SchemaWriteResponse) Reset() {
 	*x = SchemaWriteResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[40]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2620,7 +2576,7 @@ func (x *SchemaWriteResponse) String() string {
 func (*SchemaWriteResponse) ProtoMessage() {}
 
 func (x *SchemaWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[40]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2633,7 +2589,7 @@ func (x *SchemaWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaWriteResponse.ProtoReflect.Descriptor instead.
 func (*SchemaWriteResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{40}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SchemaWriteResponse) GetSchemaVersion() string {
@@ -2652,7 +2608,7 @@ type StringArrayValue struct {
 
 func (x *StringArrayValue) Reset() {
 	*x = StringArrayValue{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[41]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2664,7 +2620,7 @@ func (x *StringArrayValue) String() string {
 func (*StringArrayValue) ProtoMessage() {}
 
 func (x *StringArrayValue) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[41]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2677,7 +2633,7 @@ func (x *StringArrayValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StringArrayValue.ProtoReflect.Descriptor instead.
 func (*StringArrayValue) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{41}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *StringArrayValue) GetData() []string {
@@ -2696,7 +2652,7 @@ type StringValue struct {
 
 func (x *StringValue) Reset() {
 	*x = StringValue{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[42]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2708,7 +2664,7 @@ func (x *StringValue) String() string {
 func (*StringValue) ProtoMessage() {}
 
 func (x *StringValue) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[42]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2721,7 +2677,7 @@ func (x *StringValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StringValue.ProtoReflect.Descriptor instead.
 func (*StringValue) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{42}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StringValue) GetData() string {
@@ -2742,7 +2698,7 @@ type Subject struct {
 
 func (x *Subject) Reset() {
 	*x = Subject{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[43]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2710,7 @@ func (x *Subject) String() string {
 func (*Subject) ProtoMessage() {}
 
 func (x *Subject) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[43]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2723,7 @@ func (x *Subject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subject.ProtoReflect.Descriptor instead.
 func (*Subject) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{43}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Subject) GetType() string {
@@ -2802,7 +2758,7 @@ type SubjectFilter struct {
 
 func (x *SubjectFilter) Reset() {
 	*x = SubjectFilter{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[44]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2814,7 +2770,7 @@ func (x *SubjectFilter) String() string {
 func (*SubjectFilter) ProtoMessage() {}
 
 func (x *SubjectFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[44]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2827,7 +2783,7 @@ func (x *SubjectFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubjectFilter.ProtoReflect.Descriptor instead.
 func (*SubjectFilter) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{44}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SubjectFilter) GetType() string {
@@ -2860,7 +2816,7 @@ type Subjects struct {
 
 func (x *Subjects) Reset() {
 	*x = Subjects{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[45]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2872,7 +2828,7 @@ func (x *Subjects) String() string {
 func (*Subjects) ProtoMessage() {}
 
 func (x *Subjects) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[45]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2885,7 +2841,7 @@ func (x *Subjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subjects.ProtoReflect.Descriptor instead.
 func (*Subjects) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{45}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Subjects) GetSubjects() []*Subject {
@@ -2906,7 +2862,7 @@ type Tenant struct {
 
 func (x *Tenant) Reset() {
 	*x = Tenant{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[46]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2918,7 +2874,7 @@ func (x *Tenant) String() string {
 func (*Tenant) ProtoMessage() {}
 
 func (x *Tenant) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[46]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2931,7 +2887,7 @@ func (x *Tenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tenant.ProtoReflect.Descriptor instead.
 func (*Tenant) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{46}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Tenant) GetId() string {
@@ -2965,7 +2921,7 @@ type TenantCreateRequest struct {
 
 func (x *TenantCreateRequest) Reset() {
 	*x = TenantCreateRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[47]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2977,7 +2933,7 @@ func (x *TenantCreateRequest) String() string {
 func (*TenantCreateRequest) ProtoMessage() {}
 
 func (x *TenantCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[47]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2990,7 +2946,7 @@ func (x *TenantCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantCreateRequest.ProtoReflect.Descriptor instead.
 func (*TenantCreateRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{47}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TenantCreateRequest) GetId() string {
@@ -3016,7 +2972,7 @@ type TenantCreateResponse struct {
 
 func (x *TenantCreateResponse) Reset() {
 	*x = TenantCreateResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[48]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3028,7 +2984,7 @@ func (x *TenantCreateResponse) String() string {
 func (*TenantCreateResponse) ProtoMessage() {}
 
 func (x *TenantCreateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[48]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3041,7 +2997,7 @@ func (x *TenantCreateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantCreateResponse.ProtoReflect.Descriptor instead.
 func (*TenantCreateResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{48}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TenantCreateResponse) GetTenant() *Tenant {
@@ -3060,7 +3016,7 @@ type TenantDeleteRequest struct {
 
 func (x *TenantDeleteRequest) Reset() {
 	*x = TenantDeleteRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[49]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3072,7 +3028,7 @@ func (x *TenantDeleteRequest) String() string {
 func (*TenantDeleteRequest) ProtoMessage() {}
 
 func (x *TenantDeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[49]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3085,7 +3041,7 @@ func (x *TenantDeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantDeleteRequest.ProtoReflect.Descriptor instead.
 func (*TenantDeleteRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{49}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TenantDeleteRequest) GetId() string {
@@ -3104,7 +3060,7 @@ type TenantDeleteResponse struct {
 
 func (x *TenantDeleteResponse) Reset() {
 	*x = TenantDeleteResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[50]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3116,7 +3072,7 @@ func (x *TenantDeleteResponse) String() string {
 func (*TenantDeleteResponse) ProtoMessage() {}
 
 func (x *TenantDeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[50]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3129,7 +3085,7 @@ func (x *TenantDeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantDeleteResponse.ProtoReflect.Descriptor instead.
 func (*TenantDeleteResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{50}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TenantDeleteResponse) GetTenantId() string {
@@ -3149,7 +3105,7 @@ type TenantListRequest struct {
 
 func (x *TenantListRequest) Reset() {
 	*x = TenantListRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[51]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3161,7 +3117,7 @@ func (x *TenantListRequest) String() string {
 func (*TenantListRequest) ProtoMessage() {}
 
 func (x *TenantListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[51]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3174,7 +3130,7 @@ func (x *TenantListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantListRequest.ProtoReflect.Descriptor instead.
 func (*TenantListRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{51}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TenantListRequest) GetPageSize() uint32 {
@@ -3201,7 +3157,7 @@ type TenantListResponse struct {
 
 func (x *TenantListResponse) Reset() {
 	*x = TenantListResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[52]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +3169,7 @@ func (x *TenantListResponse) String() string {
 func (*TenantListResponse) ProtoMessage() {}
 
 func (x *TenantListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[52]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +3182,7 @@ func (x *TenantListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantListResponse.ProtoReflect.Descriptor instead.
 func (*TenantListResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{52}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TenantListResponse) GetTenants() []*Tenant {
@@ -3254,7 +3210,7 @@ type Tuple struct {
 
 func (x *Tuple) Reset() {
 	*x = Tuple{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[53]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3266,7 +3222,7 @@ func (x *Tuple) String() string {
 func (*Tuple) ProtoMessage() {}
 
 func (x *Tuple) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[53]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3279,7 +3235,7 @@ func (x *Tuple) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tuple.ProtoReflect.Descriptor instead.
 func (*Tuple) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{53}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Tuple) GetEntity() *Entity {
@@ -3314,7 +3270,7 @@ type TupleFilter struct {
 
 func (x *TupleFilter) Reset() {
 	*x = TupleFilter{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[54]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3326,7 +3282,7 @@ func (x *TupleFilter) String() string {
 func (*TupleFilter) ProtoMessage() {}
 
 func (x *TupleFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[54]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3339,7 +3295,7 @@ func (x *TupleFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TupleFilter.ProtoReflect.Descriptor instead.
 func (*TupleFilter) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{54}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TupleFilter) GetEntity() *EntityFilter {
@@ -3372,7 +3328,7 @@ type Values struct {
 
 func (x *Values) Reset() {
 	*x = Values{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3384,7 +3340,7 @@ func (x *Values) String() string {
 func (*Values) ProtoMessage() {}
 
 func (x *Values) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3397,7 +3353,7 @@ func (x *Values) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Values.ProtoReflect.Descriptor instead.
 func (*Values) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{55}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Values) GetValues() map[string]*anypb.Any {
@@ -3419,7 +3375,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3431,7 +3387,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3444,7 +3400,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{56}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AddRequest) GetTenantId() string {
@@ -3490,7 +3446,7 @@ type ApplyRequest struct {
 
 func (x *ApplyRequest) Reset() {
 	*x = ApplyRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3502,7 +3458,7 @@ func (x *ApplyRequest) String() string {
 func (*ApplyRequest) ProtoMessage() {}
 
 func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3515,7 +3471,7 @@ func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{57}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ApplyRequest) GetTenantId() string {
@@ -3577,7 +3533,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3589,7 +3545,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3602,7 +3558,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{58}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ApplyResponse) GetSnapToken() string {
@@ -3632,7 +3588,7 @@ type BackupListSchemasRequest struct {
 
 func (x *BackupListSchemasRequest) Reset() {
 	*x = BackupListSchemasRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3644,7 +3600,7 @@ func (x *BackupListSchemasRequest) String() string {
 func (*BackupListSchemasRequest) ProtoMessage() {}
 
 func (x *BackupListSchemasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3657,7 +3613,7 @@ func (x *BackupListSchemasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupListSchemasRequest.ProtoReflect.Descriptor instead.
 func (*BackupListSchemasRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{59}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *BackupListSchemasRequest) GetTenantId() string {
@@ -3705,7 +3661,7 @@ type BackupListSchemasResponse struct {
 
 func (x *BackupListSchemasResponse) Reset() {
 	*x = BackupListSchemasResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3717,7 +3673,7 @@ func (x *BackupListSchemasResponse) String() string {
 func (*BackupListSchemasResponse) ProtoMessage() {}
 
 func (x *BackupListSchemasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3730,7 +3686,7 @@ func (x *BackupListSchemasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupListSchemasResponse.ProtoReflect.Descriptor instead.
 func (*BackupListSchemasResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{60}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *BackupListSchemasResponse) GetVersions() []*SchemaVersion {
@@ -3760,7 +3716,7 @@ type CascadeCount struct {
 
 func (x *CascadeCount) Reset() {
 	*x = CascadeCount{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3772,7 +3728,7 @@ func (x *CascadeCount) String() string {
 func (*CascadeCount) ProtoMessage() {}
 
 func (x *CascadeCount) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3785,7 +3741,7 @@ func (x *CascadeCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CascadeCount.ProtoReflect.Descriptor instead.
 func (*CascadeCount) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{61}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CascadeCount) GetEntityType() string {
@@ -3836,7 +3792,7 @@ type CascadeRequest struct {
 
 func (x *CascadeRequest) Reset() {
 	*x = CascadeRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3848,7 +3804,7 @@ func (x *CascadeRequest) String() string {
 func (*CascadeRequest) ProtoMessage() {}
 
 func (x *CascadeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3861,7 +3817,7 @@ func (x *CascadeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CascadeRequest.ProtoReflect.Descriptor instead.
 func (*CascadeRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{62}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CascadeRequest) GetTenantId() string {
@@ -3910,7 +3866,7 @@ type CascadeResponse struct {
 
 func (x *CascadeResponse) Reset() {
 	*x = CascadeResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3922,7 +3878,7 @@ func (x *CascadeResponse) String() string {
 func (*CascadeResponse) ProtoMessage() {}
 
 func (x *CascadeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3935,7 +3891,7 @@ func (x *CascadeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CascadeResponse.ProtoReflect.Descriptor instead.
 func (*CascadeResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{63}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CascadeResponse) GetShared() []*SharedEntity {
@@ -3973,7 +3929,7 @@ type CascadeSummary struct {
 
 func (x *CascadeSummary) Reset() {
 	*x = CascadeSummary{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3985,7 +3941,7 @@ func (x *CascadeSummary) String() string {
 func (*CascadeSummary) ProtoMessage() {}
 
 func (x *CascadeSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3998,7 +3954,7 @@ func (x *CascadeSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CascadeSummary.ProtoReflect.Descriptor instead.
 func (*CascadeSummary) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{64}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CascadeSummary) GetTypes() []*CascadeCount {
@@ -4055,7 +4011,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4067,7 +4023,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4080,7 +4036,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{65}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Condition) GetOperator() Condition_Operator {
@@ -4124,7 +4080,7 @@ type CountRelationshipsRequest struct {
 
 func (x *CountRelationshipsRequest) Reset() {
 	*x = CountRelationshipsRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4136,7 +4092,7 @@ func (x *CountRelationshipsRequest) String() string {
 func (*CountRelationshipsRequest) ProtoMessage() {}
 
 func (x *CountRelationshipsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4149,7 +4105,7 @@ func (x *CountRelationshipsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRelationshipsRequest.ProtoReflect.Descriptor instead.
 func (*CountRelationshipsRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{66}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *CountRelationshipsRequest) GetTenantId() string {
@@ -4197,7 +4153,7 @@ type CountRelationshipsResponse struct {
 
 func (x *CountRelationshipsResponse) Reset() {
 	*x = CountRelationshipsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4209,7 +4165,7 @@ func (x *CountRelationshipsResponse) String() string {
 func (*CountRelationshipsResponse) ProtoMessage() {}
 
 func (x *CountRelationshipsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4222,7 +4178,7 @@ func (x *CountRelationshipsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRelationshipsResponse.ProtoReflect.Descriptor instead.
 func (*CountRelationshipsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{67}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CountRelationshipsResponse) GetCount() uint64 {
@@ -4253,7 +4209,7 @@ type DataFilter struct {
 
 func (x *DataFilter) Reset() {
 	*x = DataFilter{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4265,7 +4221,7 @@ func (x *DataFilter) String() string {
 func (*DataFilter) ProtoMessage() {}
 
 func (x *DataFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4278,7 +4234,7 @@ func (x *DataFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataFilter.ProtoReflect.Descriptor instead.
 func (*DataFilter) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{68}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DataFilter) GetKind() isDataFilter_Kind {
@@ -4346,7 +4302,7 @@ type DecideResponse struct {
 
 func (x *DecideResponse) Reset() {
 	*x = DecideResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4358,7 +4314,7 @@ func (x *DecideResponse) String() string {
 func (*DecideResponse) ProtoMessage() {}
 
 func (x *DecideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4371,7 +4327,7 @@ func (x *DecideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideResponse.ProtoReflect.Descriptor instead.
 func (*DecideResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{69}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DecideResponse) GetResults() []*ItemResult {
@@ -4394,7 +4350,7 @@ type Evidence struct {
 
 func (x *Evidence) Reset() {
 	*x = Evidence{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4406,7 +4362,7 @@ func (x *Evidence) String() string {
 func (*Evidence) ProtoMessage() {}
 
 func (x *Evidence) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4419,7 +4375,7 @@ func (x *Evidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
 func (*Evidence) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{70}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Evidence) GetFact() isEvidence_Fact {
@@ -4477,7 +4433,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4489,7 +4445,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4502,7 +4458,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{71}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ExplainRequest) GetTenantId() string {
@@ -4559,7 +4515,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4571,7 +4527,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4584,7 +4540,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{72}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ExplainResponse) GetCan() CheckResult {
@@ -4631,7 +4587,7 @@ type FeedChange struct {
 
 func (x *FeedChange) Reset() {
 	*x = FeedChange{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4643,7 +4599,7 @@ func (x *FeedChange) String() string {
 func (*FeedChange) ProtoMessage() {}
 
 func (x *FeedChange) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4656,7 +4612,7 @@ func (x *FeedChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedChange.ProtoReflect.Descriptor instead.
 func (*FeedChange) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{73}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FeedChange) GetOperation() FeedChange_Operation {
@@ -4732,7 +4688,7 @@ type FeedCommit struct {
 
 func (x *FeedCommit) Reset() {
 	*x = FeedCommit{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4744,7 +4700,7 @@ func (x *FeedCommit) String() string {
 func (*FeedCommit) ProtoMessage() {}
 
 func (x *FeedCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4757,7 +4713,7 @@ func (x *FeedCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedCommit.ProtoReflect.Descriptor instead.
 func (*FeedCommit) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{74}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FeedCommit) GetSnapToken() string {
@@ -4795,7 +4751,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4807,7 +4763,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4820,7 +4776,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{75}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FeedRequest) GetTenantId() string {
@@ -4876,7 +4832,7 @@ type FeedResponse struct {
 
 func (x *FeedResponse) Reset() {
 	*x = FeedResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4888,7 +4844,7 @@ func (x *FeedResponse) String() string {
 func (*FeedResponse) ProtoMessage() {}
 
 func (x *FeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4901,7 +4857,7 @@ func (x *FeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedResponse.ProtoReflect.Descriptor instead.
 func (*FeedResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{76}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FeedResponse) GetChanges() *FeedCommit {
@@ -4934,7 +4890,7 @@ type FeedStart struct {
 
 func (x *FeedStart) Reset() {
 	*x = FeedStart{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4946,7 +4902,7 @@ func (x *FeedStart) String() string {
 func (*FeedStart) ProtoMessage() {}
 
 func (x *FeedStart) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4959,7 +4915,7 @@ func (x *FeedStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedStart.ProtoReflect.Descriptor instead.
 func (*FeedStart) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{77}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FeedStart) GetWarnings() []string {
@@ -4984,7 +4940,7 @@ type FilterRequest struct {
 
 func (x *FilterRequest) Reset() {
 	*x = FilterRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4996,7 +4952,7 @@ func (x *FilterRequest) String() string {
 func (*FilterRequest) ProtoMessage() {}
 
 func (x *FilterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5009,7 +4965,7 @@ func (x *FilterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilterRequest.ProtoReflect.Descriptor instead.
 func (*FilterRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{78}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FilterRequest) GetTenantId() string {
@@ -5072,7 +5028,7 @@ type FilterResponse struct {
 
 func (x *FilterResponse) Reset() {
 	*x = FilterResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5084,7 +5040,7 @@ func (x *FilterResponse) String() string {
 func (*FilterResponse) ProtoMessage() {}
 
 func (x *FilterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5097,7 +5053,7 @@ func (x *FilterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilterResponse.ProtoReflect.Descriptor instead.
 func (*FilterResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{79}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *FilterResponse) GetCondition() *Condition {
@@ -5132,7 +5088,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5144,7 +5100,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5157,7 +5113,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{80}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ItemError) GetCode() int32 {
@@ -5191,7 +5147,7 @@ type ItemResult struct {
 
 func (x *ItemResult) Reset() {
 	*x = ItemResult{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5203,7 +5159,7 @@ func (x *ItemResult) String() string {
 func (*ItemResult) ProtoMessage() {}
 
 func (x *ItemResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5216,7 +5172,7 @@ func (x *ItemResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemResult.ProtoReflect.Descriptor instead.
 func (*ItemResult) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{81}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ItemResult) GetCan() CheckResult {
@@ -5246,7 +5202,7 @@ type LookupSubjectsResponse struct {
 
 func (x *LookupSubjectsResponse) Reset() {
 	*x = LookupSubjectsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5258,7 +5214,7 @@ func (x *LookupSubjectsResponse) String() string {
 func (*LookupSubjectsResponse) ProtoMessage() {}
 
 func (x *LookupSubjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5271,7 +5227,7 @@ func (x *LookupSubjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupSubjectsResponse.ProtoReflect.Descriptor instead.
 func (*LookupSubjectsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{82}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LookupSubjectsResponse) GetEveryone() bool {
@@ -5320,7 +5276,7 @@ type LostRestriction struct {
 
 func (x *LostRestriction) Reset() {
 	*x = LostRestriction{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5332,7 +5288,7 @@ func (x *LostRestriction) String() string {
 func (*LostRestriction) ProtoMessage() {}
 
 func (x *LostRestriction) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5345,7 +5301,7 @@ func (x *LostRestriction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRestriction.ProtoReflect.Descriptor instead.
 func (*LostRestriction) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{83}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LostRestriction) GetRow() string {
@@ -5382,7 +5338,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5394,7 +5350,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5407,7 +5363,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{84}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Precondition) GetKind() isPrecondition_Kind {
@@ -5466,7 +5422,7 @@ type ReadRelationshipsRequest struct {
 
 func (x *ReadRelationshipsRequest) Reset() {
 	*x = ReadRelationshipsRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5478,7 +5434,7 @@ func (x *ReadRelationshipsRequest) String() string {
 func (*ReadRelationshipsRequest) ProtoMessage() {}
 
 func (x *ReadRelationshipsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5491,7 +5447,7 @@ func (x *ReadRelationshipsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRelationshipsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRelationshipsRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{85}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReadRelationshipsRequest) GetTenantId() string {
@@ -5555,7 +5511,7 @@ type ReadRelationshipsResponse struct {
 
 func (x *ReadRelationshipsResponse) Reset() {
 	*x = ReadRelationshipsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5567,7 +5523,7 @@ func (x *ReadRelationshipsResponse) String() string {
 func (*ReadRelationshipsResponse) ProtoMessage() {}
 
 func (x *ReadRelationshipsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5580,7 +5536,7 @@ func (x *ReadRelationshipsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRelationshipsResponse.ProtoReflect.Descriptor instead.
 func (*ReadRelationshipsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{86}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReadRelationshipsResponse) GetRelationships() []*Relationship {
@@ -5623,7 +5579,7 @@ type Relationship struct {
 
 func (x *Relationship) Reset() {
 	*x = Relationship{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5635,7 +5591,7 @@ func (x *Relationship) String() string {
 func (*Relationship) ProtoMessage() {}
 
 func (x *Relationship) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5648,7 +5604,7 @@ func (x *Relationship) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Relationship.ProtoReflect.Descriptor instead.
 func (*Relationship) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{87}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Relationship) GetTuple() *Tuple {
@@ -5690,7 +5646,7 @@ type RelationshipWrite struct {
 
 func (x *RelationshipWrite) Reset() {
 	*x = RelationshipWrite{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5702,7 +5658,7 @@ func (x *RelationshipWrite) String() string {
 func (*RelationshipWrite) ProtoMessage() {}
 
 func (x *RelationshipWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5715,7 +5671,7 @@ func (x *RelationshipWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelationshipWrite.ProtoReflect.Descriptor instead.
 func (*RelationshipWrite) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{88}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RelationshipWrite) GetTuple() *Tuple {
@@ -5750,7 +5706,7 @@ type SchemaVersion struct {
 
 func (x *SchemaVersion) Reset() {
 	*x = SchemaVersion{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5762,7 +5718,7 @@ func (x *SchemaVersion) String() string {
 func (*SchemaVersion) ProtoMessage() {}
 
 func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5775,7 +5731,7 @@ func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaVersion.ProtoReflect.Descriptor instead.
 func (*SchemaVersion) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{89}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SchemaVersion) GetVersion() string {
@@ -5809,7 +5765,7 @@ type SharedEntity struct {
 
 func (x *SharedEntity) Reset() {
 	*x = SharedEntity{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[90]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5821,7 +5777,7 @@ func (x *SharedEntity) String() string {
 func (*SharedEntity) ProtoMessage() {}
 
 func (x *SharedEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[90]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5834,7 +5790,7 @@ func (x *SharedEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedEntity.ProtoReflect.Descriptor instead.
 func (*SharedEntity) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{90}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SharedEntity) GetEntity() string {
@@ -5944,9 +5900,7 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\x06entity\x18\x01 \x01(\v2\x19.ringward.goclient.Entity\x12\x12\n" +
 	"\n" +
 	"permission\x18\x02 \x01(\t\x12+\n" +
-	"\asubject\x18\x03 \x01(\v2\x1a.ringward.goclient.Subject\"Z\n" +
-	"\x1bPermissionBulkCheckResponse\x12;\n" +
-	"\aresults\x18\x01 \x03(\v2*.ringward.goclient.PermissionCheckResponse\"\x94\x02\n" +
+	"\asubject\x18\x03 \x01(\v2\x1a.ringward.goclient.Subject\"\x94\x02\n" +
 	"\x16PermissionCheckRequest\x12\x1c\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12C\n" +
 	"\bmetadata\x18\x02 \x01(\v21.ringward.goclient.PermissionCheckRequestMetadata\x12)\n" +
@@ -6341,7 +6295,7 @@ func file_ringward_goclient_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_ringward_goclient_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_ringward_goclient_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
+var file_ringward_goclient_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
 var file_ringward_goclient_wire_proto_goTypes = []any{
 	(CheckResult)(0),                                   // 0: ringward.goclient.CheckResult
 	(ExpandTreeNode_Operation)(0),                      // 1: ringward.goclient.ExpandTreeNode.Operation
@@ -6369,200 +6323,198 @@ var file_ringward_goclient_wire_proto_goTypes = []any{
 	(*IntegerValue)(nil),                               // 23: ringward.goclient.IntegerValue
 	(*PermissionBulkCheckRequest)(nil),                 // 24: ringward.goclient.PermissionBulkCheckRequest
 	(*PermissionBulkCheckRequestItem)(nil),             // 25: ringward.goclient.PermissionBulkCheckRequestItem
-	(*PermissionBulkCheckResponse)(nil),                // 26: ringward.goclient.PermissionBulkCheckResponse
-	(*PermissionCheckRequest)(nil),                     // 27: ringward.goclient.PermissionCheckRequest
-	(*PermissionCheckRequestMetadata)(nil),             // 28: ringward.goclient.PermissionCheckRequestMetadata
-	(*PermissionCheckResponse)(nil),                    // 29: ringward.goclient.PermissionCheckResponse
-	(*PermissionCheckResponseMetadata)(nil),            // 30: ringward.goclient.PermissionCheckResponseMetadata
-	(*PermissionExpandRequest)(nil),                    // 31: ringward.goclient.PermissionExpandRequest
-	(*PermissionExpandRequestMetadata)(nil),            // 32: ringward.goclient.PermissionExpandRequestMetadata
-	(*PermissionExpandResponse)(nil),                   // 33: ringward.goclient.PermissionExpandResponse
-	(*PermissionLookupEntityRequest)(nil),              // 34: ringward.goclient.PermissionLookupEntityRequest
-	(*PermissionLookupEntityRequestMetadata)(nil),      // 35: ringward.goclient.PermissionLookupEntityRequestMetadata
-	(*PermissionLookupEntityResponse)(nil),             // 36: ringward.goclient.PermissionLookupEntityResponse
-	(*PermissionLookupSubjectRequest)(nil),             // 37: ringward.goclient.PermissionLookupSubjectRequest
-	(*PermissionLookupSubjectRequestMetadata)(nil),     // 38: ringward.goclient.PermissionLookupSubjectRequestMetadata
-	(*PermissionSubjectPermissionRequest)(nil),         // 39: ringward.goclient.PermissionSubjectPermissionRequest
-	(*PermissionSubjectPermissionRequestMetadata)(nil), // 40: ringward.goclient.PermissionSubjectPermissionRequestMetadata
-	(*PermissionSubjectPermissionResponse)(nil),        // 41: ringward.goclient.PermissionSubjectPermissionResponse
-	(*RelationReference)(nil),                          // 42: ringward.goclient.RelationReference
-	(*SchemaWriteRequest)(nil),                         // 43: ringward.goclient.SchemaWriteRequest
-	(*SchemaWriteResponse)(nil),                        // 44: ringward.goclient.SchemaWriteResponse
-	(*StringArrayValue)(nil),                           // 45: ringward.goclient.StringArrayValue
-	(*StringValue)(nil),                                // 46: ringward.goclient.StringValue
-	(*Subject)(nil),                                    // 47: ringward.goclient.Subject
-	(*SubjectFilter)(nil),                              // 48: ringward.goclient.SubjectFilter
-	(*Subjects)(nil),                                   // 49: ringward.goclient.Subjects
-	(*Tenant)(nil),                                     // 50: ringward.goclient.Tenant
-	(*TenantCreateRequest)(nil),                        // 51: ringward.goclient.TenantCreateRequest
-	(*TenantCreateResponse)(nil),                       // 52: ringward.goclient.TenantCreateResponse
-	(*TenantDeleteRequest)(nil),                        // 53: ringward.goclient.TenantDeleteRequest
-	(*TenantDeleteResponse)(nil),                       // 54: ringward.goclient.TenantDeleteResponse
-	(*TenantListRequest)(nil),                          // 55: ringward.goclient.TenantListRequest
-	(*TenantListResponse)(nil),                         // 56: ringward.goclient.TenantListResponse
-	(*Tuple)(nil),                                      // 57: ringward.goclient.Tuple
-	(*TupleFilter)(nil),                                // 58: ringward.goclient.TupleFilter
-	(*Values)(nil),                                     // 59: ringward.goclient.Values
-	(*AddRequest)(nil),                                 // 60: ringward.goclient.AddRequest
-	(*ApplyRequest)(nil),                               // 61: ringward.goclient.ApplyRequest
-	(*ApplyResponse)(nil),                              // 62: ringward.goclient.ApplyResponse
-	(*BackupListSchemasRequest)(nil),                   // 63: ringward.goclient.BackupListSchemasRequest
-	(*BackupListSchemasResponse)(nil),                  // 64: ringward.goclient.BackupListSchemasResponse
-	(*CascadeCount)(nil),                               // 65: ringward.goclient.CascadeCount
-	(*CascadeRequest)(nil),                             // 66: ringward.goclient.CascadeRequest
-	(*CascadeResponse)(nil),                            // 67: ringward.goclient.CascadeResponse
-	(*CascadeSummary)(nil),                             // 68: ringward.goclient.CascadeSummary
-	(*Condition)(nil),                                  // 69: ringward.goclient.Condition
-	(*CountRelationshipsRequest)(nil),                  // 70: ringward.goclient.CountRelationshipsRequest
-	(*CountRelationshipsResponse)(nil),                 // 71: ringward.goclient.CountRelationshipsResponse
-	(*DataFilter)(nil),                                 // 72: ringward.goclient.DataFilter
-	(*DecideResponse)(nil),                             // 73: ringward.goclient.DecideResponse
-	(*Evidence)(nil),                                   // 74: ringward.goclient.Evidence
-	(*ExplainRequest)(nil),                             // 75: ringward.goclient.ExplainRequest
-	(*ExplainResponse)(nil),                            // 76: ringward.goclient.ExplainResponse
-	(*FeedChange)(nil),                                 // 77: ringward.goclient.FeedChange
-	(*FeedCommit)(nil),                                 // 78: ringward.goclient.FeedCommit
-	(*FeedRequest)(nil),                                // 79: ringward.goclient.FeedRequest
-	(*FeedResponse)(nil),                               // 80: ringward.goclient.FeedResponse
-	(*FeedStart)(nil),                                  // 81: ringward.goclient.FeedStart
-	(*FilterRequest)(nil),                              // 82: ringward.goclient.FilterRequest
-	(*FilterResponse)(nil),                             // 83: ringward.goclient.FilterResponse
-	(*ItemError)(nil),                                  // 84: ringward.goclient.ItemError
-	(*ItemResult)(nil),                                 // 85: ringward.goclient.ItemResult
-	(*LookupSubjectsResponse)(nil),                     // 86: ringward.goclient.LookupSubjectsResponse
-	(*LostRestriction)(nil),                            // 87: ringward.goclient.LostRestriction
-	(*Precondition)(nil),                               // 88: ringward.goclient.Precondition
-	(*ReadRelationshipsRequest)(nil),                   // 89: ringward.goclient.ReadRelationshipsRequest
-	(*ReadRelationshipsResponse)(nil),                  // 90: ringward.goclient.ReadRelationshipsResponse
-	(*Relationship)(nil),                               // 91: ringward.goclient.Relationship
-	(*RelationshipWrite)(nil),                          // 92: ringward.goclient.RelationshipWrite
-	(*SchemaVersion)(nil),                              // 93: ringward.goclient.SchemaVersion
-	(*SharedEntity)(nil),                               // 94: ringward.goclient.SharedEntity
-	nil,                                                // 95: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
-	nil,                                                // 96: ringward.goclient.Values.ValuesEntry
-	(*anypb.Any)(nil),                                  // 97: google.protobuf.Any
-	(*structpb.Struct)(nil),                            // 98: google.protobuf.Struct
-	(*timestamppb.Timestamp)(nil),                      // 99: google.protobuf.Timestamp
+	(*PermissionCheckRequest)(nil),                     // 26: ringward.goclient.PermissionCheckRequest
+	(*PermissionCheckRequestMetadata)(nil),             // 27: ringward.goclient.PermissionCheckRequestMetadata
+	(*PermissionCheckResponse)(nil),                    // 28: ringward.goclient.PermissionCheckResponse
+	(*PermissionCheckResponseMetadata)(nil),            // 29: ringward.goclient.PermissionCheckResponseMetadata
+	(*PermissionExpandRequest)(nil),                    // 30: ringward.goclient.PermissionExpandRequest
+	(*PermissionExpandRequestMetadata)(nil),            // 31: ringward.goclient.PermissionExpandRequestMetadata
+	(*PermissionExpandResponse)(nil),                   // 32: ringward.goclient.PermissionExpandResponse
+	(*PermissionLookupEntityRequest)(nil),              // 33: ringward.goclient.PermissionLookupEntityRequest
+	(*PermissionLookupEntityRequestMetadata)(nil),      // 34: ringward.goclient.PermissionLookupEntityRequestMetadata
+	(*PermissionLookupEntityResponse)(nil),             // 35: ringward.goclient.PermissionLookupEntityResponse
+	(*PermissionLookupSubjectRequest)(nil),             // 36: ringward.goclient.PermissionLookupSubjectRequest
+	(*PermissionLookupSubjectRequestMetadata)(nil),     // 37: ringward.goclient.PermissionLookupSubjectRequestMetadata
+	(*PermissionSubjectPermissionRequest)(nil),         // 38: ringward.goclient.PermissionSubjectPermissionRequest
+	(*PermissionSubjectPermissionRequestMetadata)(nil), // 39: ringward.goclient.PermissionSubjectPermissionRequestMetadata
+	(*PermissionSubjectPermissionResponse)(nil),        // 40: ringward.goclient.PermissionSubjectPermissionResponse
+	(*RelationReference)(nil),                          // 41: ringward.goclient.RelationReference
+	(*SchemaWriteRequest)(nil),                         // 42: ringward.goclient.SchemaWriteRequest
+	(*SchemaWriteResponse)(nil),                        // 43: ringward.goclient.SchemaWriteResponse
+	(*StringArrayValue)(nil),                           // 44: ringward.goclient.StringArrayValue
+	(*StringValue)(nil),                                // 45: ringward.goclient.StringValue
+	(*Subject)(nil),                                    // 46: ringward.goclient.Subject
+	(*SubjectFilter)(nil),                              // 47: ringward.goclient.SubjectFilter
+	(*Subjects)(nil),                                   // 48: ringward.goclient.Subjects
+	(*Tenant)(nil),                                     // 49: ringward.goclient.Tenant
+	(*TenantCreateRequest)(nil),                        // 50: ringward.goclient.TenantCreateRequest
+	(*TenantCreateResponse)(nil),                       // 51: ringward.goclient.TenantCreateResponse
+	(*TenantDeleteRequest)(nil),                        // 52: ringward.goclient.TenantDeleteRequest
+	(*TenantDeleteResponse)(nil),                       // 53: ringward.goclient.TenantDeleteResponse
+	(*TenantListRequest)(nil),                          // 54: ringward.goclient.TenantListRequest
+	(*TenantListResponse)(nil),                         // 55: ringward.goclient.TenantListResponse
+	(*Tuple)(nil),                                      // 56: ringward.goclient.Tuple
+	(*TupleFilter)(nil),                                // 57: ringward.goclient.TupleFilter
+	(*Values)(nil),                                     // 58: ringward.goclient.Values
+	(*AddRequest)(nil),                                 // 59: ringward.goclient.AddRequest
+	(*ApplyRequest)(nil),                               // 60: ringward.goclient.ApplyRequest
+	(*ApplyResponse)(nil),                              // 61: ringward.goclient.ApplyResponse
+	(*BackupListSchemasRequest)(nil),                   // 62: ringward.goclient.BackupListSchemasRequest
+	(*BackupListSchemasResponse)(nil),                  // 63: ringward.goclient.BackupListSchemasResponse
+	(*CascadeCount)(nil),                               // 64: ringward.goclient.CascadeCount
+	(*CascadeRequest)(nil),                             // 65: ringward.goclient.CascadeRequest
+	(*CascadeResponse)(nil),                            // 66: ringward.goclient.CascadeResponse
+	(*CascadeSummary)(nil),                             // 67: ringward.goclient.CascadeSummary
+	(*Condition)(nil),                                  // 68: ringward.goclient.Condition
+	(*CountRelationshipsRequest)(nil),                  // 69: ringward.goclient.CountRelationshipsRequest
+	(*CountRelationshipsResponse)(nil),                 // 70: ringward.goclient.CountRelationshipsResponse
+	(*DataFilter)(nil),                                 // 71: ringward.goclient.DataFilter
+	(*DecideResponse)(nil),                             // 72: ringward.goclient.DecideResponse
+	(*Evidence)(nil),                                   // 73: ringward.goclient.Evidence
+	(*ExplainRequest)(nil),                             // 74: ringward.goclient.ExplainRequest
+	(*ExplainResponse)(nil),                            // 75: ringward.goclient.ExplainResponse
+	(*FeedChange)(nil),                                 // 76: ringward.goclient.FeedChange
+	(*FeedCommit)(nil),                                 // 77: ringward.goclient.FeedCommit
+	(*FeedRequest)(nil),                                // 78: ringward.goclient.FeedRequest
+	(*FeedResponse)(nil),                               // 79: ringward.goclient.FeedResponse
+	(*FeedStart)(nil),                                  // 80: ringward.goclient.FeedStart
+	(*FilterRequest)(nil),                              // 81: ringward.goclient.FilterRequest
+	(*FilterResponse)(nil),                             // 82: ringward.goclient.FilterResponse
+	(*ItemError)(nil),                                  // 83: ringward.goclient.ItemError
+	(*ItemResult)(nil),                                 // 84: ringward.goclient.ItemResult
+	(*LookupSubjectsResponse)(nil),                     // 85: ringward.goclient.LookupSubjectsResponse
+	(*LostRestriction)(nil),                            // 86: ringward.goclient.LostRestriction
+	(*Precondition)(nil),                               // 87: ringward.goclient.Precondition
+	(*ReadRelationshipsRequest)(nil),                   // 88: ringward.goclient.ReadRelationshipsRequest
+	(*ReadRelationshipsResponse)(nil),                  // 89: ringward.goclient.ReadRelationshipsResponse
+	(*Relationship)(nil),                               // 90: ringward.goclient.Relationship
+	(*RelationshipWrite)(nil),                          // 91: ringward.goclient.RelationshipWrite
+	(*SchemaVersion)(nil),                              // 92: ringward.goclient.SchemaVersion
+	(*SharedEntity)(nil),                               // 93: ringward.goclient.SharedEntity
+	nil,                                                // 94: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
+	nil,                                                // 95: ringward.goclient.Values.ValuesEntry
+	(*anypb.Any)(nil),                                  // 96: google.protobuf.Any
+	(*structpb.Struct)(nil),                            // 97: google.protobuf.Struct
+	(*timestamppb.Timestamp)(nil),                      // 98: google.protobuf.Timestamp
 }
 var file_ringward_goclient_wire_proto_depIdxs = []int32{
 	17,  // 0: ringward.goclient.Attribute.entity:type_name -> ringward.goclient.Entity
-	97,  // 1: ringward.goclient.Attribute.value:type_name -> google.protobuf.Any
+	96,  // 1: ringward.goclient.Attribute.value:type_name -> google.protobuf.Any
 	18,  // 2: ringward.goclient.AttributeFilter.entity:type_name -> ringward.goclient.EntityFilter
 	7,   // 3: ringward.goclient.AttributeReadRequest.metadata:type_name -> ringward.goclient.AttributeReadRequestMetadata
 	5,   // 4: ringward.goclient.AttributeReadRequest.filter:type_name -> ringward.goclient.AttributeFilter
 	4,   // 5: ringward.goclient.AttributeReadResponse.attributes:type_name -> ringward.goclient.Attribute
-	57,  // 6: ringward.goclient.Context.tuples:type_name -> ringward.goclient.Tuple
+	56,  // 6: ringward.goclient.Context.tuples:type_name -> ringward.goclient.Tuple
 	4,   // 7: ringward.goclient.Context.attributes:type_name -> ringward.goclient.Attribute
-	98,  // 8: ringward.goclient.Context.data:type_name -> google.protobuf.Struct
+	97,  // 8: ringward.goclient.Context.data:type_name -> google.protobuf.Struct
 	13,  // 9: ringward.goclient.DataWriteRequest.metadata:type_name -> ringward.goclient.DataWriteRequestMetadata
-	57,  // 10: ringward.goclient.DataWriteRequest.tuples:type_name -> ringward.goclient.Tuple
+	56,  // 10: ringward.goclient.DataWriteRequest.tuples:type_name -> ringward.goclient.Tuple
 	4,   // 11: ringward.goclient.DataWriteRequest.attributes:type_name -> ringward.goclient.Attribute
 	17,  // 12: ringward.goclient.Expand.entity:type_name -> ringward.goclient.Entity
 	21,  // 13: ringward.goclient.Expand.expand:type_name -> ringward.goclient.ExpandTreeNode
 	20,  // 14: ringward.goclient.Expand.leaf:type_name -> ringward.goclient.ExpandLeaf
-	49,  // 15: ringward.goclient.ExpandLeaf.subjects:type_name -> ringward.goclient.Subjects
-	59,  // 16: ringward.goclient.ExpandLeaf.values:type_name -> ringward.goclient.Values
-	97,  // 17: ringward.goclient.ExpandLeaf.value:type_name -> google.protobuf.Any
+	48,  // 15: ringward.goclient.ExpandLeaf.subjects:type_name -> ringward.goclient.Subjects
+	58,  // 16: ringward.goclient.ExpandLeaf.values:type_name -> ringward.goclient.Values
+	96,  // 17: ringward.goclient.ExpandLeaf.value:type_name -> google.protobuf.Any
 	1,   // 18: ringward.goclient.ExpandTreeNode.operation:type_name -> ringward.goclient.ExpandTreeNode.Operation
 	19,  // 19: ringward.goclient.ExpandTreeNode.children:type_name -> ringward.goclient.Expand
-	28,  // 20: ringward.goclient.PermissionBulkCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	27,  // 20: ringward.goclient.PermissionBulkCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
 	25,  // 21: ringward.goclient.PermissionBulkCheckRequest.items:type_name -> ringward.goclient.PermissionBulkCheckRequestItem
 	11,  // 22: ringward.goclient.PermissionBulkCheckRequest.context:type_name -> ringward.goclient.Context
 	17,  // 23: ringward.goclient.PermissionBulkCheckRequestItem.entity:type_name -> ringward.goclient.Entity
-	47,  // 24: ringward.goclient.PermissionBulkCheckRequestItem.subject:type_name -> ringward.goclient.Subject
-	29,  // 25: ringward.goclient.PermissionBulkCheckResponse.results:type_name -> ringward.goclient.PermissionCheckResponse
-	28,  // 26: ringward.goclient.PermissionCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	17,  // 27: ringward.goclient.PermissionCheckRequest.entity:type_name -> ringward.goclient.Entity
-	47,  // 28: ringward.goclient.PermissionCheckRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 29: ringward.goclient.PermissionCheckRequest.context:type_name -> ringward.goclient.Context
-	0,   // 30: ringward.goclient.PermissionCheckResponse.can:type_name -> ringward.goclient.CheckResult
-	30,  // 31: ringward.goclient.PermissionCheckResponse.metadata:type_name -> ringward.goclient.PermissionCheckResponseMetadata
-	32,  // 32: ringward.goclient.PermissionExpandRequest.metadata:type_name -> ringward.goclient.PermissionExpandRequestMetadata
-	17,  // 33: ringward.goclient.PermissionExpandRequest.entity:type_name -> ringward.goclient.Entity
-	11,  // 34: ringward.goclient.PermissionExpandRequest.context:type_name -> ringward.goclient.Context
-	19,  // 35: ringward.goclient.PermissionExpandResponse.tree:type_name -> ringward.goclient.Expand
-	35,  // 36: ringward.goclient.PermissionLookupEntityRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
-	47,  // 37: ringward.goclient.PermissionLookupEntityRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 38: ringward.goclient.PermissionLookupEntityRequest.context:type_name -> ringward.goclient.Context
-	38,  // 39: ringward.goclient.PermissionLookupSubjectRequest.metadata:type_name -> ringward.goclient.PermissionLookupSubjectRequestMetadata
-	17,  // 40: ringward.goclient.PermissionLookupSubjectRequest.entity:type_name -> ringward.goclient.Entity
-	42,  // 41: ringward.goclient.PermissionLookupSubjectRequest.subject_reference:type_name -> ringward.goclient.RelationReference
-	11,  // 42: ringward.goclient.PermissionLookupSubjectRequest.context:type_name -> ringward.goclient.Context
-	40,  // 43: ringward.goclient.PermissionSubjectPermissionRequest.metadata:type_name -> ringward.goclient.PermissionSubjectPermissionRequestMetadata
-	17,  // 44: ringward.goclient.PermissionSubjectPermissionRequest.entity:type_name -> ringward.goclient.Entity
-	47,  // 45: ringward.goclient.PermissionSubjectPermissionRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 46: ringward.goclient.PermissionSubjectPermissionRequest.context:type_name -> ringward.goclient.Context
-	95,  // 47: ringward.goclient.PermissionSubjectPermissionResponse.results:type_name -> ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
-	47,  // 48: ringward.goclient.Subjects.subjects:type_name -> ringward.goclient.Subject
-	99,  // 49: ringward.goclient.Tenant.created_at:type_name -> google.protobuf.Timestamp
-	50,  // 50: ringward.goclient.TenantCreateResponse.tenant:type_name -> ringward.goclient.Tenant
-	50,  // 51: ringward.goclient.TenantListResponse.tenants:type_name -> ringward.goclient.Tenant
-	17,  // 52: ringward.goclient.Tuple.entity:type_name -> ringward.goclient.Entity
-	47,  // 53: ringward.goclient.Tuple.subject:type_name -> ringward.goclient.Subject
-	18,  // 54: ringward.goclient.TupleFilter.entity:type_name -> ringward.goclient.EntityFilter
-	48,  // 55: ringward.goclient.TupleFilter.subject:type_name -> ringward.goclient.SubjectFilter
-	96,  // 56: ringward.goclient.Values.values:type_name -> ringward.goclient.Values.ValuesEntry
-	92,  // 57: ringward.goclient.AddRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
-	4,   // 58: ringward.goclient.AddRequest.attributes:type_name -> ringward.goclient.Attribute
-	88,  // 59: ringward.goclient.ApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
-	72,  // 60: ringward.goclient.ApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
-	92,  // 61: ringward.goclient.ApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
-	4,   // 62: ringward.goclient.ApplyRequest.attributes:type_name -> ringward.goclient.Attribute
-	99,  // 63: ringward.goclient.ApplyRequest.not_after:type_name -> google.protobuf.Timestamp
-	93,  // 64: ringward.goclient.BackupListSchemasResponse.versions:type_name -> ringward.goclient.SchemaVersion
-	17,  // 65: ringward.goclient.CascadeRequest.entities:type_name -> ringward.goclient.Entity
-	42,  // 66: ringward.goclient.CascadeRequest.belongs_to:type_name -> ringward.goclient.RelationReference
-	94,  // 67: ringward.goclient.CascadeResponse.shared:type_name -> ringward.goclient.SharedEntity
-	87,  // 68: ringward.goclient.CascadeResponse.restrictions:type_name -> ringward.goclient.LostRestriction
-	68,  // 69: ringward.goclient.CascadeResponse.summary:type_name -> ringward.goclient.CascadeSummary
-	65,  // 70: ringward.goclient.CascadeSummary.types:type_name -> ringward.goclient.CascadeCount
-	2,   // 71: ringward.goclient.Condition.operator:type_name -> ringward.goclient.Condition.Operator
-	69,  // 72: ringward.goclient.Condition.operands:type_name -> ringward.goclient.Condition
-	58,  // 73: ringward.goclient.CountRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
-	58,  // 74: ringward.goclient.DataFilter.tuple_filter:type_name -> ringward.goclient.TupleFilter
-	5,   // 75: ringward.goclient.DataFilter.attribute_filter:type_name -> ringward.goclient.AttributeFilter
-	57,  // 76: ringward.goclient.DataFilter.tuple:type_name -> ringward.goclient.Tuple
-	85,  // 77: ringward.goclient.DecideResponse.results:type_name -> ringward.goclient.ItemResult
-	57,  // 78: ringward.goclient.Evidence.tuple:type_name -> ringward.goclient.Tuple
-	4,   // 79: ringward.goclient.Evidence.attribute:type_name -> ringward.goclient.Attribute
-	28,  // 80: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	17,  // 81: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
-	47,  // 82: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 83: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
-	0,   // 84: ringward.goclient.ExplainResponse.can:type_name -> ringward.goclient.CheckResult
-	74,  // 85: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
-	3,   // 86: ringward.goclient.FeedChange.operation:type_name -> ringward.goclient.FeedChange.Operation
-	57,  // 87: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
-	4,   // 88: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
-	99,  // 89: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
-	99,  // 90: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
-	77,  // 91: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
-	78,  // 92: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
-	81,  // 93: ringward.goclient.FeedResponse.start:type_name -> ringward.goclient.FeedStart
-	35,  // 94: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
-	47,  // 95: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 96: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
-	69,  // 97: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
-	0,   // 98: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
-	84,  // 99: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
-	72,  // 100: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
-	72,  // 101: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
-	58,  // 102: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
-	91,  // 103: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
-	57,  // 104: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
-	99,  // 105: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
-	99,  // 106: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
-	57,  // 107: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
-	99,  // 108: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
-	99,  // 109: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
-	99,  // 110: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
-	0,   // 111: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
-	97,  // 112: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
-	113, // [113:113] is the sub-list for method output_type
-	113, // [113:113] is the sub-list for method input_type
-	113, // [113:113] is the sub-list for extension type_name
-	113, // [113:113] is the sub-list for extension extendee
-	0,   // [0:113] is the sub-list for field type_name
+	46,  // 24: ringward.goclient.PermissionBulkCheckRequestItem.subject:type_name -> ringward.goclient.Subject
+	27,  // 25: ringward.goclient.PermissionCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	17,  // 26: ringward.goclient.PermissionCheckRequest.entity:type_name -> ringward.goclient.Entity
+	46,  // 27: ringward.goclient.PermissionCheckRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 28: ringward.goclient.PermissionCheckRequest.context:type_name -> ringward.goclient.Context
+	0,   // 29: ringward.goclient.PermissionCheckResponse.can:type_name -> ringward.goclient.CheckResult
+	29,  // 30: ringward.goclient.PermissionCheckResponse.metadata:type_name -> ringward.goclient.PermissionCheckResponseMetadata
+	31,  // 31: ringward.goclient.PermissionExpandRequest.metadata:type_name -> ringward.goclient.PermissionExpandRequestMetadata
+	17,  // 32: ringward.goclient.PermissionExpandRequest.entity:type_name -> ringward.goclient.Entity
+	11,  // 33: ringward.goclient.PermissionExpandRequest.context:type_name -> ringward.goclient.Context
+	19,  // 34: ringward.goclient.PermissionExpandResponse.tree:type_name -> ringward.goclient.Expand
+	34,  // 35: ringward.goclient.PermissionLookupEntityRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
+	46,  // 36: ringward.goclient.PermissionLookupEntityRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 37: ringward.goclient.PermissionLookupEntityRequest.context:type_name -> ringward.goclient.Context
+	37,  // 38: ringward.goclient.PermissionLookupSubjectRequest.metadata:type_name -> ringward.goclient.PermissionLookupSubjectRequestMetadata
+	17,  // 39: ringward.goclient.PermissionLookupSubjectRequest.entity:type_name -> ringward.goclient.Entity
+	41,  // 40: ringward.goclient.PermissionLookupSubjectRequest.subject_reference:type_name -> ringward.goclient.RelationReference
+	11,  // 41: ringward.goclient.PermissionLookupSubjectRequest.context:type_name -> ringward.goclient.Context
+	39,  // 42: ringward.goclient.PermissionSubjectPermissionRequest.metadata:type_name -> ringward.goclient.PermissionSubjectPermissionRequestMetadata
+	17,  // 43: ringward.goclient.PermissionSubjectPermissionRequest.entity:type_name -> ringward.goclient.Entity
+	46,  // 44: ringward.goclient.PermissionSubjectPermissionRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 45: ringward.goclient.PermissionSubjectPermissionRequest.context:type_name -> ringward.goclient.Context
+	94,  // 46: ringward.goclient.PermissionSubjectPermissionResponse.results:type_name -> ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
+	46,  // 47: ringward.goclient.Subjects.subjects:type_name -> ringward.goclient.Subject
+	98,  // 48: ringward.goclient.Tenant.created_at:type_name -> google.protobuf.Timestamp
+	49,  // 49: ringward.goclient.TenantCreateResponse.tenant:type_name -> ringward.goclient.Tenant
+	49,  // 50: ringward.goclient.TenantListResponse.tenants:type_name -> ringward.goclient.Tenant
+	17,  // 51: ringward.goclient.Tuple.entity:type_name -> ringward.goclient.Entity
+	46,  // 52: ringward.goclient.Tuple.subject:type_name -> ringward.goclient.Subject
+	18,  // 53: ringward.goclient.TupleFilter.entity:type_name -> ringward.goclient.EntityFilter
+	47,  // 54: ringward.goclient.TupleFilter.subject:type_name -> ringward.goclient.SubjectFilter
+	95,  // 55: ringward.goclient.Values.values:type_name -> ringward.goclient.Values.ValuesEntry
+	91,  // 56: ringward.goclient.AddRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	4,   // 57: ringward.goclient.AddRequest.attributes:type_name -> ringward.goclient.Attribute
+	87,  // 58: ringward.goclient.ApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
+	71,  // 59: ringward.goclient.ApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
+	91,  // 60: ringward.goclient.ApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	4,   // 61: ringward.goclient.ApplyRequest.attributes:type_name -> ringward.goclient.Attribute
+	98,  // 62: ringward.goclient.ApplyRequest.not_after:type_name -> google.protobuf.Timestamp
+	92,  // 63: ringward.goclient.BackupListSchemasResponse.versions:type_name -> ringward.goclient.SchemaVersion
+	17,  // 64: ringward.goclient.CascadeRequest.entities:type_name -> ringward.goclient.Entity
+	41,  // 65: ringward.goclient.CascadeRequest.belongs_to:type_name -> ringward.goclient.RelationReference
+	93,  // 66: ringward.goclient.CascadeResponse.shared:type_name -> ringward.goclient.SharedEntity
+	86,  // 67: ringward.goclient.CascadeResponse.restrictions:type_name -> ringward.goclient.LostRestriction
+	67,  // 68: ringward.goclient.CascadeResponse.summary:type_name -> ringward.goclient.CascadeSummary
+	64,  // 69: ringward.goclient.CascadeSummary.types:type_name -> ringward.goclient.CascadeCount
+	2,   // 70: ringward.goclient.Condition.operator:type_name -> ringward.goclient.Condition.Operator
+	68,  // 71: ringward.goclient.Condition.operands:type_name -> ringward.goclient.Condition
+	57,  // 72: ringward.goclient.CountRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	57,  // 73: ringward.goclient.DataFilter.tuple_filter:type_name -> ringward.goclient.TupleFilter
+	5,   // 74: ringward.goclient.DataFilter.attribute_filter:type_name -> ringward.goclient.AttributeFilter
+	56,  // 75: ringward.goclient.DataFilter.tuple:type_name -> ringward.goclient.Tuple
+	84,  // 76: ringward.goclient.DecideResponse.results:type_name -> ringward.goclient.ItemResult
+	56,  // 77: ringward.goclient.Evidence.tuple:type_name -> ringward.goclient.Tuple
+	4,   // 78: ringward.goclient.Evidence.attribute:type_name -> ringward.goclient.Attribute
+	27,  // 79: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	17,  // 80: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
+	46,  // 81: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 82: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
+	0,   // 83: ringward.goclient.ExplainResponse.can:type_name -> ringward.goclient.CheckResult
+	73,  // 84: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
+	3,   // 85: ringward.goclient.FeedChange.operation:type_name -> ringward.goclient.FeedChange.Operation
+	56,  // 86: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
+	4,   // 87: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
+	98,  // 88: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
+	98,  // 89: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
+	76,  // 90: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
+	77,  // 91: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
+	80,  // 92: ringward.goclient.FeedResponse.start:type_name -> ringward.goclient.FeedStart
+	34,  // 93: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
+	46,  // 94: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 95: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
+	68,  // 96: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
+	0,   // 97: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
+	83,  // 98: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
+	71,  // 99: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
+	71,  // 100: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
+	57,  // 101: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	90,  // 102: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
+	56,  // 103: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
+	98,  // 104: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
+	98,  // 105: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
+	56,  // 106: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
+	98,  // 107: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
+	98,  // 108: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
+	98,  // 109: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
+	0,   // 110: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
+	96,  // 111: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
+	112, // [112:112] is the sub-list for method output_type
+	112, // [112:112] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_ringward_goclient_wire_proto_init() }
@@ -6579,21 +6531,21 @@ func file_ringward_goclient_wire_proto_init() {
 		(*ExpandLeaf_Values)(nil),
 		(*ExpandLeaf_Value)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[58].OneofWrappers = []any{}
-	file_ringward_goclient_wire_proto_msgTypes[68].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[57].OneofWrappers = []any{}
+	file_ringward_goclient_wire_proto_msgTypes[67].OneofWrappers = []any{
 		(*DataFilter_TupleFilter)(nil),
 		(*DataFilter_AttributeFilter)(nil),
 		(*DataFilter_Tuple)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[70].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[69].OneofWrappers = []any{
 		(*Evidence_Tuple)(nil),
 		(*Evidence_Attribute)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[73].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[72].OneofWrappers = []any{
 		(*FeedChange_Tuple)(nil),
 		(*FeedChange_Attribute)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[84].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[83].OneofWrappers = []any{
 		(*Precondition_MustExist)(nil),
 		(*Precondition_MustNotExist)(nil),
 	}
@@ -6603,7 +6555,7 @@ func file_ringward_goclient_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringward_goclient_wire_proto_rawDesc), len(file_ringward_goclient_wire_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   93,
+			NumMessages:   92,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

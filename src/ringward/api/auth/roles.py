@@ -99,6 +99,8 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Inspect/FindOwner": _INSIGHT,
     "/ringward.v1.Inspect/ValidateSchema": _READ,
     "/ringward.v1.Inspect/ListIds": _READ,
+    # Preshared keys, which applications hold, have admin but not insight.
+    "/ringward.v1.Cluster/Drain": _ADMIN_OF_ALL._replace(second_role=Role.INSIGHT),
     "/ringward.v1.Lease/Show": _ADMIN_OF_ALL,
     "/ringward.v1.Lease/Set": _ADMIN_OF_ALL,
     "/ringward.v1.Lease/Wait": _AUTHENTICATED,

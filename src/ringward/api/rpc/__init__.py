@@ -12,6 +12,7 @@ size.
     schema_guard.py                                refuses a version that would lift bans or revive grants
     watch.py, commit_messages.py, feed_options.py  the streams of changes
     inspect.py, stored_orphans.py, playground.py   the cluster's state, drafts of schemas, validation files
+    cluster.py                                     drains a node
     lease.py                                       shows, changes and waits out the read lease
     pages.py, author.py                            paging, and the author of a change
 

@@ -8,12 +8,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from ringward.api.errors import shorten
+from ringward.api.rpc.cluster import ClusterAdmin
 from ringward.api.rpc.pages import page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.api.rpc.stored_orphans import OrphanSearch
 from ringward.api.settings import DecisionSink
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.peers.admin import ClusterAdmin
+from ringward.cluster.invoker.state.state import StateRequest
 from ringward.convert import entity_from_proto, subject_from_proto
 from ringward.model.check import Question
 from ringward.model.current_call import current_call
@@ -30,12 +31,14 @@ from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
 _MAX_IDS_PER_PAGE = 100
 
+Describe = Callable[[Sequence[str], str, bool], Awaitable[pb.DescribeClusterResponse]]
+"""Describes the cluster, given the patterns of the tenants to name, a search text, and whether to add details."""
+
 
 class InspectService:
     """The handlers of the Inspect service.
 
     Args:
-        describe: Describes the cluster, with the tenants that match the given patterns and search text.
         cluster: None for a single node.
         decision_sink: None if the node logs no decisions.
     """
@@ -45,7 +48,7 @@ class InspectService:
         storage: Storage,
         invoker: Invoker,
         *,
-        describe: Callable[[Sequence[str], str], Awaitable[pb.DescribeClusterResponse]],
+        describe: Describe,
         cluster: ClusterAdmin | None,
         decision_sink: DecisionSink | None = None,
     ) -> None:
@@ -58,28 +61,34 @@ class InspectService:
     async def describe_cluster(self, request: pb.DescribeClusterRequest) -> pb.DescribeClusterResponse:
         """Return the verdict, every member with its load, and the nodes that are missing from the ring.
 
-        Only the caller's tenants are named.
+        Only the caller's tenants are named. The details count the calls of all tenants, and may quote their errors.
         """
-        response = await self._describe(current_call().caller.tenants.patterns, request.tenant_search)
+        tenants = current_call().caller.tenants
+        response = await self._describe(
+            tenants.patterns, request.tenant_search, request.with_details and tenants.is_all
+        )
         response.decision_sink = self._decision_sink
         return response
 
     async def find_owner(self, request: pb.FindOwnerRequest) -> pb.FindOwnerResponse:
         """Return the owners of a check, which may have either name of a live rename.
 
-        Raises NotFound if the latest schema lacks its entity type or its permission.
+        Raises NotFound if the schema lacks its entity type or its permission.
         """
         tenant = request.tenant_id
         entity = entity_from_proto(request.entity)
-        schema = (await self._invoker.resolver.plan(tenant, "")).schema
+        at = await self._invoker.resolver.resolve(StateRequest(tenant, schema_version=request.schema_version))
+        schema = at.plan.schema
         permission = schema.new_names.name(entity.type, request.permission)
         if not schema.definition(entity.type).has_member(permission) and permission not in schema.rules:
             raise schema.unknown_member(entity.type, permission)
         if self._cluster is None:
-            return pb.FindOwnerResponse(owners=[pb.CheckOwner(address=socket.gethostname())])
-        subject = schema.new_names.subject(subject_from_proto(request.subject))
-        found = await self._cluster.owners(tenant, "", Question(entity, permission, subject))
-        return pb.FindOwnerResponse(owners=[pb.CheckOwner(address=one.address, zone=one.zone) for one in found.owners])
+            owners = [pb.CheckOwner(address=socket.gethostname())]
+        else:
+            subject = schema.new_names.subject(subject_from_proto(request.subject))
+            members = await self._cluster.owners(tenant, Question(entity, permission, subject))
+            owners = [pb.CheckOwner(address=member.address, zone=member.zone) for member in members]
+        return pb.FindOwnerResponse(owners=owners, schema_version=at.state.schema_version)
 
     async def validate_schema(self, request: pb.ValidateSchemaRequest) -> pb.ValidateSchemaResponse:
         """Return a draft's faults, or else its warnings, bans and orphans.

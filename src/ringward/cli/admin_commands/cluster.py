@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
-from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
-from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
+import grpc
+from click.core import ParameterSource
 
-from ringward.cli.addresses import url_error_message
 from ringward.cli.admin_commands.cluster_report import (
     members_json,
     members_table,
@@ -25,100 +23,60 @@ from ringward.cli.admin_commands.cluster_report import (
     zones_json,
     zones_table,
 )
+from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import format_options
-from ringward.cli.node_commands.target import describe_variables, read_variables
-from ringward.cli.node_commands.transport_variables import warn_of_unused_tls
-from ringward.cli.serve_commands.setting_options import setting_option
 from ringward.cli.terminal import TextTable, give_up, say, say_json, warn
-from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.peers.admin import RemoteClusterAdmin
-from ringward.config.loading import InvalidConfiguration, cluster_access, load_configuration
-from ringward.config.scopes import PEER_CALLS
-from ringward.config.settings_table import SETTINGS_BY_KEY
-from ringward.model.check import Question
-from ringward.model.errors import AuthzError, InvalidRequest
+from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef, SubjectRef
-from ringward.node.cluster_access import ClusterAccess, cluster_admin_of
-
-_T = TypeVar("_T")
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.proto.ringward.v1 import inspect_pb2 as pb
+from ringward.proto.ringward.v1.cluster_pb2 import DrainNodeRequest, DrainNodeResponse
 
 _EPILOG = """\b
 Examples:
   ringward cluster members
-  ringward cluster status --address 10.0.0.1:5000 -c /etc/ringward/config.yaml
+  ringward cluster status --address 10.0.0.1:3478
   ringward cluster owner t1 document:plan view user:ann
   ringward cluster drain 10.0.0.2:5000
 
-One node is asked, by its peer port; it asks the others. The cluster's key and certificates come from where a node has
-them: flags, RINGWARD_… variables, its configuration file."""
+The command calls one node at its gRPC port, and that node asks the others. The key needs the role insight, and for
+`drain` also admin on all tenants."""
 
 
-_PEER_PORT = int(SETTINGS_BY_KEY["distributed.port"].default)
-_SETTINGS = (
-    "distributed.cluster_key",
-    "distributed.tls.enabled",
-    "distributed.tls.cert",
-    "distributed.tls.key",
-    "distributed.tls.client_ca",
-    "server.name_override",
-)
+class ClusterCommand(ClientCommand):
+    """A command about the whole cluster, with ``--output``; a call that fails ends it with exit code 1."""
 
-
-class ClusterCommand(click.Command):
-    """A command with ``--address``, ``--output``, ``--config``, and the settings that a connection to a node needs.
-
-    Its callback receives ``output``, and passes its other keyword arguments to ``access_of``.
-
-    Args:
-        changes: Whether the command changes the cluster. If RINGWARD_ADDRESS or RINGWARD_CONTEXT is set and --address
-            is not, such a command fails, while the others only warn.
-    """
-
-    def __init__(self, *args: Any, changes: bool = False, **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs)
-        self._changes = changes
-        self.params += [
-            click.Option(["--address"], default="", metavar="HOST:PORT", help="Peer port of any node; else localhost."),
-            click.Option(
-                ["-c", "--config"],
-                type=click.Path(path_type=Path),
-                metavar="FILE",
-                help="Configuration file (YAML) of a node; without it ./config/config.yaml or .yml, if there is one.",
-            ),
-            *(setting_option(SETTINGS_BY_KEY[key]) for key in _SETTINGS),
-        ]
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, takes_tenant=False, **kwargs)
         format_options(["table", "json"], "For people or for programs.")(self)
+        self._run = self.callback
+        self.callback = self._run_connected
 
-    def invoke(self, ctx: click.Context) -> Any:
-        """Run the command, unless the address is a URL or a variable makes the target of a change ambiguous."""
-        if fault := url_error_message(ctx.params["address"], port="peer", default=_PEER_PORT):
-            give_up(fault)
-        # The variables name a gRPC port, from which the peer port cannot be derived. So the command calls localhost,
-        # although the user may mean another cluster.
-        variables = {} if ctx.params["address"] else read_variables()
-        if names := [name for name in ("address", "context") if name in variables]:
-            conflict = f"{describe_variables(names)}, but this command calls the peer port on localhost"
-            advice = "choose a node with --address HOST:PEER_PORT"
-            if self._changes:
-                give_up(f"{conflict}. Nothing was changed; {advice}")
-            warn(f"{conflict}; {advice}")
-        return super().invoke(ctx)
+    def _run_connected(self, *, node: NodeClient, **given: Any) -> None:
+        assert self._run is not None
+        if click.get_current_context().get_parameter_source("address") is ParameterSource.DEFAULT:
+            _refuse_other_local_node(node.address)
+        try:
+            self._run(node=node, **given)
+        except CallFailed as error:
+            if error.code is grpc.StatusCode.UNIMPLEMENTED:
+                give_up(f"{error}. Give the gRPC port of a node (3478 by default), not its peer port (5000)")
+            give_up(str(error))
 
 
-def access_of(given: dict[str, Any]) -> ClusterAccess:
-    """Return the address and credentials of the node to call, or exit with all problems of their settings."""
-    flags = {key: given[key.replace(".", "__")] for key in _SETTINGS}
-    scope = PEER_CALLS.without("distributed.port") if given["address"] else PEER_CALLS
-    configuration = load_configuration(flags=flags, file=given["config"], environment=os.environ, scope=scope)
-    for warning in configuration.warnings:
-        warn(warning)
-    try:
-        access = cluster_access(configuration, given["address"])
-    except InvalidConfiguration as error:
-        give_up(*error.problems)
-    if access.tls is None:
-        warn_of_unused_tls("this command calls the peer port, which the settings distributed.tls.* encrypt")
-    return access
+def _refuse_other_local_node(default_address: str) -> None:
+    """Exit if the settings in this environment have a peer port of their own, and so may mean another node."""
+    # Loading the settings takes a while, and only a command without an address needs them.
+    from ringward.config.loading import load_configuration  # noqa: PLC0415
+    from ringward.config.scopes import PEER_PORT  # noqa: PLC0415
+    from ringward.config.settings_table import SETTINGS_BY_KEY  # noqa: PLC0415
+
+    port = load_configuration(flags={}, file=None, environment=os.environ, scope=PEER_PORT).integer("distributed.port")
+    if port != int(SETTINGS_BY_KEY["distributed.port"].default):
+        give_up(
+            f"the settings here have distributed.port {port}, and the node at {default_address} may be another one;"
+            " give the node's gRPC port with --address"
+        )
 
 
 @click.group(epilog=_EPILOG, short_help="Inspect a cluster, and drain nodes.")
@@ -127,12 +85,12 @@ def cluster() -> None:
 
 
 @cluster.command(cls=ClusterCommand, short_help="List the members and their shares of the ring.")
-def members(output: str, **given: Any) -> None:
+def members(node: NodeClient, output: str) -> None:
     """Show who is in the ring, with which share of the keys, and who is missing or kept out, and why.
 
     Exit code: 0 on success, 1 on error.
     """
-    found = _call_node(given, lambda node: node.describe(with_others=True))
+    found = _describe(node)
     if output == "json":
         say_json(members_json(found))
         return
@@ -140,12 +98,12 @@ def members(output: str, **given: Any) -> None:
 
 
 @cluster.command(cls=ClusterCommand, short_help="List the zones and their shares of the ring.")
-def zones(output: str, **given: Any) -> None:
+def zones(node: NodeClient, output: str) -> None:
     """Show how many nodes are in each zone, and which share of the keys they have together.
 
     Exit code: 0 on success, 1 on error.
     """
-    found = _call_node(given, lambda node: node.describe(with_others=False))
+    found = _describe(node)
     if output == "json":
         say_json(zones_json(found))
     else:
@@ -153,23 +111,29 @@ def zones(output: str, **given: Any) -> None:
 
 
 @cluster.command(cls=ClusterCommand, short_help="Show the owner of a check.")
-@click.argument("tenant")
+@click.argument("tenant_id", metavar="TENANT")
 @click.argument("entity")
 @click.argument("permission")
 @click.argument("subject")
 @click.option("--schema-version", default="", metavar="VERSION", help="Without it, the tenant's latest.")
 def owner(
-    output: str, tenant: str, entity: str, permission: str, subject: str, schema_version: str, **given: Any
+    node: NodeClient, output: str, tenant_id: str, entity: str, permission: str, subject: str, schema_version: str
 ) -> None:
     """Show which node owns a question, such as `t1 document:plan view user:ann`, and keeps the answer.
 
     Exit code: 0 on success, 1 on error.
     """
     try:
-        question = Question(EntityRef.parse(entity), permission, SubjectRef.parse(subject))
+        request = pb.FindOwnerRequest(
+            tenant_id=tenant_id,
+            entity=EntityRef.parse(entity)._asdict(),
+            permission=permission,
+            subject=SubjectRef.parse(subject)._asdict(),
+            schema_version=schema_version,
+        )
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
-    ownership = _call_node(given, lambda node: node.owners(tenant, schema_version, question))
+    ownership = node.call("/ringward.v1.Inspect/FindOwner", request, pb.FindOwnerResponse)
     if output == "json":
         say_json(owners_json(ownership))
     else:
@@ -177,7 +141,7 @@ def owner(
 
 
 @cluster.command(cls=ClusterCommand, short_help="Show whether the cluster is well, and the counts of each node.")
-def status(output: str, **given: Any) -> None:
+def status(node: NodeClient, output: str) -> None:
     """Show each node's cache, peers and calls, and then the verdict on the cluster with its reasons.
 
     Tenants that do not fit in a node's index are listed with their held and missing entity types. The tables with
@@ -186,7 +150,7 @@ def status(output: str, **given: Any) -> None:
 
     Exit code: 0 if the node answered, whatever the verdict; 1 on error.
     """
-    found = _call_node(given, lambda node: node.describe(with_others=True, tenants=("*",)))
+    found = _describe(node)
     at = datetime.now(UTC)
     if output == "json":
         say_json(status_json(found, at))
@@ -200,14 +164,15 @@ def status(output: str, **given: Any) -> None:
 @cluster.command(cls=ClusterCommand, changes=True, short_help="Have a node leave the cluster and stop.")
 @click.argument("member")
 @click.option("--force", is_flag=True, help="If the node is unreachable, declare it gone for good.")
-def drain(output: str, member: str, *, force: bool, **given: Any) -> None:
+def drain(node: NodeClient, output: str, member: str, *, force: bool) -> None:
     """Have the node at MEMBER, as `members` shows it, leave: it turns not ready, hands its keys over, and stops.
 
     An unreachable node cannot be stopped. With --force, it no longer counts as a fault, until it answers again.
 
     Exit code: 0 on success, 1 on error.
     """
-    stops = _call_node(given, lambda node: node.drain(member, force=force))
+    request = DrainNodeRequest(address=member, force=force)
+    stops = node.call("/ringward.v1.Cluster/Drain", request, DrainNodeResponse).stops
     if not stops:
         warn(f"{member} is unreachable, so it was not stopped. If it still runs, stop it yourself")
     if output == "json":
@@ -228,13 +193,16 @@ def _print(*tables: TextTable) -> None:
             table.print()
 
 
-def _call_node(given: dict[str, Any], ask: Callable[[RemoteClusterAdmin], Awaitable[_T]]) -> _T:
-    """Call a node and return its answer, or exit with the error."""
-
-    async def run() -> _T:
-        return await ask(cluster_admin_of(access_of(given)))
-
-    try:
-        return asyncio.run(run())
-    except (AuthzError, NoAnswer) as error:
-        give_up(str(error))
+def _describe(node: NodeClient) -> pb.DescribeClusterResponse:
+    """Return the cluster as a node sees it, and warn if the description lacks the nodes' details."""
+    request = pb.DescribeClusterRequest(with_details=True)
+    found = node.call("/ringward.v1.Inspect/DescribeCluster", request, pb.DescribeClusterResponse)
+    called = found.nodes[0]
+    if not found.distributed:
+        warn(f"the node at {node.address} is in no cluster: its distributed.enabled is off")
+    elif not called.HasField("details"):
+        warn(
+            f"{called.address} (release {called.release}) has not sent the nodes' weights, counters and peers;"
+            " they need a key that is valid for all tenants"
+        )
+    return found

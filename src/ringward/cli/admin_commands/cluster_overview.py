@@ -6,37 +6,22 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 
 from ringward.cli.terminal import TextTable, say_line
-from ringward.cluster.peers.admin import NodeReport
-from ringward.proto.ringward.v1.inspect_pb2 import BusiestTenants, ClusterFinding, ClusterVerdict, NodeLoad
+from ringward.proto.ringward.v1.inspect_pb2 import BusiestTenants, ClusterNode, DescribeClusterResponse, NodeLoad
 
 _STYLES = {"failing": "red", "degraded": "yellow", "healthy": "green"}
 
 
-def verdict_in(called: NodeReport) -> ClusterVerdict:
-    """Return the verdict of the called node, or an unknown one if its release gives none."""
-    if called.verdict is not None:
-        return called.verdict
-    finding = ClusterFinding(
-        severity="unknown",
-        kind="verdict_unknown",
-        text=f"{called.address}: the node gives no verdict, since it runs release 0.5.0 or an earlier one.",
-        advice="Upgrade it, or ask a newer node with --address.",
-        nodes=[called.address],
-    )
-    return ClusterVerdict(state="unknown", findings=[finding])
-
-
-def print_verdict(called: NodeReport, *, at: datetime, length_s: float | None) -> None:
+def print_verdict(found: DescribeClusterResponse, *, at: datetime, length_s: float | None) -> None:
     """Print the verdict and its reasons.
 
     Args:
         at: When the reports arrived.
         length_s: The period that they cover; None if no node reports one.
     """
-    verdict = verdict_in(called)
+    verdict = found.verdict
     period = "" if length_s is None else f" from the last {length_s:.0f} s"
     style = f"bold {_STYLES.get(verdict.state, '')}".strip()
-    say_line(f"Verdict: {verdict.state} (by {called.address}{period}, at {at:%F %T %Z})", style=style)
+    say_line(f"Verdict: {verdict.state} (by {found.nodes[0].address}{period}, at {at:%F %T %Z})", style=style)
     # node_warning repeats a later finding, which also has advice.
     by_text = {finding.text: finding for finding in verdict.findings}
     for finding in by_text.values():
@@ -47,9 +32,9 @@ def print_verdict(called: NodeReport, *, at: datetime, length_s: float | None) -
             say_line(f"    {finding.advice}")
 
 
-def verdict_json(called: NodeReport, *, at: datetime, length_s: float | None) -> Mapping[str, object]:
+def verdict_json(found: DescribeClusterResponse, *, at: datetime, length_s: float | None) -> Mapping[str, object]:
     """Return the verdict as a JSON value; see ``print_verdict``."""
-    verdict = verdict_in(called)
+    verdict = found.verdict
     findings = [
         {
             "severity": each.severity,
@@ -64,11 +49,9 @@ def verdict_json(called: NodeReport, *, at: datetime, length_s: float | None) ->
     return {"state": verdict.state, "findings": findings, "at": at.isoformat(timespec="seconds"), "length_s": length_s}
 
 
-def busiest_table(busiest: BusiestTenants | None) -> TextTable:
+def busiest_table(busiest: BusiestTenants) -> TextTable:
     """Return a table of the busiest tenants, without rows if they are unknown."""
     heading = ("BUSIEST TENANT", "LAST", "CALLS", "ERRORS", "SECONDS")
-    if busiest is None:
-        return TextTable(heading, [])
     # A node that met too many tenants has counted some of their calls only.
     at_least = ">=" if busiest.partial else ""
     rows = [
@@ -82,10 +65,11 @@ def busiest_table(busiest: BusiestTenants | None) -> TextTable:
     return TextTable(heading, rows, right_aligned=frozenset(range(1, len(heading))))
 
 
-def busiest_json(busiest: BusiestTenants | None) -> Mapping[str, object] | None:
-    """Return the busiest tenants as a JSON value, or None if they are unknown."""
-    if busiest is None:
+def busiest_json(of: DescribeClusterResponse | NodeLoad) -> Mapping[str, object] | None:
+    """Return the busiest tenants of a cluster or a node as a JSON value, or None if they are unknown."""
+    if not of.HasField("busiest_tenants"):
         return None
+    busiest = of.busiest_tenants
     tenants = [
         {"tenant_id": each.tenant_id, "calls": each.calls, "errors": each.errors, "time_s": each.time_s}
         for each in busiest.tenants
@@ -93,18 +77,16 @@ def busiest_json(busiest: BusiestTenants | None) -> Mapping[str, object] | None:
     return {"tenants": tenants, "partial": busiest.partial, "length_s": busiest.length_s}
 
 
-def lease_table(reports: Sequence[NodeReport]) -> TextTable:
+def lease_table(reports: Sequence[ClusterNode]) -> TextTable:
     """Return a table of each node's read lease, without rows unless a node has read that it is on."""
     heading = ("NODE", "READ LEASE", "WRITES WAIT", "LAST", "CHECKS", "STILL WAITED")
-    is_on = any(one.load.lease.stored.wait_ms for one in reports if one.load)
+    is_on = any(one.load.lease.stored.wait_ms for one in reports)
     rows = [(one.address, *_lease_cells(one.load)) for one in reports] if is_on else []
     return TextTable(heading, rows, right_aligned=frozenset(range(1, len(heading))))
 
 
-def lease_json(load: NodeLoad | None) -> Mapping[str, float | None] | None:
-    """Return a node's read lease with its counts of the last minute, or None if its release has no lease."""
-    if load is None or not load.HasField("lease"):
-        return None
+def lease_json(load: NodeLoad) -> Mapping[str, float | None]:
+    """Return a node's read lease with its counts of the last minute."""
     is_known = load.lease.HasField("stored")
     calls = sum(step.lease_calls for step in load.intervals)
     waited = sum(step.lease_waits for step in load.intervals)
@@ -119,10 +101,8 @@ def lease_json(load: NodeLoad | None) -> Mapping[str, float | None] | None:
     }
 
 
-def _lease_cells(load: NodeLoad | None) -> tuple[str, ...]:
+def _lease_cells(load: NodeLoad) -> tuple[str, ...]:
     lease = lease_json(load)
-    if lease is None:
-        return ("unsupported", "-", "-", "-", "-")
     return (
         *("?" if lease[name] is None else f"{lease[name]}ms" for name in ("lease_ms", "wait_ms")),
         f"{lease['length_s']:.0f}s",

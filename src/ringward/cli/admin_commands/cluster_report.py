@@ -1,6 +1,7 @@
 """Formats the output of ``ringward cluster``: tables for people, one JSON value for programs.
 
-Reports begin with the node that was asked. Members are shown as that node sees them, all else as each node reports it.
+Members are shown as the called node sees them, all else as each node reports it. A description without the nodes'
+``details`` leaves their figures unknown: ``?`` in a table, and null in JSON.
 """
 
 from __future__ import annotations
@@ -16,16 +17,17 @@ from ringward.cli.admin_commands.cluster_overview import (
     lease_json,
     lease_table,
     print_verdict,
-    verdict_in,
     verdict_json,
 )
 from ringward.cli.terminal import TextTable
-from ringward.cluster.peers.admin import KeyOwners, MemberShare, NodeReport, UnreachableNode
-from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad, PartialTenant
+from ringward.proto.ringward.v1.inspect_pb2 import (
+    ClusterNode,
+    DescribeClusterResponse,
+    FindOwnerResponse,
+    NodeLoad,
+    PartialTenant,
+)
 from ringward.telemetry.call_outcomes import KINDS, OUTCOMES
-
-NodeResults = Sequence[NodeReport | UnreachableNode]
-"""The result of ``describe``: the report of the called node, followed by an entry for each other node it asked."""
 
 _NOTHING = "-"
 _UNKNOWN = "?"
@@ -33,116 +35,105 @@ _NO_ANSWER = "no answer"
 _CALLS = {"check": "checks", "write": "writes", "other": "other calls"}
 
 
-def members_table(found: NodeResults) -> TextTable:
+def members_table(found: DescribeClusterResponse) -> TextTable:
     """Return a table of the ring's members, followed by the nodes that are missing from the ring."""
-    states = _states(found)
-    places = _called_node(found).places
-    rows = [(*_member(place), _percent(place.share_ratio), states[place.member.address]) for place in places]
-    rows += [(address, zone or _NOTHING, *[_NOTHING] * 3, states[address]) for address, zone in _absent(found).items()]
-    red_rows = [number for number, row in enumerate(rows) if row[0] in _unreachable(found)]
+    members = _members(found)
+    absent = _absent(found)
+    rows = [(*_member(one), _percent(one.share), _state_of(one) or _NO_ANSWER) for one in members]
+    rows += [(one.address, one.zone or _NOTHING, *[_NOTHING] * 3, _state_of(one) or _NO_ANSWER) for one in absent]
+    red_rows = [number for number, one in enumerate([*members, *absent]) if _is_silent(one)]
     heading = ("ADDRESS", "ZONE", "WEIGHT", "RELEASE", "SHARE", "STATE")
     return TextTable(heading, rows, right_aligned=frozenset({2, 4}), red_rows=frozenset(red_rows))
 
 
-def refusals_table(found: NodeResults) -> TextTable:
+def refusals_table(found: DescribeClusterResponse) -> TextTable:
     """Return a table of the addresses that each node refuses as members."""
-    return TextTable(
-        ("REFUSED", "BY", "REASON"),
-        [(address, one.address, reason) for one in _reports(found) for address, reason in sorted(one.refused.items())],
-    )
+    return TextTable(("REFUSED", "BY", "REASON"), _refusals(found))
 
 
-def unreachable_table(found: NodeResults) -> TextTable:
+def unreachable_table(found: DescribeClusterResponse) -> TextTable:
     """Return a table of the nodes that did not answer."""
-    return TextTable(("NO ANSWER", "REASON"), sorted(_unreachable(found).items()))
+    return TextTable(("NO ANSWER", "REASON"), [(one.address, one.problem) for one in found.nodes if _is_silent(one)])
 
 
-def members_json(found: NodeResults) -> object:
+def members_json(found: DescribeClusterResponse) -> object:
     """Return the members, and the absent and refused nodes, as a JSON value."""
-    described = {one.address: one for one in _reports(found)}
-    silences = _unreachable(found)
     members = [
         {
-            **asdict(place.member),
-            "share_ratio": place.share_ratio,
-            "state": described[place.member.address].info.state.value if place.member.address in described else None,
-            "silence": silences.get(place.member.address),
+            "address": one.address,
+            "zone": one.zone,
+            "weight": _weight([one]),
+            "release": one.release,
+            "share_ratio": one.share,
+            "state": _state_of(one),
+            "silence": one.problem or None,
         }
-        for place in _called_node(found).places
+        for one in _members(found)
     ]
     return {
-        "asked": _called_node(found).address,
+        "asked": found.nodes[0].address,
         "members": members,
         "absent": [
-            {
-                "address": address,
-                "zone": zone,
-                "state": described[address].info.state.value if address in described else None,
-                "silence": silences.get(address),
-            }
-            for address, zone in _absent(found).items()
+            {"address": one.address, "zone": one.zone, "state": _state_of(one), "silence": one.problem or None}
+            for one in _absent(found)
         ],
-        "refused": [
-            {"address": address, "by": one.address, "reason": reason}
-            for one in described.values()
-            for address, reason in sorted(one.refused.items())
-        ],
+        "refused": [{"address": address, "by": by, "reason": reason} for address, by, reason in _refusals(found)],
     }
 
 
-def zones_table(found: NodeResults) -> TextTable:
+def zones_table(found: DescribeClusterResponse) -> TextTable:
     """Return a table of the zones, with their weights and shares of the ring."""
     rows = [
-        (zone or _NOTHING, str(len(places)), str(_weight(places)), _percent(_share(places)))
-        for zone, places in _by_zone(found).items()
+        (zone or _NOTHING, str(len(nodes)), str(_weight(nodes) or _UNKNOWN), _percent(_share(nodes)))
+        for zone, nodes in _by_zone(found).items()
     ]
     return TextTable(("ZONE", "NODES", "WEIGHT", "SHARE"), rows, right_aligned=frozenset({1, 2, 3}))
 
 
-def zones_json(found: NodeResults) -> object:
+def zones_json(found: DescribeClusterResponse) -> object:
     """Return the zones as a JSON value."""
     return [
         {
             "zone": zone,
-            "members": [place.member.address for place in places],
-            "weight": _weight(places),
-            "share_ratio": _share(places),
+            "members": [one.address for one in nodes],
+            "weight": _weight(nodes),
+            "share_ratio": _share(nodes),
         }
-        for zone, places in _by_zone(found).items()
+        for zone, nodes in _by_zone(found).items()
     ]
 
 
-def owners_table(ownership: KeyOwners) -> TextTable:
+def owners_table(ownership: FindOwnerResponse) -> TextTable:
     """Return a table of a key's owners: one, or one for each zone if every zone has its own ring."""
-    rows = [(member.address, member.zone or _NOTHING, ownership.schema_version) for member in ownership.owners]
+    rows = [(one.address, one.zone or _NOTHING, ownership.schema_version or _UNKNOWN) for one in ownership.owners]
     return TextTable(("OWNER", "ZONE", "SCHEMA VERSION"), rows)
 
 
-def owners_json(ownership: KeyOwners) -> object:
+def owners_json(ownership: FindOwnerResponse) -> object:
     """Return a key's owners as a JSON value."""
     return {
-        "schema_version": ownership.schema_version,
-        "owners": [{"address": member.address, "zone": member.zone} for member in ownership.owners],
+        "schema_version": ownership.schema_version or None,
+        "owners": [{"address": one.address, "zone": one.zone} for one in ownership.owners],
     }
 
 
-def print_status_verdict(found: NodeResults, at: datetime) -> None:
+def print_status_verdict(found: DescribeClusterResponse, at: datetime) -> None:
     """Print the verdict on the cluster, given the time at which the reports arrived."""
-    print_verdict(_called_node(found), at=at, length_s=_period_s(found))
+    print_verdict(found, at=at, length_s=_period_s(found))
 
 
-def _period_s(found: NodeResults) -> float | None:
+def _period_s(found: DescribeClusterResponse) -> float | None:
     minutes = (_minute_of(one.load) for one in _reports(found))
     return max((minute.length_s for minute in minutes if minute), default=None)
 
 
-def status_tables(found: NodeResults) -> Sequence[TextTable]:
+def status_tables(found: DescribeClusterResponse) -> Sequence[TextTable]:
     """Return the tables of counters, peers, partial tenants, silent nodes, the last minute, busy tenants and lease."""
     counters = TextTable(
         _COUNTERS_HEADING,
-        [_counters_row(one, _called_node(found)) for one in found],
+        [_counters_row(one, found) for one in _asked(found)],
         right_aligned=frozenset(range(2, len(_COUNTERS_HEADING))),
-        red_rows=frozenset(number for number, one in enumerate(found) if isinstance(one, UnreachableNode)),
+        red_rows=frozenset(number for number, one in enumerate(_asked(found)) if _is_silent(one)),
     )
     return (
         counters,
@@ -151,17 +142,17 @@ def status_tables(found: NodeResults) -> Sequence[TextTable]:
         _unfit_table(found),
         unreachable_table(found),
         _minute_table(found),
-        busiest_table(_called_node(found).busiest_tenants),
+        busiest_table(found.busiest_tenants),
         lease_table(_reports(found)),
     )
 
 
-def _peers_table(found: NodeResults) -> TextTable:
+def _peers_table(found: DescribeClusterResponse) -> TextTable:
     """Return a table with a row for each node and each peer that it sends checks to."""
-    peers = [(one.address, peer) for one in _reports(found) for peer in one.peers]
+    peers = [(one.address, peer) for one in _reports(found) for peer in one.details.peers]
     rows = [
         (
-            *(address, peer.address, peer.breaker.value),
+            *(address, peer.address, peer.breaker),
             *map(str, (peer.in_flight, peer.asked, peer.answered, peer.failed)),
             peer.trouble or _NOTHING,
         )
@@ -195,10 +186,8 @@ class _Minute:
     memory_limit_bytes: int
 
 
-def _minute_of(load: NodeLoad | None) -> _Minute | None:
+def _minute_of(load: NodeLoad) -> _Minute | None:
     """Sum up a node's last minute, or return None if the node does not report it."""
-    if load is None:
-        return None
     steps = load.intervals
     if not steps:
         return None
@@ -226,13 +215,11 @@ def _outcomes_of(load: NodeLoad, kind: str) -> Mapping[str, int]:
     return {outcome: sum(getattr(step.outcomes[kind], outcome) for step in load.intervals) for outcome in OUTCOMES}
 
 
-def _trouble_of(one: NodeReport, called: NodeReport) -> str:
+def _trouble_of(one: ClusterNode, found: DescribeClusterResponse) -> str:
     """Return what went wrong with a node's calls in the last minute; empty if nothing did, or it is unknown."""
     minute = _minute_of(one.load)
-    if minute is None:
+    if minute is None or minute.outcomes is None:
         return ""
-    if minute.outcomes is None:
-        return "checks had errors" if minute.errors or minute.refusals else ""
     troubles = [
         f"{_CALLS[kind]} {verb}"
         for kind, counts in minute.outcomes.items()
@@ -240,7 +227,7 @@ def _trouble_of(one: NodeReport, called: NodeReport) -> str:
         if counts[outcome]
     ]
     # The verdict remembers a failed write for longer than a minute.
-    findings = verdict_in(called).findings
+    findings = found.verdict.findings
     if not troubles and any(each.kind == "writes_failing" and one.address in each.nodes for each in findings):
         return "writes failed"
     return " and ".join(troubles)
@@ -250,7 +237,7 @@ def _added(counts: Iterable[Mapping[str, int]]) -> Mapping[str, int]:
     return dict(sum(map(Counter, counts), Counter[str]()))
 
 
-def _minute_table(found: NodeResults) -> TextTable:
+def _minute_table(found: DescribeClusterResponse) -> TextTable:
     """Return a table of each node's last minute, in red if the node is unhealthy or failed or refused calls."""
     heading = (
         *("NODE", "LAST", "CALLS", "ERRORS", "REFUSED", "FORWARDED", "FOR PEERS", "CPU", "MIB", "LIMIT"),
@@ -259,8 +246,7 @@ def _minute_table(found: NodeResults) -> TextTable:
     rows = []
     red_rows = set()
     for number, one in enumerate(_reports(found)):
-        # A node of an older release reports no load. Its cells are unknown, and that alone does not make the row red.
-        health = one.load.health if one.load else _UNKNOWN
+        health = one.load.health
         cells = [_UNKNOWN] * (len(heading) - 2)
         if minute := _minute_of(one.load):
             failed = (None if each is None else sum(each.values()) for each in (minute.errors, minute.refusals))
@@ -274,8 +260,8 @@ def _minute_table(found: NodeResults) -> TextTable:
                 *(_mib(size) if size else _UNKNOWN for size in (minute.memory_bytes, minute.memory_limit_bytes)),
                 *(_UNKNOWN if count is None else str(count) for count in written),
             ]
-        trouble = _trouble_of(one, _called_node(found))
-        if trouble or health not in ("serving", _UNKNOWN):
+        trouble = _trouble_of(one, found)
+        if trouble or health != "serving":
             red_rows.add(number)
         if health == "serving" and trouble:
             health = f"serving, but {trouble}"
@@ -285,12 +271,11 @@ def _minute_table(found: NodeResults) -> TextTable:
     return TextTable(heading, rows, right_aligned=frozenset(range(1, len(heading) - 1)), red_rows=frozenset(red_rows))
 
 
-def _partial_table(found: NodeResults) -> TextTable:
+def _partial_table(found: DescribeClusterResponse) -> TextTable:
     """Return a table of the tenants of which a node holds only some entity types in memory."""
     rows = []
     for one in _reports(found):
-        if (load := one.load) is None:
-            continue
+        load = one.load
         budgets = _mib(load.index_limit_bytes), _mib(load.index_needed_bytes) if load.index_needed_bytes else _NOTHING
         rows += [(one.address, each.tenant_id, *_type_names(each), *budgets) for each in load.partial_tenants]
         if unlisted := load.partial_tenant_count - len(load.partial_tenants):
@@ -299,11 +284,11 @@ def _partial_table(found: NodeResults) -> TextTable:
     return TextTable(heading, rows, right_aligned=frozenset({4, 5}))
 
 
-def _unfit_table(found: NodeResults) -> TextTable:
+def _unfit_table(found: DescribeClusterResponse) -> TextTable:
     rows = [
         (one.address, str(one.load.unfit_preload_count), _mib(one.load.index_limit_bytes))
         for one in _reports(found)
-        if one.load and one.load.unfit_preload_count
+        if one.load.unfit_preload_count
     ]
     return TextTable(
         ("NODE", "PRELOADED TENANTS THAT DID NOT FIT", "BUDGET MIB"), rows, right_aligned=frozenset({1, 2})
@@ -326,43 +311,58 @@ _COUNTERS_HEADING = (
     *("NODE", "STATE", "SEES", "ANSWERS", "MIB", "HIT RATE", "OWNED", "NEAR", "PASSED ON", "UNANSWERED", "FOR PEERS"),
     *("JOINED", "LEFT", "ENGINE LOST"),
 )
+_REQUESTS = ("owned", "near", "passed_on", "unanswered", "answered_for_peers")
+_EVENTS = ("joined", "left", "engine_losses")
+_PEER_FIELDS = (
+    *("address", "is_connected", "breaker", "in_flight", "asked", "answered", "failed", "protocol", "trouble"),
+    "given_up",
+)
 _PEER_HEADING = ("NODE", "PEER", "BREAKER", "IN FLIGHT", "ASKED", "ANSWERED", "FAILED", "TROUBLE")
 
 
-def status_json(found: NodeResults, at: datetime) -> object:
+def status_json(found: DescribeClusterResponse, at: datetime) -> object:
     """Return the status of each node as a JSON value; that of the called node also describes the whole cluster."""
-    called = _called_node(found)
+    called, *others = _asked(found)
     first = {
         **_status_json(called),
-        "verdict": verdict_json(called, at=at, length_s=_period_s(found)),
-        "cluster_busiest_tenants": busiest_json(called.busiest_tenants),
+        "verdict": verdict_json(found, at=at, length_s=_period_s(found)),
+        "cluster_busiest_tenants": busiest_json(found),
     }
-    others = [
-        {"address": one.address, "silence": one.reason} if isinstance(one, UnreachableNode) else _status_json(one)
-        for one in found[1:]
+    rest = [
+        {"address": one.address, "silence": one.problem} if _is_silent(one) else _status_json(one) for one in others
     ]
-    return [first, *others]
+    return [first, *rest]
 
 
-def _status_json(one: NodeReport) -> Mapping[str, object]:
-    cache = one.counts.cache
-    routing = one.counts.routing
-    membership = one.counts.membership
+def _status_json(one: ClusterNode) -> Mapping[str, object]:
     minute = _minute_of(one.load)
-    busiest = one.load.busiest_tenants if one.load and one.load.HasField("busiest_tenants") else None
+    details = _details_json(one)
     return {
         "address": one.address,
-        "state": one.info.state.value,
-        "members": [place.member.address for place in one.places],
-        "cache": {**asdict(cache), "hit_ratio": _hit_ratio(one)},
-        "requests": {**asdict(routing), "answered_for_peers": one.counts.answered_for_peers},
-        "events": asdict(membership),
-        "peers": [{**asdict(peer), "breaker": peer.breaker.value} for peer in one.peers],
-        "index": None if one.load is None else _index_json(one.load),
-        "health": None if one.load is None else one.load.health,
+        "state": one.state,
+        **(details if one.HasField("details") else dict.fromkeys(details)),
+        "index": _index_json(one.load),
+        "health": one.load.health,
         "last_minute": asdict(minute) if minute else None,
-        "busiest_tenants": busiest_json(busiest),
+        "busiest_tenants": busiest_json(one.load),
         "read_lease": lease_json(one.load),
+    }
+
+
+def _details_json(one: ClusterNode) -> Mapping[str, object]:
+    counters = one.details.counters
+    return {
+        "members": list(one.details.members),
+        "cache": {
+            "answers": counters.cached_answers,
+            "size_bytes": counters.cached_bytes,
+            "asked": counters.cache_lookups,
+            "given": counters.cache_hits,
+            "hit_ratio": _hit_ratio(one),
+        },
+        "requests": {name: getattr(counters, name) for name in _REQUESTS},
+        "events": {name: getattr(counters, name) for name in _EVENTS},
+        "peers": [{name: getattr(peer, name) for name in _PEER_FIELDS} for peer in one.details.peers],
     }
 
 
@@ -387,77 +387,87 @@ def _index_json(load: NodeLoad) -> Mapping[str, object]:
     }
 
 
-def _counters_row(one: NodeReport | UnreachableNode, called: NodeReport) -> tuple[str, ...]:
-    if isinstance(one, UnreachableNode):
-        return (one.address, _NO_ANSWER, *[_NOTHING] * (len(_COUNTERS_HEADING) - 2))
-    cache = one.counts.cache
-    routing = one.counts.routing
-    membership = one.counts.membership
+def _counters_row(one: ClusterNode, found: DescribeClusterResponse) -> tuple[str, ...]:
+    figures = len(_COUNTERS_HEADING) - 2
+    if _is_silent(one):
+        return (one.address, _NO_ANSWER, *[_NOTHING] * figures)
+    # One word, so that the columns after it keep their numbers.
+    state = one.state + ("(errors)" if _trouble_of(one, found) else "")
+    if not one.HasField("details"):
+        return (one.address, state, *[_UNKNOWN] * figures)
+    counters = one.details.counters
     ratio = _hit_ratio(one)
-    figures = (routing.owned, routing.near, routing.passed_on, routing.unanswered, one.counts.answered_for_peers)
     return (
         one.address,
-        # One word, so that the columns after it keep their numbers.
-        one.info.state.value + ("(errors)" if _trouble_of(one, called) else ""),
-        str(len(one.places)),
-        str(cache.answers),
-        _mib(cache.size_bytes),
+        state,
+        str(len(one.details.members)),
+        str(counters.cached_answers),
+        _mib(counters.cached_bytes),
         _NOTHING if ratio is None else _percent(ratio),
-        *map(str, (*figures, membership.joined, membership.left, membership.engine_losses)),
+        *(str(getattr(counters, name)) for name in (*_REQUESTS, *_EVENTS)),
     )
 
 
-def _hit_ratio(one: NodeReport) -> float | None:
-    cache = one.counts.cache
-    return cache.given / cache.asked if cache.asked else None
+def _hit_ratio(one: ClusterNode) -> float | None:
+    counters = one.details.counters
+    return counters.cache_hits / counters.cache_lookups if counters.cache_lookups else None
 
 
-def _called_node(found: NodeResults) -> NodeReport:
-    first = found[0]
-    assert isinstance(first, NodeReport), "the node that was asked has answered"
-    return first
+def _asked(found: DescribeClusterResponse) -> list[ClusterNode]:
+    """Return the called node, followed by the nodes that it has asked or knows to be down."""
+    return [one for one in found.nodes if one.state != "refused"]
 
 
-def _reports(found: NodeResults) -> list[NodeReport]:
-    return [one for one in found if isinstance(one, NodeReport)]
+def _reports(found: DescribeClusterResponse) -> list[ClusterNode]:
+    return [one for one in _asked(found) if not _is_silent(one)]
 
 
-def _unreachable(found: NodeResults) -> Mapping[str, str]:
-    return {one.address: one.reason for one in found if isinstance(one, UnreachableNode)}
+def _members(found: DescribeClusterResponse) -> list[ClusterNode]:
+    """Return the nodes in the ring, sorted by address."""
+    return sorted((one for one in found.nodes if one.share), key=lambda one: one.address)
 
 
-def _absent(found: NodeResults) -> Mapping[str, str]:
-    """Return the zone, by address, of each node that is expected in the ring but is not in it."""
-    members = {place.member.address for place in _called_node(found).places}
-    zones = {one.address: one.info.member.zone if isinstance(one, NodeReport) else one.zone for one in found}
-    return {address: zone for address, zone in zones.items() if address not in members}
+def _absent(found: DescribeClusterResponse) -> list[ClusterNode]:
+    """Return the nodes that are expected in the ring but are not in it."""
+    return [one for one in _asked(found) if not one.share]
 
 
-def _states(found: NodeResults) -> Mapping[str, str]:
-    """Return the STATE cell by address: the state that the node reported, or why there is none."""
-    reported = {one.address: one.info.state.value for one in _reports(found)}
-    not_asked = dict.fromkeys((place.member.address for place in _called_node(found).places), "not asked")
-    return {**not_asked, **reported, **dict.fromkeys(_unreachable(found), _NO_ANSWER)}
+def _refusals(found: DescribeClusterResponse) -> list[tuple[str, str, str]]:
+    """Return each refused address, with the node that refuses it and the reason."""
+    called, *others = _reports(found)
+    own = [(one.address, called.address, one.problem) for one in found.nodes if one.state == "refused"]
+    return own + [
+        (address, one.address, reason) for one in others for address, reason in sorted(one.details.refused.items())
+    ]
 
 
-def _member(place: MemberShare) -> tuple[str, ...]:
-    member = place.member
-    return member.address, member.zone or _NOTHING, str(member.weight), member.release or _NOTHING
+def _is_silent(one: ClusterNode) -> bool:
+    return one.state == "unreachable"
 
 
-def _by_zone(found: NodeResults) -> Mapping[str, list[MemberShare]]:
-    zones: dict[str, list[MemberShare]] = {}
-    for place in sorted(_called_node(found).places, key=lambda place: place.member.zone):
-        zones.setdefault(place.member.zone, []).append(place)
+def _state_of(one: ClusterNode) -> str | None:
+    """Return the state that a node has reported; None if it has not answered."""
+    return None if _is_silent(one) else one.state
+
+
+def _member(one: ClusterNode) -> tuple[str, ...]:
+    return one.address, one.zone or _NOTHING, str(_weight([one]) or _UNKNOWN), one.release or _NOTHING
+
+
+def _by_zone(found: DescribeClusterResponse) -> Mapping[str, list[ClusterNode]]:
+    zones: dict[str, list[ClusterNode]] = {}
+    for one in sorted(_members(found), key=lambda one: one.zone):
+        zones.setdefault(one.zone, []).append(one)
     return zones
 
 
-def _weight(places: Sequence[MemberShare]) -> int:
-    return sum(place.member.weight for place in places)
+def _weight(members: Sequence[ClusterNode]) -> int | None:
+    """Return the total weight of members; None if it is unknown."""
+    return sum(one.details.weight for one in members) or None
 
 
-def _share(places: Sequence[MemberShare]) -> float:
-    return sum(place.share_ratio for place in places)
+def _share(members: Sequence[ClusterNode]) -> float:
+    return sum(one.share for one in members)
 
 
 def _mib(size_bytes: int) -> str:

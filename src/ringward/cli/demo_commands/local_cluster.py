@@ -22,12 +22,9 @@ from ringward.cli.admin_commands.cluster_report import members_table, print_stat
 from ringward.cli.demo_commands.sample import demonstrate, read_sample
 from ringward.cli.running import run_until_signal
 from ringward.cli.terminal import give_up, require_unix, say
-from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.peers.admin import NodeReport, UnreachableNode
-from ringward.config.loading import cluster_access, load_configuration
 from ringward.local.programs import ChildProcess, Command, as_plain_user, give_to_plain_user, last_lines, running
 from ringward.model.errors import Misconfigured, Unavailable
-from ringward.node.cluster_access import cluster_admin_of
+from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterRequest, DescribeClusterResponse
 from ringward.text.documents import UnusableFile
 from ringward.validation.clients import GrpcClient
 from ringward.validation.file import ValidationFile
@@ -111,8 +108,8 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Cluster
         async with grpc.aio.insecure_channel(address) as channel:
             await _wait_for_routes(channel, balancing)
             await demonstrate(GrpcClient(channel), file, address=address)
-        found = await _describe_cluster(layout, layout.nodes[0])
-        options = f"-c {layout.file_of(layout.nodes[0])}"
+        found = await _describe_cluster(layout.nodes[0])
+        options = f"--address {address}"
         say(f"\n$ ringward cluster members {options}", style="bold")
         members_table(found).print()
         say(f"\n$ ringward cluster status {options}", style="bold")
@@ -199,21 +196,24 @@ async def _wait_for_routes(channel: grpc.aio.Channel, balancer: ChildProcess) ->
 
 async def _sees_all(layout: ClusterLayout, node: NodeLayout) -> bool:
     try:
-        first, *_ = await _describe_cluster(layout, node)
-    except NoAnswer:
+        found = await _describe_cluster(node)
+    except grpc.aio.AioRpcError:
         return False
-    return isinstance(first, NodeReport) and len(first.places) == len(layout.nodes)
+    return len(found.nodes[0].details.members) == len(layout.nodes)
 
 
-async def _describe_cluster(layout: ClusterLayout, node: NodeLayout) -> list[NodeReport | UnreachableNode]:
-    """Call a node's peer port, and return its report, followed by those of the other nodes."""
-    configuration = load_configuration(flags={}, file=layout.file_of(node), environment={})
-    return list(await cluster_admin_of(cluster_access(configuration)).describe(with_others=True))
+async def _describe_cluster(node: NodeLayout) -> DescribeClusterResponse:
+    """Return the cluster as a node sees it."""
+    async with grpc.aio.insecure_channel(f"127.0.0.1:{node.ports.grpc}") as channel:
+        describe: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes]
+        describe = channel.unary_unary("/ringward.v1.Inspect/DescribeCluster")
+        request = DescribeClusterRequest(with_details=True)
+        return DescribeClusterResponse.FromString(await describe(request.SerializeToString()))
 
 
 def _print_guide(layout: ClusterLayout, nodes: list[ChildProcess]) -> None:
     """Print the addresses of the cluster, and some commands to try."""
-    first, second, third = layout.nodes
+    _, second, third = layout.nodes
     say("\nWhere it is:", style="bold")
     say(f"  gRPC      127.0.0.1:{layout.grpc} (balanced over the nodes)")
     say(f"  HTTP      http://127.0.0.1:{layout.rest}/v1 (browse http://127.0.0.1:{layout.rest}/docs)")
@@ -225,9 +225,9 @@ def _print_guide(layout: ClusterLayout, nodes: list[ChildProcess]) -> None:
     say("\nTry in another terminal, and go on asking meanwhile:", style="bold")
     say(f"  export PATH={shlex.quote(sysconfig.get_path('scripts'))}:$PATH")
     say(f"  ringward check user:ben view document:budget --address 127.0.0.1:{layout.grpc}")
-    say(f"  ringward cluster status -c {layout.file_of(first)}")
-    say(f"  ringward cluster owner t1 document:budget view user:ben -c {layout.file_of(first)}")
-    say(f"  ringward cluster drain {second.address} -c {layout.file_of(first)}      # {second.name} leaves")
+    say(f"  ringward cluster status --address 127.0.0.1:{layout.grpc}")
+    say(f"  ringward cluster owner t1 document:budget view user:ben --address 127.0.0.1:{layout.grpc}")
+    say(f"  ringward cluster drain {second.address} --address 127.0.0.1:{layout.grpc}      # {second.name} leaves")
     say(f"  kill -9 {nodes[2].process.pid}      # {third.name} crashes")
     say(f"  ringward serve -c {layout.file_of(third)}      # {third.name} is back; stop it yourself")
     say("\nserving until Ctrl-C", style="bold")

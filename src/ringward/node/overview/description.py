@@ -5,20 +5,20 @@ from __future__ import annotations
 import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
 
-from ringward.cluster.peers.admin import NodeReport, UnreachableNode
+from ringward.cluster.peers.admin import NodeReport, UnreachableNode, counts_to_proto, peer_to_proto
 from ringward.cluster.peers.node_info import NodeState
 from ringward.model.caller import TenantScope
 from ringward.node.busiest_tenants import keep_listed, summed
 from ringward.node.overview.member_findings import HELD_OUT
 from ringward.node.overview.verdict import verdict_of
-from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, DescribeClusterResponse, NodeLoad
+from ringward.proto.ringward.v1.inspect_pb2 import ClusterNode, DescribeClusterResponse, NodeDetails, NodeLoad
 from ringward.version import installed_version
 
 
 async def describe_single_node(
-    load: Callable[[Sequence[str], str], Awaitable[NodeLoad]], tenants: Sequence[str], search: str
+    load: Callable[[Sequence[str], str], Awaitable[NodeLoad]], tenants: Sequence[str], search: str, _with_details: bool
 ) -> DescribeClusterResponse:
-    """Describe a node without a cluster; see ``LoadReporter.report`` for the arguments."""
+    """Describe a node without a cluster, which has no details; see ``LoadReporter.report`` for the arguments."""
     node = ClusterNode(
         address=socket.gethostname(),
         release=installed_version(),
@@ -32,7 +32,7 @@ async def describe_single_node(
 
 
 def description_of(
-    own: NodeReport, others: Sequence[NodeReport | UnreachableNode], tenants: Sequence[str]
+    own: NodeReport, others: Sequence[NodeReport | UnreachableNode], tenants: Sequence[str], *, with_details: bool
 ) -> DescribeClusterResponse:
     """Describe every member, and the nodes that are missing from the ring.
 
@@ -50,7 +50,10 @@ def description_of(
         else:
             node = response.nodes.add()
             node.CopyFrom(unreachable_node(report))
-        if place := places.get(report.address):
+        place = places.get(report.address)
+        if with_details:
+            node.details.CopyFrom(_details_of(report, place.member.weight if place else 0))
+        if place:
             node.zone = place.member.zone
             node.release = place.member.release
             node.share = place.share_ratio
@@ -73,6 +76,18 @@ def refused_nodes(reasons: Mapping[str, str], held_out: Set[str]) -> list[Cluste
         absence = HELD_OUT if address in held_out else ""
         nodes.append(ClusterNode(address=address, state="refused", problem=reason, absence=absence))
     return nodes
+
+
+def _details_of(report: NodeReport | UnreachableNode, weight: int) -> NodeDetails:
+    if isinstance(report, UnreachableNode):
+        return NodeDetails(weight=weight)
+    return NodeDetails(
+        weight=weight,
+        members=[place.member.address for place in report.places],
+        refused=report.refused,
+        counters=counts_to_proto(report.counts),
+        peers=map(peer_to_proto, report.peers),
+    )
 
 
 def _sum_up(response: DescribeClusterResponse, tenants: Sequence[str]) -> None:

@@ -45,7 +45,7 @@ class Nodes(TwoStacks):
         if address == PEER:
             return Handover(self, PEER, self.peer.tenants).holdings(tenants)
         if self.third is None:
-            raise NoAnswer("an older release")
+            raise NoAnswer("it is down")
         return self.third
 
 

@@ -171,7 +171,7 @@ def test_a_tenant_spreads_with_its_share_of_requests() -> None:
 
 
 @pytest.mark.parametrize(("many", "tenant"), [(3, "small"), (10, "t1")])
-def test_a_tenant_on_all_nodes_has_the_owners_of_earlier_releases(many: int, tenant: str) -> None:
+def test_a_tenant_on_all_nodes_is_divided_by_subject(many: int, tenant: str) -> None:
     node = Node(members(many))
     for asked in (question(f"u{number}", "d1") for number in range(100)):
         assert node.placement.place(tenant, asked)[0] == node.ring.owner(routing_key(tenant, asked.subject))
