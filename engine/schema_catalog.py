@@ -24,12 +24,11 @@ from ringward.engine.plan import Plan
 from ringward.engine.thread_jobs import ThreadJobs
 from ringward.model.current_call import is_writer_lost
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded, NotFound
-from ringward.model.turns import give_way
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.declarations import DeclarationFinder
 from ringward.schema.source import MAX_SCHEMA_BYTES, require_size
-from ringward.storage.base import SchemaStore, schema_versions, version_digest
+from ringward.storage.base import SchemaStore, schema_texts, version_digest
 from ringward.storage.statement_batcher import StatementBatcher
 from ringward.text.value_forms import print_size
 
@@ -171,12 +170,8 @@ class SchemaCatalog:
     async def texts_declaring(self, tenant: str, entity_type: str, name: str) -> Sequence[str]:
         """Return the distinct texts of a tenant's versions in which an entity type has a member, newest first."""
         finder = DeclarationFinder({name})
-        texts: dict[str, None] = {}
-        async for record in schema_versions(self._store, tenant):
-            await give_way()
-            if record.text not in texts and any(each[0] == entity_type for each in finder.find(record.text)):
-                texts[record.text] = None
-        return list(texts)
+        texts = schema_texts(self._store, tenant)
+        return list({text: None async for text in texts if any(each[0] == entity_type for each in finder.find(text))})
 
     def peek(self, tenant: str, version: str, incarnation: object) -> Plan | None:
         """Return the plan of a stored version if it is cached and needs no read, else None."""

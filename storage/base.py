@@ -32,6 +32,7 @@ from ringward.model.renames.log import NO_RENAMES, RenameLog
 from ringward.model.renames.names import NO_NAMES, SchemaNames
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.model.turns import give_way
 from ringward.model.undo import RowKey, RowUndo, Undo
 from ringward.storage.atomic import Precondition
 from ringward.storage.lease import LeaseStore
@@ -491,6 +492,19 @@ async def schema_versions(store: SchemaStore, tenant: str) -> AsyncIterator[Sche
         for record in page.items:
             yield record
         token = page.next_token or None
+
+
+async def schema_texts(store: SchemaStore, tenant: str) -> AsyncIterator[str]:
+    """Yield the texts of a tenant's versions for a search, newest first, and give way to other tasks between them.
+
+    Many applications write their schema again at each start, so a text that repeats the previous one is left out.
+    """
+    text = None
+    async for record in schema_versions(store, tenant):
+        if record.text != text:
+            text = record.text
+            await give_way()
+            yield text
 
 
 @dataclass(frozen=True, slots=True)

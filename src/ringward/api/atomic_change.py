@@ -16,14 +16,13 @@ from ringward.convert import (
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
-from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import changes_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.declarations import DeclarationFinder
 from ringward.schema.source import did_you_mean
 from ringward.storage.atomic import Precondition, filter_text, is_broad
-from ringward.storage.base import SchemaStore, schema_versions
+from ringward.storage.base import SchemaStore, schema_texts
 from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 
 _MAX_FILTERS = 10_000
@@ -148,14 +147,13 @@ async def unmatched_in_any_version(
         {where.entity_type for where in left if isinstance(where, TupleFilter) and _joins_types(where)},
     )
     tried = {finder.find(schema.text)}
-    async for record in schema_versions(schemas, tenant):
-        await give_way()
+    async for text in schema_texts(schemas, tenant):
         # Versions that declare these names in the same way give the same result, so only one of them is compiled.
-        declarations = finder.find(record.text)
+        declarations = finder.find(text)
         if declarations in tried:
             continue
         tried.add(declarations)
-        older = await asyncio.to_thread(compile_schema, record.text)
+        older = await asyncio.to_thread(compile_schema, text)
         if not (left := [where for where in left if mismatch(older, where)]):
             break
     return left

@@ -8,7 +8,6 @@ from dataclasses import replace
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidSchema
 from ringward.model.renames.log import RenameLog
 from ringward.model.renames.names import Rename
-from ringward.model.turns import give_way
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.declarations import DeclarationFinder
 from ringward.schema.faults import Faults
@@ -70,10 +69,7 @@ async def ensure_old_names_exist(
 
 async def _ensure_ever_declared(renames: Sequence[Rename], versions: AsyncIterable[str]) -> None:
     finder = DeclarationFinder({rename.old for rename in renames})
-    declared = set()
-    async for text in versions:
-        declared |= {declaration[:3] for declaration in finder.find(text)}
-        await give_way()
+    declared = {declaration[:3] async for text in versions for declaration in finder.find(text)}
     for rename in renames:
         if (rename.entity_type, _keyword(rename), rename.old) not in declared:
             raise _no_old_name(rename, "no version has had the", "correct the old name, or remove the clause")

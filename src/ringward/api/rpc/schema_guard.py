@@ -21,14 +21,13 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.caller import ALLOW, Allowance
 from ringward.model.errors import FailedPrecondition, InvalidSchema, LimitExceeded
 from ringward.model.tuples import WILDCARD
-from ringward.model.turns import give_way
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.declarations import Declaration, DeclarationFinder
 from ringward.schema.orphans import DataKind, rename_hint
 from ringward.schema.renames import ensure_old_names_exist
 from ringward.schema.restrictions import is_default
 from ringward.schema.unsafe_changes import dropped_exclusion, lifted_bans, revived_grants
-from ringward.storage.base import Head, RowGroup, RowGuard, Storage, schema_versions
+from ringward.storage.base import Head, RowGroup, RowGuard, Storage, schema_texts, schema_versions
 
 log = structlog.get_logger(__name__)
 
@@ -71,7 +70,7 @@ class GuardedSchemaWriter:
         latest = await self._compiled(tenant, head.schema_version)
         if latest is None:
             return await self._store(tenant, schema, head)
-        texts = (record.text async for record in schema_versions(self._storage.schemas, tenant))
+        texts = schema_texts(self._storage.schemas, tenant)
         await ensure_old_names_exist(latest, schema, log=head.renames, versions=texts)
         at_risk = await asyncio.to_thread(lambda: [*_at_risk(latest, schema, allowed)])
         try:
@@ -129,13 +128,8 @@ class GuardedSchemaWriter:
         if not kinds:
             return at_risk
         finder = DeclarationFinder({kind.member[1] for kind in kinds})
-        declared: set[Declaration] = set()
-        text = ""
-        async for record in schema_versions(self._storage.schemas, tenant):
-            if record.text != text:
-                declared |= finder.find(text := record.text)
-                await give_way()
-        admitted = _admitted(declared)
+        texts = schema_texts(self._storage.schemas, tenant)
+        admitted = _admitted({declaration async for text in texts for declaration in finder.find(text)})
 
         def may_have_rows(kind: DataKind) -> bool:
             # A rename copies orphans too, to names under which no version has admitted them.

@@ -24,7 +24,7 @@ from ringward.model.snapshot import encode_snap_token
 from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.schema.renames import ensure_old_names_exist
-from ringward.storage.base import Storage, schema_versions
+from ringward.storage.base import Storage, schema_texts
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
 
 _DEFAULT_TIME_LIMIT_MS = 120_000
@@ -68,7 +68,7 @@ class SchemaComparer:
         wanted = StateRequest(tenant, schema_version=request.schema_version)
         at = await resolver.resolve(wanted)
         data = TenantSnapshot(self._invoker.lookups.memory(at, CheckRequest(tenant, (), 0)).reader, tenant, at.snapshot)
-        texts = (record.text async for record in schema_versions(self._storage.schemas, tenant))
+        texts = schema_texts(self._storage.schemas, tenant)
         await ensure_old_names_exist(at.plan.schema, draft.schema, log=at.renames, versions=texts)
         drafted = DraftRenames(draft.schema, at.renames)
         await self._ensure_unused(data, drafted.filled)
