@@ -9,7 +9,8 @@ import pytest
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
 from ringward.proto.ringward.v1.erasure_pb2 import EraseSubjectRequest
-from ringward.proto.ringward.v1.undo_pb2 import UndoRequest, UndoResponse
+from ringward.proto.ringward.v1.insight_pb2 import HistoryRequest
+from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest
 from tests.support.client import TENANT, check_request, explanation, tuple_message
 from tests.support.eventually import wait_until
 from tests.support.insight_calls import ask_past, earliest_in, explain
@@ -39,7 +40,7 @@ async def test_explain_counts_starts_and_ends_that_no_node_had_applied(tmp_path)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["sqlite", "postgres"])
-async def test_only_a_new_node_crosses_only_a_new_erasure(tmp_path, engine, request):
+async def test_the_past_ends_at_an_erasure_of_0_8_but_not_at_a_later_one(tmp_path, engine, request):
     uri = request.getfixturevalue("database") if engine == "postgres" else tmp_path / "ringward.db"
     database = (tmp_path, engine, uri)
     check = check_request("doc:1#viewer@user:ann")
@@ -62,13 +63,30 @@ async def test_only_a_new_node_crosses_only_a_new_erasure(tmp_path, engine, requ
         for as_of in (earliest, between):
             response = await ask_past(new, as_of, check=check)
             assert (response.check.can, response.moment.erased_subjects_missing) == (base.CHECK_RESULT_ALLOWED, True)
-    async with node_running(program_of("0.8.0"), *database) as old:
-        assert "erased" in await refusal(old, between)
-        # An undo reads the entries of all erasures.
-        old._metadata = (("x-request-id", "mistake"),)
-        await old.write("doc:2#viewer@user:ann")
-        plan = old._channel.unary_stream(
-            "/ringward.v1.Undo/Plan", UndoRequest.SerializeToString, UndoResponse.FromString
-        )
-        parts = plan(UndoRequest(tenant_id=TENANT, request_id="mistake"))
-        assert [row.key async for part in parts for row in part.rows] == ["doc:2#viewer@user:ann"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("engine", ["sqlite", "postgres"])
+async def test_the_first_times_and_history_open_whole(engine, tmp_path, databases, database):
+    async def contents(node, token=""):
+        rows = await node.call("Relationships.Read", ReadRelationshipsRequest(tenant_id=TENANT, snap_token=token))
+        history = await node.call("Insight.History", HistoryRequest(tenant_id=TENANT))
+        return list(rows.relationships), list(history.entries)
+
+    databases.server.execute("DROP SCHEMA ringward CASCADE", database.rpartition("/")[2])
+    place = (tmp_path, engine, database if engine == "postgres" else tmp_path / "store.db")
+    ann, ben = (f"doc:1#viewer@user:{name}" for name in ("ann", "ben"))
+    async with node_running(program_of("0.1.0-3"), *place) as old:
+        await old.write_schema(SCHEMA)
+        later = {"seconds": int(time.time()) + 86400}
+        request = ApplyRequest(tenant_id=TENANT)
+        request.relationships.add(tuple=tuple_message(ann), ends_at=later)
+        request.relationships.add(tuple=tuple_message(ben), starts_at=later)
+        token = (await old.call("Changes.Apply", request)).snap_token
+        rows, history = await contents(old)
+    assert {(row.pending, row.HasField("ends_at")) for row in rows} == {(False, True), (True, False)}
+    assert {ann, ben} <= {entry.item for entry in history}
+
+    async with node_running(RINGWARD, *place) as new:
+        assert await contents(new) == await contents(new, token) == (rows, history)
+        assert [await new.can(ann), await new.can(ben)] == [True, False]

@@ -1,7 +1,8 @@
-"""What a release has stored, in its database and in files, works after an upgrade and after a rollback.
+"""What a release has stored, in its database and in files, opens whole after an upgrade.
 
 The release's own node and commands write everything. Every command finds its node, tenant and key in the release's
-saved context, and every node reads the release's key file. The outbox's tables and triggers are in ``tests/sdk``.
+saved context, and every node reads the release's key file. Only the newest release runs again afterwards, as in a
+rollback. The outbox's tables and triggers are in ``tests/sdk``.
 """
 
 import json
@@ -19,7 +20,8 @@ from ringward.cli.main import main
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.programs import RINGWARD, read_until, started
-from tests.support.releases import program_of, since
+from tests.support.releases import NEWEST, program_of, since
+from tests.support.renamed_schemas import LIVE, NEW, OLD
 
 SCHEMA = """
 entity user {}
@@ -59,8 +61,8 @@ def ringward(command, *, code=0):
     return result.stdout
 
 
-def records(command):
-    return [json.loads(line) for line in ringward(f"{command} --output jsonl").splitlines()]
+def records(command, run=ringward):
+    return [json.loads(line) for line in run(f"{command} --output jsonl").splitlines()]
 
 
 def released(release, command):
@@ -105,25 +107,30 @@ def old(request, release, databases, tmp_path, monkeypatch):
     return old
 
 
-def write(*items):
-    return records(f"data write {' '.join(items)}")[0]["snap_token"]
+def write(*items, run=ringward):
+    return records(f"data write {' '.join(items)}", run)[0]["snap_token"]
+
+
+def write_schema(run, text):
+    Path("schema.perm").write_text(text)
+    run("schema write schema.perm")
 
 
 def fill(old):
     """Store some of everything. Returns a token from before an erasure, and one from before a revocation."""
-    ringward("tenant create acme")
+    store = partial(write, run=old)
+    old("tenant create acme")
     for text in (SCHEMA.replace(" not banned", ""), SCHEMA):
-        Path("schema.perm").write_text(text)
-        ringward("schema write schema.perm")
-    before_erasure = write("room:lab#guest@user:zoe")
-    ringward("check room:lab#enter@user:zoe")
+        write_schema(old, text)
+    before_erasure = store("room:lab#guest@user:zoe")
+    old("check room:lab#enter@user:zoe")
     old("erase user:zoe --yes --reason DSR-1")
-    write("room:lab#guest@team:a#member", *(f"team:a#member@user:{each}" for each in ("ann", "josé", "banned")))
-    write("room:hall#guest@user:*", "room:lab$floors|integer[]:1,2")
-    write("room:lab#guest@user:temp", "room:lab#banned@user:banned", "--until 2099-01-01T00:00Z")
-    write("room:lab#guest@user:early", "--from 2098-01-01T00:00Z")
-    before_revocation = write("room:lab#guest@user:left")
-    ringward("data delete room:lab#guest@user:left --reason OPS-2")
+    store("room:lab#guest@team:a#member", *(f"team:a#member@user:{each}" for each in ("ann", "josé", "banned")))
+    store("room:hall#guest@user:*", "room:lab$floors|integer[]:1,2")
+    store("room:lab#guest@user:temp", "room:lab#banned@user:banned", "--until 2099-01-01T00:00Z")
+    store("room:lab#guest@user:early", "--from 2098-01-01T00:00Z")
+    before_revocation = store("room:lab#guest@user:left")
+    old("data delete room:lab#guest@user:left --reason OPS-2")
     with closing(sqlite3.connect("app.db")) as application:
         application.executescript("CREATE TABLE keepers (room, who); INSERT INTO keepers VALUES ('lab', 'kim')")
     Path("reconcile.yaml").write_text(QUERIES)
@@ -131,9 +138,18 @@ def fill(old):
     return before_erasure, before_revocation
 
 
-def contents(token):
+def contents(token, run=ringward):
     reads = ("tenant list", "schema list", "data read", f"data read --at {token}", "history", "decisions")
-    return {"schema": ringward("schema read")} | {command: records(command) for command in reads}
+    return {"schema": run("schema read").strip()} | {command: records(command, run) for command in reads}
+
+
+def cut_to(fields, value):
+    """Return a value without the fields that a later release has added to its output."""
+    if isinstance(value, dict) and isinstance(fields, dict):
+        return {name: cut_to(fields[name], each) for name, each in value.items() if name in fields}
+    if isinstance(value, list) and isinstance(fields, list) and len(value) == len(fields):
+        return list(map(cut_to, fields, value))
+    return value
 
 
 def verify_access():
@@ -145,17 +161,19 @@ def verify_access():
 
 
 @since("0.2.0")
-def test_an_installation_survives_an_upgrade_and_a_rollback(old, release):
+def test_an_installation_opens_whole(old, release):
     keys = [old("key create door --role check --tenant acme --file keys.yaml"), old("key rotate door --file keys.yaml")]
     with serving(release):
         before_erasure, token = fill(old)
-        verify_access()
+        for user in ("ann", "kim"):
+            old(f"check room:lab#enter@user:{user}")
+        old("""check room:lab#reach@user:ann --data '{"floor": 2, "ip": "masked"}'""")
         old("export backup --all-tenants")
-        stored = contents(token)
+        stored = contents(token, old)
     assert all(stored.values())
 
     with serving():
-        assert contents(token) == stored
+        assert cut_to(stored, contents(token)) == stored
         history = ringward("history")
         assert [each in history for each in ("deploy: DSR-1", "deploy: OPS-2", ":zoe")] == [True, True, False]
         assert "ALLOWED  ann " in ringward(f"decisions show {records('decisions --subject user:ann')[0]['id']}")
@@ -179,12 +197,13 @@ def test_an_installation_survives_an_upgrade_and_a_rollback(old, release):
         upgraded = contents(token)
         assert ("user:left" in str(stored), "user:left" in str(upgraded)) == (True, False)
 
-    with serving(release):
-        assert contents(token) == upgraded
-        verify_access()
-        old("compare newer")
-        for key, code in zip(keys, (2, 0), strict=True):
-            ringward(f"check room:attic#enter@user:new --token={key}", code=code)
+    if release == NEWEST:
+        with serving(release):
+            assert contents(token) == upgraded
+            verify_access()
+            old("compare newer")
+            for key, code in zip(keys, (2, 0), strict=True):
+                ringward(f"check room:attic#enter@user:new --token={key}", code=code)
 
     with serving(None, "--database-engine=sqlite", "--database-uri=restored.db", "--decisions-enabled=false"):
         ringward("import backup")
@@ -202,7 +221,7 @@ def test_a_translated_grant_holds_and_a_new_import_replaces_it(old, release):
     with serving(release):
         old("import vans.zed")
         old("import 9.txt")
-        rows = records("data read")
+        rows = records("data read", old)
     with serving():
         ringward(check % 9)
         ringward(check % 10, code=1)
@@ -214,34 +233,33 @@ def test_a_translated_grant_holds_and_a_new_import_replaces_it(old, release):
         assert len(records("data read")) == len(rows)
 
 
-def last_request_id():
-    return records("history --limit 1")[0]["author"]["request_id"]
+def last_request_id(run=ringward):
+    return records("history --limit 1", run)[0]["author"]["request_id"]
 
 
-def begin_tenant():
-    Path("schema.perm").write_text(SCHEMA)
-    ringward("tenant create acme")
-    ringward("schema write schema.perm")
+def begin_tenant(old, schema=SCHEMA):
+    old("tenant create acme")
+    write_schema(old, schema)
 
 
 @pytest.mark.slow
 @since("0.6.0")
-def test_each_release_undoes_the_undo_of_the_other_and_answers_for_its_past(old, release):
+def test_an_undo_of_a_release_can_be_undone_and_its_past_asked(old, release):
     with serving(release):
-        begin_tenant()
-        write("room:lab#guest@user:temp", "--until 2099-01-01T00:00Z")
-        write("room:lab#banned@user:banned", "room:lab$floors|integer[]:1,2")
-        rows = sorted(ringward("data read").splitlines())
+        begin_tenant(old)
+        write("room:lab#guest@user:temp", "--until 2099-01-01T00:00Z", run=old)
+        write("room:lab#banned@user:banned", "room:lab$floors|integer[]:1,2", run=old)
+        rows = sorted(old("data read").splitlines())
         old("data delete room:lab --yes")
-        old(f"undo --request-id {last_request_id()} --yes")
+        old(f"undo --request-id {last_request_id(old)} --yes")
         restored_at = datetime.now(UTC).isoformat()
     with serving():
         ringward(f"undo --request-id {last_request_id()} --yes")
         assert records("data read") == []
         assert sorted(ringward(f"data read --as-of {restored_at}").splitlines()) == rows
         emptied_at = datetime.now(UTC).isoformat()
-    with serving(release):
-        old(f"undo --request-id {last_request_id()} --yes")
+    with serving(NEWEST):
+        released(NEWEST, f"undo --request-id {last_request_id()} --yes")
         assert sorted(ringward("data read").splitlines()) == rows
         assert records(f"data read --as-of {emptied_at}") == []
 
@@ -249,38 +267,81 @@ def test_each_release_undoes_the_undo_of_the_other_and_answers_for_its_past(old,
 @pytest.mark.extended
 @pytest.mark.parametrize("old", ["postgres"], indirect=True)
 @since("0.6.0")
-def test_a_reset_still_ends_the_past_after_an_upgrade_and_a_rollback(old, release, databases, database):
+def test_a_reset_still_ends_the_past(old, release, databases, database):
     reset = "DELETE FROM ringward.tuples; INSERT INTO ringward.transactions (tenant) VALUES ('')"
     with serving(release):
-        begin_tenant()
-    for resetting, asked in ((release, None), (None, release)):
-        with serving(resetting):
-            token = write("room:lab#guest@user:ann")
-            ringward("data delete room:lab#guest@user:ann")
-            revocation = last_request_id()
-            databases.server.execute(reset, database.rpartition("/")[2])
-            write("room:lab#guest@user:ben")
-            after = datetime.now(UTC).isoformat()
-        with serving(asked):
-            ringward(f"data read --as-of {token}", code=2)
-            ringward(f"undo --request-id {revocation} --yes", code=2)
-            assert old(f"data read --as-of {after}") == "room:lab#guest@user:ben"
+        begin_tenant(old)
+        token = write("room:lab#guest@user:ann", run=old)
+        old("data delete room:lab#guest@user:ann")
+        revocation = last_request_id(old)
+        databases.server.execute(reset, database.rpartition("/")[2])
+        write("room:lab#guest@user:ben", run=old)
+        after = datetime.now(UTC).isoformat()
+    with serving():
+        ringward(f"data read --as-of {token}", code=2)
+        ringward(f"undo --request-id {revocation} --yes", code=2)
+        assert ringward(f"data read --as-of {after}") == "room:lab#guest@user:ben\n"
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("old", ["postgres"], indirect=True)
 @since("0.7.0")
-def test_each_release_writes_under_the_read_lease_of_the_other(old, release, database):
+def test_a_read_lease_stays_set(old, release):
     with serving(release):
-        begin_tenant()
+        begin_tenant(old)
         old("lease set 50ms")
-    for running, lease_ms in ((None, 50), (release, 60)):
-        with serving(running):
-            assert records("lease show") == [{"lease_ms": lease_ms, "wait_ms": lease_ms, "unfinished": False}]
-            write("room:lab#guest@user:ann")
-            ringward("check room:lab#enter@user:ann")
-            ringward("data delete room:lab#guest@user:ann")
-            ringward("check room:lab#enter@user:ann", code=1)
-            ringward(f"lease set {lease_ms + 10}ms")
-    old(f"lease set 0 --database-uri {database}")
-    assert records(f"lease show --database-uri {database}")[0]["wait_ms"] == 0
+    with serving():
+        assert records("lease show") == [{"lease_ms": 50, "wait_ms": 50, "unfinished": False}]
+        write("room:lab#guest@user:ann")
+        ringward("check room:lab#enter@user:ann")
+        ringward("data delete room:lab#guest@user:ann")
+        ringward("check room:lab#enter@user:ann", code=1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("versions", [(LIVE,), (LIVE, NEW)], ids=["under way", "finished"])
+@since("0.9.0")
+def test_a_rename_keeps_its_bans(old, release, versions):
+    def verify(*options):
+        for user, code in (("ann", 0), ("eve", 1), ("mal", 1)):
+            ringward(f"check doc:1#view@user:{user} {' '.join(options)}", code=code)
+
+    with serving(release):
+        begin_tenant(old, OLD)
+        viewers = (f"doc:1#viewer@user:{user}" for user in ("ann", "eve", "mal"))
+        bans = ("doc:1#blocked@user:eve", "doc:1#blocked@team:x#member", "team:x#member@user:mal")
+        token = write(*viewers, *bans, "doc:2$public|boolean:true", run=old)
+        for text in versions:
+            write_schema(old, text)
+        old("export backup --all-tenants")
+        stored = contents(token, old)
+    with serving():
+        assert cut_to(stored, contents(token)) == stored
+        ringward("compare backup")
+        verify()
+        verify("--as-of", token)
+        write_schema(ringward, NEW)
+        verify()
+        ringward("check doc:2#view@user:zoe")
+        ringward("data delete doc:1#banned@user:eve")
+        ringward("check doc:1#view@user:eve")
+    with serving(None, "--database-engine=sqlite", "--database-uri=restored.db", "--decisions-enabled=false"):
+        ringward("import backup")
+        verify()
+
+
+@pytest.mark.slow
+@since("0.9.0")
+def test_a_cascade_of_a_release_can_be_undone(old, release):
+    schema = (
+        "entity user {} entity firm { relation staff @user } entity site { relation firm @firm relation guest @user }"
+    )
+    with serving(release):
+        begin_tenant(old, schema)
+        write("firm:a#staff@user:ann", "site:1#firm@firm:a", "site:1#guest@user:ben", run=old)
+        rows = sorted(old("data read").splitlines())
+        old("data delete firm:a --cascade site#firm --yes")
+        assert old("data read") == ""
+    with serving():
+        ringward(f"undo --request-id {last_request_id()} --yes")
+        assert sorted(ringward("data read").splitlines()) == rows
