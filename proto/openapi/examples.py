@@ -212,7 +212,6 @@ EXAMPLES: Mapping[str, Any] = {
     "ringward.v1.Lease.Set": {"lease_ms": 0},
     "ringward.v1.Lease.Wait": {},
     "ringward.v1.Erasure.Erase": {"subject": {"type": "user", "id": "zoe"}, "dry_run": True},
-    "ringward.v1.Erasure.EraseSubject": {"subject": {"type": "user", "id": "zoe"}},
     "ringward.v1.Past.Ask": {"time": "2026-12-01T09:00:00Z", "count_relationships": {}},
     "ringward.v1.Undo.Plan": {"request_id": "cleanup-17"},
     "ringward.v1.Undo.Apply": {"request_id": "cleanup-17", "plan_id": "5f0c2e9a41d7b386"},

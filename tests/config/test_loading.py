@@ -104,6 +104,11 @@ def test_config_yaml_is_read_where_no_file_is_named(tmp_path: Path) -> None:
     assert load(folder=tmp_path, file=named).text("server.host") == "127.0.0.1"
 
 
+def test_snap_tokens_are_never_called_exact() -> None:
+    (problem,) = load({"service.snap_tokens": "exact"}).problems
+    assert "at-snapshot" in problem
+
+
 def test_unreadable_config_folder_is_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object, **__: object) -> None:
         raise PermissionError(13, "Permission denied")

@@ -37,7 +37,6 @@ from ringward.insight.undo import UndoService
 from ringward.node.cluster import Cluster
 from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog
 from ringward.node.settings import NodeSettings
-from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterRequest
 from ringward.storage.base import Storage
 from ringward.telemetry.call_metrics import BulkCounts
 
@@ -78,7 +77,6 @@ def services_of(  # noqa: PLR0913 - the composition root
     relationships = RelationshipService(storage, invoker)
     explainer = Explainer(storage, invoker)
     present = PresentServices(permission, lookup, data, relationships, explainer)
-    describe = partial(inspect.describe_cluster, DescribeClusterRequest())
     budget = SendBudget()
     return Services.of(
         {
@@ -94,7 +92,7 @@ def services_of(  # noqa: PLR0913 - the composition root
             "Backup": BackupService(storage, invoker),
             "Inspect": inspect,
             "Cluster": ClusterService(cluster.admin if cluster else None),
-            "Lease": LeaseService(storage.lease, invoker.tenants.commit_wait, describe=describe),
+            "Lease": LeaseService(storage.lease, invoker.tenants.commit_wait),
             "Erasure": erasure,
             "Past": PastService(Moments(storage, invoker), invoker, present),
             "Undo": UndoService(storage, invoker, retention_s=settings.database.history_retention_s),

@@ -261,7 +261,7 @@ async def test_a_node_answers_and_logs_each_ignored_part_once(rest):
 async def test_an_unknown_header_of_a_grpc_write_is_logged(channel):
     write = channel.unary_unary("/base.v1.Tenancy/Create")
     with capture_logs() as logs:
-        await write(b"\n\x02t2", metadata=[("ringward-change-reasn", "audit")])
+        await write(b"\n\x02t2", metadata=[("ringward-change-reasn", "audit"), ("ringward-knows-renames", "true")])
     assert ignored(logs) == ["the header ringward-change-reasn"]
 
 

@@ -47,7 +47,6 @@ def test_sqlite_has_no_lease(run, address):
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        (["set", "50ms", UNUSED], "only 0 can be set directly in the database, got 50ms"),
         (["set", "0", UNUSED, "--context=prod"], "--context cannot be used with"),
         (["show", "--database-engine=sqlite"], "database.engine is sqlite"),
         (["set", "0", "--database-uri="], "database.uri"),
@@ -57,6 +56,17 @@ def test_misused_database_options_are_refused(run, words, message):
     result = run("lease", *words)
     assert result.exit_code == 2
     assert message in result.stderr
+
+
+@pytest.mark.slow
+def test_a_lease_is_set_without_a_node_unless_the_tables_are_too_old(run, database):
+    assert "The read lease is 50 ms." in run("lease", "set", "50ms", "--database-uri", database).stdout
+    assert "The read lease is 50 ms." in run("lease", "show", "--database-uri", database).stdout
+    assert run("lease", "set", "0", "--database-uri", database).exit_code == 0
+    asyncio.run(migrations_of(settings_of(database)).down(9))
+    refused = run("lease", "set", "50ms", "--database-uri", database)
+    assert refused.exit_code == 2
+    assert "ringward migrate up" in refused.stderr
 
 
 @pytest.mark.slow

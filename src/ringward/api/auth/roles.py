@@ -83,7 +83,6 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Backup/WriteSchemas": _WRITE_SCHEMA,
     "/ringward.v1.Backup/WriteTenant": Requirement(Role.ADMIN),
     "/ringward.v1.Erasure/Erase": Requirement(Role.ADMIN),
-    "/ringward.v1.Erasure/EraseSubject": Requirement(Role.ADMIN),
     "/ringward.v1.Insight/Explain": _INSIGHT,
     "/ringward.v1.Insight/Decisions": _INSIGHT,
     "/ringward.v1.Insight/Replay": _INSIGHT,

@@ -20,7 +20,7 @@ class LeaseService:
         store: None if the store cannot have a lease.
     """
 
-    def __init__(self, store: LeaseStore | None, commit_wait: CommitWait, **_: object) -> None:
+    def __init__(self, store: LeaseStore | None, commit_wait: CommitWait) -> None:
         self._store = store
         self._commit_wait = commit_wait
 

@@ -31,7 +31,7 @@ Examples:
   ringward lease show --output json
   ringward lease set 0 --database-uri postgres://ringward@db.example.com/ringward
 
-The key needs the role admin on all tenants. With --config or a --database option, `show` and `set 0` connect to
+The key needs the role admin on all tenants. With --config or a --database option, the command connects to
 PostgreSQL instead of a node."""
 
 
@@ -106,17 +106,16 @@ def set_lease(node: NodeClient | DatabaseSettings, lease_ms: int, output: str) -
     Exit code: 0 on success, 2 on error.
     """
     if isinstance(node, DatabaseSettings):
-        if lease_ms:
-            raise click.UsageError(
-                f"only 0 can be set directly in the database, got {lease_ms}ms. Call a node with --address or --context"
-            )
-        _print(_in_database(node, partial(change_lease, lease_ms=0)), output)
-        return
-    advice = "the lease may have changed, so run the command again to finish the change"
-    # A change takes seconds at most, so it keeps the default timeout of ``node``.
-    with long_running(node, "changing the lease", if_cancelled=advice):
-        response = node.call("/ringward.v1.Lease/Set", pb.SetLeaseRequest(lease_ms=lease_ms), pb.SetLeaseResponse)
-    _print(response.lease, output)
+        stored = _in_database(node, partial(change_lease, lease_ms=lease_ms))
+        if lease_ms and not stored.lease_ms:
+            give_up("the tables are too old for a read lease; run `ringward migrate up` first", code=FAILED)
+        _print(stored, output)
+    else:
+        advice = "the lease may have changed, so run the command again to finish the change"
+        # A change takes seconds at most, so it keeps the default timeout of ``node``.
+        with long_running(node, "changing the lease", if_cancelled=advice):
+            response = node.call("/ringward.v1.Lease/Set", pb.SetLeaseRequest(lease_ms=lease_ms), pb.SetLeaseResponse)
+        _print(response.lease, output)
     if lease_ms and output == "text":
         click.echo("Nodes begin to use a higher lease within about 3 s.")
 
