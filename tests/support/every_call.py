@@ -55,6 +55,7 @@ def _documented_calls():
             body = operation["requestBody"]["content"]["application/json"]["example"] if verb[0] == "p" else {}
             found[operation["operationId"]] = ExampleCall(verb, path, operation.get("x-grpc-method", ""), body)
     found["tenancyDelete"] = found["tenancyDelete"]._replace(tenant=found["tenancyCreate"].body["id"])
+    del found["clusterDrain"]  # it succeeds only by stopping a node
     order = {name: number for number, name in enumerate(EXAMPLES)}
     return dict(sorted(found.items(), key=lambda item: order.get(item[1].rpc.replace("/", "."), len(order))))
 

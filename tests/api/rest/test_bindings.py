@@ -56,6 +56,7 @@ async def answer_to_example(rest: Rest, rpc: MethodDescriptor) -> Any:
 async def test_every_rpc_that_is_served_answers_its_example(rest: Rest) -> None:
     async with open_services(NodeSettings()) as services:
         served = {endpoint.rpc.descriptor.full_name for endpoint in services.endpoints.values()}
+    served.remove("ringward.v1.Cluster.Drain")  # it succeeds only by stopping a node of a cluster
     answers = {}
     for name in [name for name in IN_ORDER if name in served]:
         async with asyncio.timeout(PATIENCE_S):

@@ -229,7 +229,7 @@ def test_a_key_without_the_roles_is_rejected_without_output(
 
 def test_a_key_for_some_tenants_gets_no_details(shared: Nodes) -> None:
     result = shared.ask("status", "--json", key=TENANT_ADMIN)
-    assert "a key that is valid for all tenants" in result.stderr
+    assert "the key is valid for all tenants" in result.stderr
     assert json.loads(shared.ask("status", "--json", key=AUDITOR).stdout)[0]["cache"]
     nodes = json.loads(result.stdout)
     assert [node["health"] for node in nodes] == ["serving"] * 3
@@ -243,7 +243,7 @@ def test_a_peer_port_is_answered_with_the_port_that_is_meant(shared: Nodes) -> N
     for arguments in (("status",), ("drain", shared.running[1].peer)):
         result = shared.ask(*arguments, at=shared.running[0].peer)
         assert (result.exit_code, result.stdout) == (1, "")
-        assert "Give the gRPC port of a node" in result.stderr
+        assert "not a peer port" in result.stderr
 
 
 def test_a_peer_port_in_the_settings_requires_an_address(shared: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:

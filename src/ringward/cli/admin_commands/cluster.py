@@ -60,7 +60,7 @@ class ClusterCommand(ClientCommand):
             self._run(node=node, **given)
         except CallFailed as error:
             if error.code is grpc.StatusCode.UNIMPLEMENTED:
-                give_up(f"{error}. Give the gRPC port of a node (3478 by default), not its peer port (5000)")
+                give_up(f"{error}. Check that this is a gRPC port (3478 by default), not a peer port (5000)")
             give_up(str(error))
 
 
@@ -203,6 +203,6 @@ def _describe(node: NodeClient) -> pb.DescribeClusterResponse:
     elif not called.HasField("details"):
         warn(
             f"{called.address} (release {called.release}) has not sent the nodes' weights, counters and peers;"
-            " they need a key that is valid for all tenants"
+            " an up-to-date node sends them if the key is valid for all tenants"
         )
     return found
