@@ -37,7 +37,6 @@ TARGET = Path(__file__).resolve().parents[1] / "sdk" / "python" / "ringward_clie
 
 _METHODS: list[tuple[Any, str, str]] = [
     (service_pb2, "Permission", "Check"),
-    (service_pb2, "Permission", "BulkCheck"),
     (service_pb2, "Permission", "LookupEntity"),
     (service_pb2, "Permission", "SubjectPermission"),
     (service_pb2, "Permission", "Expand"),

@@ -39,7 +39,7 @@ TARGET = MODULE / "internal" / "wire" / "wire.pb.go"
 
 _PACKAGE = "ringward.goclient"  # deploy/release replaces "goclient" in the generated file
 _METHODS: list[tuple[Any, str, tuple[str, ...]]] = [
-    (service_pb2, "Permission", ("Check", "BulkCheck", "LookupEntity", "Expand", "SubjectPermission")),
+    (service_pb2, "Permission", ("Check", "LookupEntity", "Expand", "SubjectPermission")),
     (service_pb2, "Schema", ("Write",)),
     (service_pb2, "Data", ("Write", "ReadAttributes")),
     (service_pb2, "Tenancy", ("Create", "Delete", "List")),

@@ -150,10 +150,6 @@ func TestMalformedResponsesAreErrors(t *testing.T) {
 	ctx := t.Context()
 	from := func(reply any) *fake { return newFake(t, replies(reply)) }
 	empty, questions := from(&wire.Entity{}), []Question{{ann, view}, {ann, view}}
-	bulk := func(results ...*wire.PermissionCheckResponse) error {
-		f := newFake(t, replies(noMethod, &wire.PermissionBulkCheckResponse{Results: results}))
-		return errorOf(f.CheckMany(ctx, questions))
-	}
 	decide := func(results ...*wire.ItemResult) error {
 		return errorOf(from(&wire.DecideResponse{Results: results}).CheckMany(ctx, questions))
 	}
@@ -174,12 +170,13 @@ func TestMalformedResponsesAreErrors(t *testing.T) {
 		"deletion":                 empty.DeleteTenant(ctx, "a"),
 		"OPERATOR_UNSPECIFIED":     errorOf(empty.LookupFilter(ctx, ann, documents)),
 		"watch has no snap token":  errorOf(Collect(empty.Watch(ctx, "s0"))),
-		"1 results for 2":          bulk(allowed),
-		"verdict 9":                bulk(allowed, &wire.PermissionCheckResponse{Can: 9}),
+		"1 results for 2":          decide(&wire.ItemResult{Can: allowed.Can}),
+		"verdict 9":                decide(&wire.ItemResult{Can: allowed.Can}, &wire.ItemResult{Can: 9}),
 		"0 results for 2":          decide(),
 		"verdict CHECK_RESULT_UNS": decide(&wire.ItemResult{Can: allowed.Can}, &wire.ItemResult{}),
 		"verdict 7":                errorOf(noVerdict.Permissions(ctx, ann, plan)),
 		"count has no snap token":  errorOf(empty.Count(ctx, Match{})),
+		"read has no snap token":   errorOf(empty.CurrentToken(ctx)),
 		"in an expansion":          errorOf(empty.Expand(ctx, view)),
 		"operator 9":               filter(9),
 		"NOT with 0":               filter(wire.Condition_OPERATOR_NOT),

@@ -80,7 +80,7 @@ func (c *Client) PlanCascade(ctx context.Context, cascade Cascade) (CascadePlan,
 	}
 	response, err := read[wire.CascadeResponse](ctx, c.withCascadeTimeout(), "/ringward.v1.Cascade/Plan", request)
 	if err != nil {
-		return CascadePlan{}, c.cascadeFailure(err)
+		return CascadePlan{}, err
 	}
 	if response.Summary.PlanId == "" {
 		return CascadePlan{}, invalidResponse("the plan of the cascade has no id")
@@ -107,7 +107,7 @@ func (c *Client) ApplyCascade(ctx context.Context, plan CascadePlan, options Cas
 	}
 	response, err := change[wire.CascadeResponse](ctx, c.withCascadeTimeout(), "/ringward.v1.Cascade/Apply", request)
 	if err != nil {
-		return CascadeResult{}, c.cascadeFailure(err)
+		return CascadeResult{}, err
 	}
 	if response.Summary.SnapToken == "" {
 		return CascadeResult{}, invalidResponse("the cascade returned no snap token")
@@ -160,15 +160,6 @@ func (c *Client) join(ctx context.Context, call call, whole *wire.CascadeRespons
 		return &CallFailed{Code: codes.Unavailable, Message: c.address + " ended its answer without a summary", kind: ErrUnavailable}
 	}
 	return nil
-}
-
-// cascadeFailure names the release that a node without the calls needs.
-func (c *Client) cascadeFailure(err error) error {
-	if failureIn(err).Code != codes.Unimplemented {
-		return err
-	}
-	message := c.address + " cannot run a cascade; upgrade all nodes to a release after 0.8.0"
-	return &CallFailed{Code: codes.Unimplemented, Message: message}
 }
 
 func decodeEffects(response *wire.CascadeResponse) CascadeEffects {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
 	"ringward/internal/wire"
@@ -95,24 +94,13 @@ func (c *Client) CheckMany(ctx context.Context, questions []Question, options ..
 		return nil, q.err
 	}
 	verdicts := make([]bool, 0, len(items))
-	hasDecide := true
 	for batch := range slices.Chunk(items, bulkItems) {
 		request := &wire.PermissionBulkCheckRequest{TenantId: c.tenant, Metadata: q.metadata, Context: q.wireContext, Items: batch}
-		var results []*wire.ItemResult
-		var err error
-		if hasDecide {
-			var response *wire.DecideResponse
-			response, err = ask[wire.DecideResponse](ctx, c, q, "/ringward.v1.Checks/Decide", request)
-			failure := failureIn(err)
-			isBlocked := failure.Code == codes.PermissionDenied && failure.Reason == "" // by a gateway's routes
-			results, hasDecide = response.Results, failure.Code != codes.Unimplemented && !isBlocked
-		}
-		if !hasDecide {
-			results, err = c.bulkCheck(ctx, q, request)
-		}
+		response, err := ask[wire.DecideResponse](ctx, c, q, "/ringward.v1.Checks/Decide", request)
 		if err != nil {
 			return nil, err
 		}
+		results := response.Results
 		if len(results) != len(batch) {
 			return nil, invalidResponse("%d results for %d checks", len(results), len(batch))
 		}
@@ -128,20 +116,6 @@ func (c *Client) CheckMany(ctx context.Context, questions []Question, options ..
 		}
 	}
 	return verdicts, nil
-}
-
-// bulkCheck stands in for Decide on nodes up to 0.4.0. They report an item's error as a denial with a count of 1, so
-// each such denial counts as an error here.
-func (c *Client) bulkCheck(ctx context.Context, q *query, request *wire.PermissionBulkCheckRequest) ([]*wire.ItemResult, error) {
-	response, err := ask[wire.PermissionBulkCheckResponse](ctx, c, q, "/base.v1.Permission/BulkCheck", request)
-	results := make([]*wire.ItemResult, len(response.Results))
-	for i, result := range response.Results {
-		results[i] = &wire.ItemResult{Can: result.Can}
-		if result.Can == wire.CheckResult_CHECK_RESULT_DENIED && result.Metadata.GetCheckCount() == 1 {
-			results[i].Error = &wire.ItemError{}
-		}
-	}
-	return results, err
 }
 
 // Permissions returns each permission of the entity's type, without its relations, and whether the subject has it.

@@ -22,19 +22,6 @@ func TestUndecidedItemIsCheckedAlone(t *testing.T) {
 	want(t, f.calls.Load(), 2)
 }
 
-func TestOldNodeIsAskedForDecideOncePerCall(t *testing.T) {
-	f := newFake(t, func(_ int, stream grpc.ServerStream) error {
-		if method, _ := grpc.MethodFromServerStream(stream); strings.HasSuffix(method, "Decide") {
-			return noMethod
-		}
-		return stream.SendMsg(&wire.PermissionBulkCheckResponse{Results: slices.Repeat([]*wire.PermissionCheckResponse{allowed}, bulkItems)})
-	})
-	for range 2 {
-		wantError(t, errorOf(f.CheckMany(t.Context(), slices.Repeat([]Question{{ann, view}}, 3*bulkItems))), nil, "")
-		want(t, f.calls.Swap(0), 1+3)
-	}
-}
-
 func TestStalenessBoundReplacesThatOfTheContext(t *testing.T) {
 	f := newFake(t, func(_ int, stream grpc.ServerStream) error {
 		bounds := metadata.ValueFromIncomingContext(stream.Context(), "ringward-max-staleness")

@@ -21,7 +21,7 @@ type Change struct {
 // Result describes a committed change.
 type Result struct {
 	SnapToken string
-	Deleted   int // how many relationships and attributes its deletions removed; -1 if the node does not tell
+	Deleted   int // how many relationships and attributes its deletions removed
 }
 
 // Write stores relationships and attributes in one transaction. The times of a relationship replace those it had.
@@ -38,7 +38,7 @@ func (c *Client) Add(ctx context.Context, facts ...Fact) (Result, error) {
 		return Result{}, e.err
 	}
 	request := &wire.AddRequest{TenantId: c.tenant, Relationships: encoded.relationships, Attributes: encoded.attributes}
-	return c.commit(ctx, "/ringward.v1.Changes/Add", request, false)
+	return c.commit(ctx, "/ringward.v1.Changes/Add", request)
 }
 
 // Delete removes relationships, and everything that a [Match] selects, in one transaction.
@@ -106,18 +106,16 @@ func (c *Client) apply(ctx context.Context, change Change, notAfter *time.Time) 
 	if change.Reason != "" {
 		c = c.Using(WithReason(change.Reason))
 	}
-	return c.commit(ctx, "/ringward.v1.Changes/Apply", request, len(request.Deletes) > 0)
+	return c.commit(ctx, "/ringward.v1.Changes/Apply", request)
 }
 
-func (c *Client) commit(ctx context.Context, method string, request any, hasDeletes bool) (Result, error) {
+func (c *Client) commit(ctx context.Context, method string, request any) (Result, error) {
 	response, err := change[wire.ApplyResponse](c.withMark(ctx), c, method, request)
 	switch {
 	case err != nil:
 		return Result{}, err
 	case response.SnapToken == "":
 		return Result{}, invalidResponse("%s returned no snap token", method)
-	case hasDeletes && response.Deleted == nil:
-		return Result{response.SnapToken, -1}, nil
 	}
 	return Result{response.SnapToken, int(response.GetDeleted())}, nil
 }

@@ -146,12 +146,6 @@ func resumeToken(err error) string {
 	return ""
 }
 
-// tooOld is the error for a node that has ignored a part of a request, as those up to 0.4.0 do with newer fields.
-func (c *connection) tooOld(feature string) error {
-	message := fmt.Sprintf("%s cannot %s; upgrade all nodes to a release after 0.4.0", c.address, feature)
-	return &CallFailed{Code: codes.Unimplemented, Message: message}
-}
-
 func invalidResponse(format string, args ...any) error {
 	return &CallFailed{Code: codes.DataLoss, Message: "invalid response: " + fmt.Sprintf(format, args...)}
 }

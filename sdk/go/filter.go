@@ -70,7 +70,7 @@ func (c *Client) Permitted(
 	ctx context.Context, subject Subject, lookup Lookup, dialect Dialect, args []any, options ...LookupOption,
 ) (where string, allArgs []any, err error) {
 	condition, err := c.LookupFilter(ctx, subject, lookup, options...)
-	if errors.Is(err, ErrTooLarge) || failureIn(err).Code == codes.Unimplemented {
+	if errors.Is(err, ErrTooLarge) || failureIn(err).Code == codes.Unimplemented { // Permify has no filters
 		options = append([]LookupOption{Limit(defaultListedIDs)}, options...)
 		condition = Condition{Operator: OperatorIn}
 		condition.Values, err = Collect(c.LookupEntities(ctx, subject, lookup, options...))

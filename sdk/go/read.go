@@ -6,8 +6,6 @@ import (
 	"iter"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-
 	"ringward/internal/wire"
 )
 
@@ -44,8 +42,7 @@ func (c *Client) Relationships(ctx context.Context, match Match) iter.Seq2[Relat
 	return c.RelationshipsWith(ctx, match)
 }
 
-// RelationshipsWith is [Client.Relationships] with options. If a node is too old for [IDPrefix] or [Relations], it
-// yields nothing of that node's page, and fails with [codes.Unimplemented].
+// RelationshipsWith is [Client.Relationships] with options.
 func (c *Client) RelationshipsWith(ctx context.Context, match Match, options ...ReadOption) iter.Seq2[Relationship, error] {
 	r := newReadQuery(c, options)
 	filter := r.tupleFilter(match)
@@ -55,10 +52,6 @@ func (c *Client) RelationshipsWith(ctx context.Context, match Match, options ...
 			Filter: filter, EntityIdPrefix: r.idPrefix, Relations: r.relations,
 		}
 		page, err := ask[wire.ReadRelationshipsResponse](c.withMark(ctx), c, r.query, "/ringward.v1.Relationships/Read", request)
-		isIgnored := (err == nil && !page.IsNarrowed) || failureIn(err).Reason == "ERROR_CODE_INVALID_CONTINUOUS_TOKEN"
-		if (r.idPrefix != "" || r.relations != nil) && isIgnored {
-			return nil, "", c.tooOld("read by an id prefix or several relations")
-		}
 		if err != nil {
 			return nil, "", err
 		}
@@ -76,8 +69,6 @@ func (c *Client) Count(ctx context.Context, match Match, options ...ReadOption) 
 	}
 	response, err := ask[wire.CountRelationshipsResponse](c.withMark(ctx), c, r.query, "/ringward.v1.Relationships/Count", request)
 	switch {
-	case failureIn(err).Code == codes.Unimplemented:
-		return 0, c.tooOld("count relationships")
 	case err != nil:
 		return 0, err
 	case response.SnapToken == "":
@@ -120,7 +111,7 @@ func (c *Client) CurrentToken(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if page.SnapToken == "" {
-		return "", c.tooOld("return the snap token of a read")
+		return "", invalidResponse("the read has no snap token")
 	}
 	return page.SnapToken, nil
 }

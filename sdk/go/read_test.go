@@ -4,28 +4,7 @@ import (
 	"errors"
 	"testing"
 	"time"
-
-	"google.golang.org/grpc/codes"
-
-	"ringward/internal/wire"
 )
-
-func TestNothingOfAnUnfilteredPageIsYielded(t *testing.T) {
-	items := []*wire.Relationship{{Tuple: new(encoder).tuple(owner)}}
-	for _, option := range []ReadOption{IDPrefix("p"), Relations("owner")} {
-		f := newFake(t, replies(
-			&wire.ReadRelationshipsResponse{Relationships: items, IsNarrowed: true, ContinuousToken: "a"},
-			&wire.ReadRelationshipsResponse{Relationships: items},
-		))
-		var errs []error
-		for _, err := range f.RelationshipsWith(t.Context(), Match{}.EntityType("document"), option) {
-			errs = append(errs, err)
-		}
-		want(t, len(errs), 2)
-		want(t, errs[0], nil)
-		want(t, failureIn(errs[1]).Code, codes.Unimplemented)
-	}
-}
 
 func TestOptionsThatWouldBeWidenedOrDroppedAreRefused(t *testing.T) {
 	ctx, f, all := t.Context(), newFake(t, replies(noMethod)), Match{}.EntityType("document")

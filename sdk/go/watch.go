@@ -71,8 +71,7 @@ func (c *Client) Watch(ctx context.Context, snapToken string) iter.Seq2[Commit, 
 	}
 }
 
-// WatchWith is [Client.Watch] with options. If it reaches a node that is too old for [EntityTypes], [Relations] or
-// [Schemas], it yields nothing from that node, and fails with [codes.Unimplemented].
+// WatchWith is [Client.Watch] with options.
 func (c *Client) WatchWith(ctx context.Context, snapToken string, options ...WatchOption) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		w := watcher{client: c, snapToken: snapToken, warned: map[string]bool{}, yield: yield}
@@ -147,7 +146,6 @@ func (w *watcher) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	needsStart := w.entityTypes != nil || w.relations != nil || w.wantsSchemas
 	var changes []*wire.FeedChange
 	var idle time.Duration
 	for {
@@ -156,13 +154,10 @@ func (w *watcher) follow(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if needsStart && response.Start == nil {
-			return w.client.tooOld("filter a watch or report schemas")
-		}
 		if response.Changes.GetSnapToken() == "" {
 			return invalidResponse("a message of the watch has no snap token")
 		}
-		needsStart, idle = false, 0
+		idle = 0
 		w.snapToken = response.Changes.SnapToken // of the state before the transaction, while that is incomplete
 		changes = append(changes, response.Changes.DataChanges...)
 		if response.Changes.Incomplete {

@@ -150,18 +150,6 @@ func TestEventsWithoutChangesComeOnlyOnRequest(t *testing.T) {
 	})
 }
 
-func TestFilteredWatchYieldsNothingFromAnOldNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for _, option := range []WatchOption{EntityTypes("team"), Relations("member"), Schemas()} {
-			f := newFake(t, replies(start(), feed("s1", wire.FeedChange_OPERATION_DELETE, false)))
-			for _, err := range f.WatchWith(t.Context(), "s0", option) {
-				want(t, failureIn(err).Code, codes.Unimplemented)
-			}
-			want(t, f.calls.Load(), 2)
-		}
-	})
-}
-
 func TestWatchWithAReadOnlyKeyLeavesAStreamThatNeverStarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, func(number int, stream grpc.ServerStream) error {

@@ -60,7 +60,7 @@ async def refused_token(settings, cause):
 
 
 @pytest.mark.parametrize("cause", ["TOKEN_LOST", "TOKEN_FOREIGN", "TOKEN_EXPIRED", "TOKEN_ERASED"])
-async def test_a_refusal_has_its_cause_in_the_metadata_and_in_the_text(node_settings, cause):
+async def test_a_refusal_has_its_cause_in_the_metadata(node_settings, cause):
     token = await refused_token(node_settings, cause)
     async with open_node(node_settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
         for call in (read, watch, ask_past):
@@ -72,12 +72,13 @@ async def test_a_refusal_has_its_cause_in_the_metadata_and_in_the_text(node_sett
             expected = "TOKEN_EXPIRED" if is_from_postgres and cause == "TOKEN_ERASED" else cause
             assert failure.detail_code == expected, call
             assert failure.reason == ("InvalidRequest" if cause == "TOKEN_FOREIGN" else "SnapshotExpired")
-            of_older_node = errors.CallFailed(str(failure), failure.code, failure.reason)
-            assert errors.token_refusal(of_older_node).value == expected, call
+            assert errors.token_refusal(failure).value == expected, call
 
 
-@pytest.mark.parametrize(("detail_code", "is_lost"), [("TOKEN_LOST", True), ("TOKEN_OF_A_LATER_RELEASE", False)])
-def test_the_metadata_outranks_the_text(detail_code, is_lost):
+@pytest.mark.parametrize(
+    ("detail_code", "is_lost"), [("TOKEN_LOST", True), ("TOKEN_OF_A_LATER_RELEASE", False), ("", False)]
+)
+def test_only_a_known_detail_code_names_the_cause(detail_code, is_lost):
     failure = errors.CallFailed("is too old: or a subject was erased", grpc.StatusCode.INVALID_ARGUMENT)
     failure.detail_code = detail_code
     assert errors.token_refusal(failure) is (errors.TokenRefusal.LOST if is_lost else None)

@@ -45,6 +45,14 @@ async def test_reads_are_retried_and_changes_are_not(new_relay, connect):
     assert len(relay.calls) == 4
 
 
+async def test_a_change_with_a_reason_has_the_header_that_nodes_of_0_9_0_need(new_relay, connect):
+    relay = new_relay()
+    authz = connect(relay.address)
+    await authz.delete("document:plan#owner@user:ann", reason="outbox")
+    await authz.check(*QUESTION)
+    assert [call.get("ringward-knows-renames") for call in relay.calls] == ["true", None]
+
+
 async def test_a_change_that_a_busy_node_refused_is_retried(new_relay, connect):
     relay = new_relay()
     authz = connect(relay.address)

@@ -92,7 +92,6 @@ async def test_a_name_outside_the_schema_has_a_code(authz, permission, kind):
             await getattr(authz, method)(subject, permission, target)
         copy = pickle.loads(pickle.dumps(raised.value))
         assert (copy.detail_code, is_outside_schema(copy)) == ("OUTSIDE_SCHEMA", True)
-        assert is_outside_schema(CallFailed(str(copy), copy.code, copy.reason)), "released clients match the wording"
 
 
 def test_a_missing_schema_is_not_outside_the_schema(ringward_address):
@@ -101,8 +100,4 @@ def test_a_missing_schema_is_not_outside_the_schema(ringward_address):
         pytest.raises(CallFailed, match="has no schema") as raised,
     ):
         client.check(*QUESTION)
-    error = raised.value
-    assert not is_outside_schema(error)
-    assert not is_outside_schema(CallFailed(str(error), error.code, error.reason))
-    error.args = ("tenant 't1' has no schema version 'is not in the schema'",)
-    assert not is_outside_schema(error)
+    assert not is_outside_schema(raised.value)

@@ -95,7 +95,7 @@ def test_a_watch_gives_up_after_one_warning(caplog):
 
 
 @pytest.mark.usefixtures("impatient")
-def test_permify_may_be_silent(caplog):
+def test_permify_may_be_silent_and_cannot_filter(caplog):
     def watch(*_):
         Event().wait(0.15)
         yield FeedResponse(changes={"snap_token": "next"}).SerializeToString()
@@ -114,6 +114,10 @@ def test_permify_may_be_silent(caplog):
         responses = stack.enter_context(closing(feed.follow(source, "")))
         assert next(responses).changes.snap_token == "next"
         assert next(responses).changes.snap_token == "next"
+        # Permify's Watch would ignore these options.
+        for options in ({"entity_types": ["team"]}, {"relations": ["member"]}, {"with_schemas": True}):
+            with pytest.raises(CallFailed, match="does not have this call"):
+                next(feed.follow(source, "start", FeedRequest(**options)))
     assert "heartbeat" not in caplog.text
 
 

@@ -10,9 +10,7 @@ from contextlib import contextmanager, suppress
 import pytest
 
 from tests.support.eventually import wait_until
-from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT, read_until
-from tests.support.releases import program_of
 
 pytestmark = pytest.mark.slow
 
@@ -53,16 +51,3 @@ async def test_a_killed_run_leaves_no_node_behind(tmp_path):
         assert is_listening(address)
         run.kill()
         await wait_until(lambda: not is_listening(address))
-
-
-@pytest.mark.extended
-def test_a_program_without_stop_with_stdin_still_serves(tmp_path):
-    program = tmp_path / "ringward"
-    program.write_text(f"#!{sys.executable}\nopen('{tmp_path}/used', 'w').close()\n{program_of('0.1.0-3')}\n")
-    program.chmod(0o755)
-    (tmp_path / "conftest.py").write_text("import sys; sys.modules['ringward'] = None  # as if it were not installed")
-    with pytest_run(tmp_path) as (run, address):
-        output, _ = run.communicate(timeout=PATIENCE_S)
-        assert run.returncode == 0, output
-        assert not is_listening(address)
-    assert (tmp_path / "used").exists()

@@ -24,12 +24,12 @@ WRITE = "/base.v1.Data/Write"
 class RestoredFile:
     """A node on SQLite. ``fail_over`` restarts it on the copy that ``lag`` took."""
 
-    def __init__(self, stack: ExitStack, home: Path, *options: str, code: str = RINGWARD) -> None:
+    def __init__(self, stack: ExitStack, home: Path, *options: str) -> None:
         self._file = home / "node.db"
         self._copy = home / "copy.db"
         self._running = stack.enter_context(ExitStack())
         database = ("--database-engine=sqlite", f"--database-uri={self._file}", f"--grpc-port={free_port()}")
-        self._serving = lambda: serving(home, *database, *options, code=code)
+        self._serving = lambda: serving(home, *database, *options)
         self.restart()
 
     def lag(self) -> None:

@@ -19,7 +19,6 @@ from tests.support.extended import if_extended, if_slow
 from tests.support.filled_nodes import NEW, OLD, command, create, rows_of, serving, write_bundle
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until, started
-from tests.support.releases import program_of
 from tests.transfer.failovers import WRITE, PromotedStandby, RestoredFile, after_calls, interrupt
 from tests.transfer.paced_calls import READ, STARTS_AGAIN, answered_calls
 
@@ -160,15 +159,6 @@ def test_a_lost_token_that_has_expired_too_is_not_taken_for_kept(start, table, r
         sent, messages = imported(site, table, options=["--keep-deletions"], code=2)
         assert (sent, "--from-start" in messages) == (rest, True)
     command(site.node, "import", table, "--from-start")
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("release", ["0.4.0", "0.6.0"])
-def test_nodes_of_earlier_releases_show_the_loss(stack, tmp_path, table, release):
-    site = RestoredFile(stack, tmp_path, code=program_of(release))
-    write_version(site.node, OLD)
-    imported(site, table, {1: site.lag, 2: site.fail_over}, code=2)
-    assert imported(site, table)[0] == "236789"
 
 
 @pytest.mark.extended

@@ -6,7 +6,6 @@ from contextlib import closing
 import grpc
 import pytest
 
-from ringward.sdk import read_lease
 from tests.support.commands import SCHEMA
 from tests.support.commit_waits import fail_lease_waits
 
@@ -49,9 +48,7 @@ def test_a_failed_wait_is_no_success_unless_the_server_lacks_the_call(run, comma
 
 
 @pytest.mark.parametrize("command", ["skip-unchanged"], indirect=True)
-def test_a_proxy_that_forbids_the_new_call_causes_only_a_warning(run, command, monkeypatch, caplog):
-    read_lease._warn_of_proxy.cache_clear()
+def test_a_proxy_that_forbids_the_wait_fails_the_command(run, command, monkeypatch):
     fail_lease_waits(monkeypatch, grpc.StatusCode.PERMISSION_DENIED)
     result = run(*command)
-    assert result.exit_code == 0, result.output
-    assert "Lease/Wait" in result.stderr + caplog.text
+    assert (result.exit_code, "the read lease" in result.stderr) == (2, True), result.output

@@ -11,9 +11,7 @@ import pytest
 from ringward.transfer import importing
 from ringward.transfer.state_files import forget_import
 from tests.support.commands import SCHEMA
-from tests.support.patience import PATIENCE_S
-from tests.support.programs import node, started
-from tests.support.releases import program_of
+from tests.support.programs import node
 from tests.support.undo_lines import changes_under, printed_id, undo_commands
 from tests.transfer.interruption import interrupted
 
@@ -125,15 +123,6 @@ def test_progress_without_an_id_is_resumed_with_a_warning(ringward, table):
     resumed = ringward("import", table).stderr
     assert "going on behind line 3" in resumed
     assert "an undo takes back only the rows of this run" in resumed
-
-
-@pytest.mark.extended
-def test_release_0_5_resumes_an_import_of_this_release(ringward, table):
-    with interrupted(after=2):
-        [command] = undo_commands(ringward("import", table, "--calls", "1", code=130).stderr)
-    with started("import", table, *command[3:], home=Path.home(), code=program_of("0.5.0")) as process:
-        _, errors = process.communicate(timeout=PATIENCE_S)
-    assert (process.returncode, "going on behind line 3" in errors) == (0, True), errors
 
 
 @pytest.mark.slow

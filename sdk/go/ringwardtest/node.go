@@ -15,15 +15,14 @@ import (
 )
 
 const (
-	startTimeout  = 2 * time.Minute
-	maxLogLines   = 200
-	stopWithStdin = "--server-stop-with-stdin"
+	startTimeout = 2 * time.Minute
+	maxLogLines  = 200
 )
 
 // The empty configuration file hides the developer's config/config.yaml. An empty working directory would do that too,
 // but a test process that is killed could not remove it.
 var serveArguments = []string{
-	"serve", stopWithStdin, "--config=" + os.DevNull, "--database-engine=memory", "--server-host=127.0.0.1",
+	"serve", "--server-stop-with-stdin", "--config=" + os.DevNull, "--database-engine=memory", "--server-host=127.0.0.1",
 	"--grpc-port=0", "--http-enabled=false", "--service-watch-enabled", "--server-rate-limit=0", "--log-level=error",
 }
 
@@ -131,14 +130,8 @@ func (n *node) record(line string) bool {
 func (n *node) exitError(state *os.ProcessState) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	refusesFlag := func(line string) bool {
-		return strings.Contains(line, "No such option") && strings.Contains(line, stopWithStdin)
-	}
-	switch {
-	case n.grpcAddress != "":
+	if n.grpcAddress != "" {
 		return fmt.Errorf("%s has exited during the tests (%v)", n.program, state)
-	case slices.ContainsFunc(n.log, refusesFlag):
-		return fmt.Errorf("%s is too old: install Ringward 0.6.0 or newer, or start it yourself and set Config.Address", n.program)
 	}
 	return fmt.Errorf("%s did not start (%v)", n.program, state)
 }

@@ -6,13 +6,11 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
-import grpc
-
 from . import encoding
 from .encoding import Fields
-from .errors import CallFailed, InvalidReference, too_old
+from .errors import InvalidReference
 from .operations import Scope, ensure_complete, new_call, read_policy, write_policy
-from .steps import Call, RetryBudget, RetryPolicy, Steps, retried
+from .steps import Call, Steps, retried
 from .values import CascadeCount, CascadePlan, CascadeResult, LostRestriction, SharedEntity, SnapToken
 
 _MIN_TIMEOUT_S = 300.0  # a client's timeout is meant for checks, and the largest cascade can take a minute
@@ -36,7 +34,7 @@ def plan_cascade(
     entities = tuple(encoding.listed(entities))
     belongs_to = tuple(encoding.listed(belongs_to))
     call = _new_call(scope, "Plan", entities=entities, belongs_to=belongs_to, timeout=timeout)
-    response = yield from _send(scope, call, policy=read_policy, budget=scope.read_budget)
+    response = yield from retried(call, read_policy, scope.read_budget)
     plan_id = response.summary.plan_id
     ensure_complete(scope, bool(plan_id), "a plan id")
     return CascadePlan(id=plan_id, tenant=scope.tenant, entities=entities, belongs_to=belongs_to, **_effects(response))
@@ -61,7 +59,7 @@ def apply_cascade(
     call = _new_call(scope, "Apply", entities=plan.entities, belongs_to=plan.belongs_to, timeout=timeout)
     call.request.plan_id = plan.id
     call.request.lift_restrictions = lift_restrictions
-    response = yield from _send(scope, call._replace(reason=reason), policy=write_policy, budget=scope.write_budget)
+    response = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
     token = SnapToken(response.summary.snap_token)
     ensure_complete(scope, bool(token), "a snap token")
     token.deleted = response.summary.deleted
@@ -86,15 +84,6 @@ def _relation_fields(text: str) -> Fields:
     if found := _relation(text):
         return {"type": found[1], "relation": found[2]}
     raise InvalidReference(f"expected type#relation, such as project#organization, got {text!r}")
-
-
-def _send(scope: Scope, call: Call, *, policy: RetryPolicy, budget: RetryBudget | None) -> Steps[Any]:
-    try:
-        return (yield from retried(call, policy, budget))
-    except CallFailed as error:
-        if error.code is grpc.StatusCode.UNIMPLEMENTED:
-            raise too_old(scope.address, "run a cascade", release="0.8.0") from error
-        raise
 
 
 def _effects(response: Any) -> Fields:

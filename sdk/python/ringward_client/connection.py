@@ -274,6 +274,9 @@ class _ConnectionBase:
         headers = {
             "authorization": token and f"Bearer {token}",
             "ringward-change-reason": reason and quote(reason.strip(), safe=" ", errors="surrogateescape"),
+            # For a rolling upgrade: during a rename, a node of 0.9.0 refuses the deletions of a repair without this
+            # header. It recognizes a repair by its reason.
+            "ringward-knows-renames": reason and "true",
             "x-request-id": self.access.request_id,
         }
         return tuple((name, value) for name, value in headers.items() if value)
@@ -286,8 +289,6 @@ class _ConnectionBase:
             metadata = (*metadata, ("ringward-allow", allow))
         if call.is_background:
             metadata = (*metadata, ("ringward-background", "true"))
-        if call.knows_renames:
-            metadata = (*metadata, ("ringward-knows-renames", "true"))
         return (*metadata, ("ringward-max-staleness", call.max_staleness)) if call.max_staleness else metadata
 
     def _timeout_of(self, call: Call) -> float:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from contextlib import nullcontext
 from datetime import datetime, timedelta
-from typing import Any, TypedDict, Unpack
+from typing import TypedDict, Unpack
 
 from . import encoding
 from .contract import message
 from .encoding import Fields
-from .errors import InvalidReference, ensure_narrowed, narrowed_read, too_old
+from .errors import InvalidReference
 from .operations import Scope, ensure_complete, new_call, paged, read_policy, with_staleness, write_policy
 from .steps import Call, Items, Steps, retried
 from .values import Attribute, Fact, Match, Relationship, Selection, SnapToken, Subject
@@ -49,17 +48,8 @@ def relationships(
     """
     scope, state = _state(scope, **options)
     fields = _selection(entity, relation, subject, id_prefix)
-    # An older node ignores a prefix and a list of relations, and would return too many rows.
-    is_narrowed = fields.keys() != {"filter"}
-
-    def items_of(page: Any) -> Iterable[Relationship]:
-        if is_narrowed:
-            ensure_narrowed(page, scope.address)
-        return map(encoding.changed_fact_of, page.relationships)
-
-    with narrowed_read(scope.address) if is_narrowed else nullcontext():
-        call = new_call(scope, *_READ, tenant_id=scope.tenant, **state, **fields)
-        yield from paged(scope, _with_mark(scope, call), items_of)
+    call = new_call(scope, *_READ, tenant_id=scope.tenant, **state, **fields)
+    yield from paged(scope, _with_mark(scope, call), lambda page: map(encoding.changed_fact_of, page.relationships))
 
 
 def count(
@@ -101,9 +91,8 @@ def current_token(scope: Scope) -> Steps[str]:
     nothing = {"entity": {"type": "_", "ids": ["_"]}}
     call = new_call(scope, *_READ, tenant_id=scope.tenant, filter=nothing, page_size=1)
     response = yield from retried(call, read_policy, scope.read_budget)
-    if not (token := response.snap_token):
-        raise too_old(scope.address, "tell the snap token of a read")
-    return str(token)
+    ensure_complete(scope, bool(response.snap_token), "a snap token")
+    return str(response.snap_token)
 
 
 def write(
@@ -124,7 +113,6 @@ def add(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
     call = Call("/ringward.v1.Changes/Add", request, message("ringward.v1.ApplyResponse"), scope.timeout_s, reason)
     token = SnapToken((yield from retried(_with_mark(scope, call), write_policy, scope.write_budget)).snap_token)
     ensure_complete(scope, bool(token), "a snap token")
-    token.deleted = 0
     return token
 
 
@@ -180,9 +168,7 @@ def apply(
     response = yield from retried(_with_mark(scope, call), write_policy, scope.write_budget)
     token = SnapToken(response.snap_token)
     ensure_complete(scope, bool(token), "a snap token")
-    # If the request has deletions and the node does not report their count, it stays None.
-    if response.HasField("deleted") or not call.request.deletes:
-        token.deleted = response.deleted
+    token.deleted = response.deleted
     return token
 
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from enum import Enum
 from typing import Any
 
@@ -31,13 +30,7 @@ _is_malformed_reference = re.compile(
     r"(invalid \S+: embedded message failed validation \| caused by: )*"
     r"invalid ((Entity|Subject|Tuple|RelationReference)(Filter)?\.(Id|Type|Relation)|\w+\.EntityType): "
 ).match
-# A read is *narrowed* if it selects by a prefix of the id or by several relations. Older nodes can do neither.
-_NARROWED_READ = "read by a prefix or by several relations"
 _resume_point = re.compile(r"; go on from the snap token (\S+)$").search
-# Nodes up to 0.3.0 send no detail code.
-_says_outside_schema = re.compile(
-    r"is not in the schema|has no permission|is a rule, not|is an entity type, not"
-).search
 
 
 class TokenRefusal(Enum):
@@ -47,17 +40,6 @@ class TokenRefusal(Enum):
     FOREIGN = "TOKEN_FOREIGN"
     EXPIRED = "TOKEN_EXPIRED"
     ERASED = "TOKEN_ERASED"
-
-
-# Nodes up to 0.7.0 send only these texts. The first match counts.
-_TOKEN_REFUSALS_BY_TEXT = {
-    "includes writes that were lost": TokenRefusal.LOST,
-    "another database: the newest": TokenRefusal.LOST,  # a token of this database that is ahead of it
-    "was given by another": TokenRefusal.FOREIGN,
-    "is too old: the tenant was deleted": TokenRefusal.ERASED,
-    "or a subject of it was erased": TokenRefusal.ERASED,
-    "is too old: ": TokenRefusal.EXPIRED,
-}
 
 
 class Denied(Exception):
@@ -144,43 +126,17 @@ def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallF
     return _class_of(code, text)(text or code.name, code, text if is_reason else "")
 
 
-def too_old(address: str, feature: str, *, release: str = "0.4.0") -> CallFailed:
-    """Return the error for a node that lacks a call, or has ignored a part of the request."""
-    return CallFailed(f"{address} cannot {feature}; upgrade it from {release}", grpc.StatusCode.UNIMPLEMENTED)
-
-
-@contextmanager
-def narrowed_read(address: str) -> Iterator[None]:
-    """Raise ``too_old`` if an older node refuses the page token of a read by a prefix or by several relations."""
-    try:
-        yield
-    except CallFailed as error:
-        if error.reason != "ERROR_CODE_INVALID_CONTINUOUS_TOKEN":
-            raise
-        raise too_old(address, _NARROWED_READ) from error
-
-
-def ensure_narrowed(page: Any, address: str) -> None:
-    """Raise if the page is from an older node, which ignores the prefix and the relations of a read."""
-    if not page.is_narrowed:
-        raise too_old(address, _NARROWED_READ)
-
-
 def is_outside_schema(error: CallFailed) -> bool:
     """Return whether a check, lookup or filter failed because the schema lacks its type or permission.
 
     It is False if the tenant has no schema at all.
     """
-    if error.detail_code:
-        return error.detail_code == "OUTSIDE_SCHEMA"
-    return error.reason.endswith("_NOT_FOUND") and bool(_says_outside_schema(str(error)))
+    return error.detail_code == "OUTSIDE_SCHEMA"
 
 
 def token_refusal(error: CallFailed) -> TokenRefusal | None:
     """Return why a node refused a snap token; None for any other failure, or a cause that this client doesn't know."""
-    if error.detail_code:
-        return next((each for each in TokenRefusal if each.value == error.detail_code), None)
-    return next((refusal for text, refusal in _TOKEN_REFUSALS_BY_TEXT.items() if text in str(error)), None)
+    return next((each for each in TokenRefusal if each.value == error.detail_code), None)
 
 
 def is_lost_token(error: CallFailed) -> bool:

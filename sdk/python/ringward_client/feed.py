@@ -8,7 +8,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 import grpc
 
 from .data import current_token
-from .errors import CallFailed, Unavailable, resume_token, too_old
+from .errors import CallFailed, Unavailable, resume_token
 from .operations import Scope, with_staleness
 from .steps import Call, Items, Pause, Receive, Steps
 
@@ -84,8 +84,6 @@ class FeedFollower(StreamFollower[T]):
         self._scope = scope
         self._request = request
         self._response = response
-        # Only a stream's start message confirms that the node applies filters and reports schema versions.
-        self._needs_start = bool(request.entity_types or request.relations or request.with_schemas)
         self._version = ""
         self._warned = set[str]()
 
@@ -141,8 +139,9 @@ class FeedFollower(StreamFollower[T]):
             # UNIMPLEMENTED with a reason means that watching is switched off, not that the service is missing.
             if error.code is not grpc.StatusCode.UNIMPLEMENTED or error.reason:
                 raise
-            if self._needs_start:
-                raise self._too_old() from error
+            # Permify has only Watch, which would ignore the filters and report no schema versions.
+            if self._request.entity_types or self._request.relations or self._request.with_schemas:
+                raise
             yield from self._follow(_WATCH, has_heartbeats=self._on_missing_feed())
 
     def _follow(self, method: str, *, has_heartbeats: bool) -> Items[T]:
@@ -152,7 +151,6 @@ class FeedFollower(StreamFollower[T]):
         sent = type(request).FromString(request.SerializeToString())
         step = Receive(Call(method, sent, self._response, self._scope.timeout_s))
         changes: list[Any] = []
-        is_confirmed = not self._needs_start
         try:
             while True:
                 # Without a token the watch could not resume, so silence must not end the stream.
@@ -160,10 +158,6 @@ class FeedFollower(StreamFollower[T]):
                 response = yield step
                 if response is None:
                     return
-                # A node that sends no start message has ignored the filters and the request for schemas.
-                is_confirmed = is_confirmed or response.HasField("start")
-                if not is_confirmed:
-                    raise self._too_old()
                 # An incomplete message has the token from before its transaction, so resuming repeats all of that.
                 request.snap_token = response.changes.snap_token
                 changes += response.changes.data_changes
@@ -184,6 +178,3 @@ class FeedFollower(StreamFollower[T]):
         # The start message does not reset the backoff: a stream may fail right after it every time.
         if not is_start:
             self._reset_failures()
-
-    def _too_old(self) -> CallFailed:
-        return too_old(self._scope.address, "filter a watch or report schema versions")

@@ -105,26 +105,19 @@ def check_many(
     scope, shared = _shared_fields(scope, **options)
     questions = [encoding.question_fields(*each) for each in checks]
     verdicts = []
-    results_of = _call_decide
     for start in range(0, len(questions), _BULK_ITEMS):
         items = questions[start : start + _BULK_ITEMS]
-        call = new_call(scope, "/base.v1.Permission/BulkCheck", "base.v1.PermissionBulkCheck", items=items, **shared)
-        try:
-            results = yield from results_of(scope, call)
-        except CallFailed as error:
-            # Older nodes lack Decide, and a gateway's routes may block it. Use BulkCheck for the rest of the call.
-            is_blocked = error.code is grpc.StatusCode.PERMISSION_DENIED and not error.reason
-            if not (is_blocked or error.code is grpc.StatusCode.UNIMPLEMENTED) or results_of is _call_bulk_check:
-                raise
-            results_of = _call_bulk_check
-            results = yield from results_of(scope, call)
+        request = message("base.v1.PermissionBulkCheckRequest")(items=items, **shared)
+        response = message("ringward.v1.DecideResponse")
+        call = Call("/ringward.v1.Checks/Decide", request, response, scope.timeout_s, max_staleness=scope.max_staleness)
+        results = (yield from retried(call, read_policy, scope.read_budget)).results
         ensure_complete(scope, len(results) == len(items), "a result for each check")
         for question, result in zip(items, results, strict=True):
-            if result is None:
+            if result.HasField("error"):
                 # Repeat a failed item as a single check, which retries it or raises its error with all details.
                 verdicts.append((yield from _check(scope, shared, question)))
             else:
-                verdicts.append(_is_allowed(scope, result))
+                verdicts.append(_is_allowed(scope, result.can))
     return verdicts
 
 
@@ -282,6 +275,7 @@ def permitted_rows(
         try:
             condition = yield from lookup_filter(scope, subject, permission, entity_type, columns=columns, **options)
         except CallFailed as error:
+            # Permify has no filters.
             if not (isinstance(error, TooLarge) or error.code is grpc.StatusCode.UNIMPLEMENTED):
                 raise
         else:
@@ -349,22 +343,6 @@ def explain(
     return Explanation(answer.can == _ALLOWED, answer.sentence, answer.text, evidence)
 
 
-def _call_decide(scope: Scope, call: Call) -> Steps[list[int | None]]:
-    """Send a BulkCheck request to Decide, and return each item's result, or None for an item with an error."""
-    call = call._replace(method="/ringward.v1.Checks/Decide", response=message("ringward.v1.DecideResponse"))
-    response = yield from retried(call, read_policy, scope.read_budget)
-    return [None if each.HasField("error") else each.can for each in response.results]
-
-
-def _call_bulk_check(scope: Scope, call: Call) -> Steps[list[int | None]]:
-    """Return what ``_call_decide`` does, but from BulkCheck, for nodes up to 0.4.0.
-
-    They report an error as a denial with a check count of 1. Some real denials look the same, and become None too.
-    """
-    response = yield from retried(call, read_policy, scope.read_budget)
-    return [None if each.can != _ALLOWED and each.metadata.check_count == 1 else each.can for each in response.results]
-
-
 def _lookup_fields(subject: Subject, permission: str, entity_type: str) -> Fields:
     return {"subject": encoding.subject_fields(subject), "permission": permission, "entity_type": entity_type}
 
@@ -391,7 +369,7 @@ def _subjects_call(scope: Scope, subjects: tuple[str, str], permission: str, ent
 def _subject_pages(scope: Scope, call: Call) -> Steps[list[Any]]:
     """Return all pages, or an empty list if the lookup must start over.
 
-    That is so if the node refuses a page token, or if the pages disagree, as those of an earlier release can.
+    That is so if the node refuses a page token, or if the pages disagree on ``everyone`` and so cannot be merged.
     """
     pages: list[Any] = []
     while not pages or turn_page(call, pages[-1], address=scope.address):

@@ -21,7 +21,7 @@ from .connection import DEPTH
 _START_TIMEOUT_S = 120
 _SERVE = (
     "serve", "--database-engine=memory", "--server-host=127.0.0.1", "--grpc-port=0", "--http-enabled=false",
-    "--service-watch-enabled", "--server-rate-limit=0", "--log-level=error",
+    "--service-watch-enabled", "--server-rate-limit=0", "--log-level=error", "--server-stop-with-stdin",
 )  # fmt: skip
 
 keeps_setting: bool | None = None
@@ -57,8 +57,6 @@ def ringward_address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     if max_size := os.environ.get("RINGWARD_SERVICE_SCHEMA_MAX_SIZE"):  # the application's schema may need it
         variables["RINGWARD_SERVICE_SCHEMA_MAX_SIZE"] = max_size
     # The node ends with its input, a pipe from this process, so it does not outlive a pytest that is killed.
-    # Nodes up to 0.5.0 refuse this setting as a flag or with RINGWARD_, but only warn of an unknown PERMIFY_ variable.
-    variables["PERMIFY_SERVER_STOP_WITH_STDIN"] = "true"
     command = [*_program(), *_SERVE]
     with (
         (home / "log").open("w") as log,

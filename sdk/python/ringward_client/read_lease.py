@@ -6,16 +6,11 @@ ends with a write needs no such wait, since the node waits before it answers tha
 
 from __future__ import annotations
 
-import logging
-from functools import cache
-
 import grpc
 
 from .errors import CallFailed
 from .operations import Scope, new_call, read_policy
 from .steps import Steps, retried
-
-log = logging.getLogger("ringward_client")
 
 
 def wait_for_read_lease(scope: Scope) -> Steps[None]:
@@ -23,17 +18,8 @@ def wait_for_read_lease(scope: Scope) -> Steps[None]:
     try:
         yield from retried(new_call(scope, "/ringward.v1.Lease/Wait", "ringward.v1.WaitLease"), read_policy)
     except CallFailed as error:
-        # Permify and nodes up to 0.6.0 have no lease.
+        # Permify has no lease.
         if error.code is grpc.StatusCode.UNIMPLEMENTED:
-            return
-        # A node needs no role for this call. So a proxy allows only the methods of 0.6.0, which must keep working.
-        if error.code is grpc.StatusCode.PERMISSION_DENIED:
-            _warn_of_proxy()
             return
         text = f"cannot confirm that all nodes show the result, since the wait for the read lease failed: {error}"
         raise type(error)(text, error.code, error.reason, error.retry_after_s) from error
-
-
-@cache
-def _warn_of_proxy() -> None:
-    log.warning("a proxy forbids ringward.v1.Lease/Wait; allow it, or with a read lease checks may show a result late")

@@ -226,7 +226,7 @@ class StoredRows:
         self._run(retried(call._replace(timeout_s=timeout_s), lambda *_: None))
 
     def current_token(self) -> str:
-        """Return the snap token of the current state; empty from a node up to 0.4.0."""
+        """Return the snap token of the current state."""
         return str(self._read_nothing("").snap_token)
 
     def ensure_readable(self, snap_token: str) -> None:
@@ -243,14 +243,9 @@ class StoredRows:
         return self._run(retried(call, read_policy)).schema
 
     def schema_text(self) -> str:
-        """Return the text of the newest schema; empty if there is none, or the node is too old to keep it."""
+        """Return the text of the newest schema; empty if there is none."""
         call = self._call("/ringward.v1.Backup/ListSchemas", "ringward.v1.BackupListSchemas", page_size=1)
-        try:
-            return next((str(each.schema) for each in self._run(retried(call, read_policy)).versions), "")
-        except CallFailed as error:
-            if error.code is not grpc.StatusCode.UNIMPLEMENTED:
-                raise
-            return ""
+        return next((str(each.schema) for each in self._run(retried(call, read_policy)).versions), "")
 
     def bans(self) -> tuple[Collection[str], Collection[str]]:
         """Return the members, as ``type.name``, that only deny access, and then those that may also allow it."""
@@ -321,7 +316,7 @@ class StoredRows:
             deletes=deletes,
             relationships=relationships,
             attributes=attributes,
-        )._replace(reason=reason, knows_renames=bool(deletes))
+        )._replace(reason=reason)
         call.request.not_after.seconds, call.request.not_after.nanos = divmod(int(not_after() * 1e9), 10**9)
         try:
             response = self._run(retried(call, write_policy))

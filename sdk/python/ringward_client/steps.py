@@ -35,7 +35,6 @@ class Call(NamedTuple):
         reason: Overrides the connection's reason for changes.
         max_staleness: The value of the staleness header, if any.
         is_background: Whether the node may delay the call in favour of checks.
-        knows_renames: Whether its deletions come from a comparison that has left out the twins of a rename.
         is_joined: Whether the node sends a stream that ends with a summary. The result is its messages, merged.
         allow: Overrides the connection's value of the header ``ringward-allow``.
     """
@@ -47,7 +46,6 @@ class Call(NamedTuple):
     reason: str = ""
     max_staleness: str = ""
     is_background: bool = False
-    knows_renames: bool = False
     is_joined: bool = False
     allow: str = ""
 

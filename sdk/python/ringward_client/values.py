@@ -386,7 +386,7 @@ class SnapToken(str):
     """The snap token of a change.
 
     Attributes:
-        deleted: How many rows its deletions removed; None if the node does not report that.
+        deleted: How many rows its deletions removed.
     """
 
-    deleted: int | None = None
+    deleted: int = 0

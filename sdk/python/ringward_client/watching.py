@@ -78,7 +78,7 @@ class _CommitFollower(FeedFollower[Commit]):
         log.warning("watch: %s", warning)
 
     def _on_missing_feed(self) -> bool:
-        log.warning("%s reports no times of relationships; upgrade it if it stores any", self._scope.address)
+        log.warning("%s has only Permify's Watch, which reports no times of relationships", self._scope.address)
         return True
 
 

@@ -3,7 +3,7 @@
 import type { Call, Connection } from "./connection.js";
 import * as decode from "./decode.js";
 import type { Question } from "./encode.js";
-import { CallFailed, isMissingRoute } from "./errors.js";
+import { CallFailed } from "./errors.js";
 import { deniesMissing, findMissing } from "./missing-ids.js";
 
 const BULK_ITEMS = 100; // the API's limit
@@ -18,39 +18,17 @@ export async function verdicts(
   const hasMissing = deniesMissing(questions);
   const asked = hasMissing ? questions.filter((each) => !findMissing(each)) : questions;
   const allowed = new Set<Question>();
-  let hasDecide = true;
-
-  async function resultsOf(items: Question[]): Promise<decode.Reply[]> {
-    try {
-      return (await send(hasDecide ? "decide" : "bulk-check", { items })).get("results").list();
-    } catch (error) {
-      if (!hasDecide || !(isMissingRoute(error) || isBlockedByProxy(error))) throw error;
-      hasDecide = false;
-      return resultsOf(items);
-    }
-  }
 
   for (let start = 0; start < asked.length; start += BULK_ITEMS) {
     const items = asked.slice(start, start + BULK_ITEMS);
-    const results = await resultsOf(items);
+    const results = (await send("decide", { items })).get("results").list();
     if (results.length !== items.length) {
       throw new CallFailed(`invalid response: ${results.length} results for ${items.length} checks`, "DATA_LOSS");
     }
     for (const [index, result] of results.entries()) {
       const item = items[index] as Question;
-      const needsCheck = hasDecide ? result.optional("error") : isDoubtful(result);
-      if (decode.verdict(needsCheck ? await send("check", item) : result)) allowed.add(item);
+      if (decode.verdict(result.optional("error") ? await send("check", item) : result)) allowed.add(item);
     }
   }
   return questions.map((each) => allowed.has(each));
-}
-
-/** BulkCheck reports an item's error as a denial with a count of 1. */
-function isDoubtful(result: decode.Reply): boolean {
-  return !decode.verdict(result) && result.get("metadata").get("check_count").integer() === 1;
-}
-
-/** A gateway with a list of routes may admit only BulkCheck. */
-function isBlockedByProxy(error: unknown): boolean {
-  return error instanceof CallFailed && error.code === "PERMISSION_DENIED" && !error.reason;
 }

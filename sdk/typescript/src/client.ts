@@ -5,7 +5,7 @@ import { verdicts } from "./bulk.js";
 import { type Call, Connection } from "./connection.js";
 import * as decode from "./decode.js";
 import * as encode from "./encode.js";
-import { CallFailed, Denied, isMissingRoute, nodeTooOld, TooMany, Unavailable } from "./errors.js";
+import { CallFailed, Denied, TooMany, Unavailable } from "./errors.js";
 import { deniesMissing, OBJECT_ID } from "./missing-ids.js";
 import type {
   ApplyCascadeOptions,
@@ -296,16 +296,8 @@ export class Client<S extends Schema = Schema> {
   async *relationships(filter: ReadFilter<S> = {}, options: ReadOptions = {}): AsyncGenerator<Relationship<S>, void> {
     const call = this.#dataReads(options);
     const body = { ...encode.readFilter(filter), snap_token: options.snapToken };
-    const isNarrowed = Boolean(body.entity_id_prefix || body.relations);
-    const feature = "read by a prefix or by several relations";
-    try {
-      for await (const page of this.#connection.pages(call("relationships/list", body))) {
-        if (isNarrowed && !page.optional("is_narrowed")?.boolean()) throw nodeTooOld(feature);
-        yield* page.get("relationships").list().map(decode.relationship) as Relationship<S>[];
-      }
-    } catch (error) {
-      const refusesToken = error instanceof CallFailed && error.reason === "ERROR_CODE_INVALID_CONTINUOUS_TOKEN";
-      throw isNarrowed && refusesToken ? nodeTooOld(feature, error) : error;
+    for await (const page of this.#connection.pages(call("relationships/list", body))) {
+      yield* page.get("relationships").list().map(decode.relationship) as Relationship<S>[];
     }
   }
 
@@ -313,9 +305,7 @@ export class Client<S extends Schema = Schema> {
   async count(filter: ReadFilter<S> = {}, options: ReadOptions = {}): Promise<number> {
     const call = this.#dataReads(options);
     const body = { ...encode.readFilter(filter), snap_token: options.snapToken };
-    const reply = await this.#connection.send("read", call("relationships/count", body)).catch((error) => {
-      throw isMissingRoute(error) ? nodeTooOld("count relationships", error) : error;
-    });
+    const reply = await this.#connection.send("read", call("relationships/count", body));
     if (!reply.get("snap_token").string()) reply.get("snap_token").refuse("a snap token");
     return reply.get("count").uint64();
   }
@@ -324,9 +314,8 @@ export class Client<S extends Schema = Schema> {
   async currentToken(options: Omit<ReadOptions, "snapToken"> = {}): Promise<string> {
     withKeys(options, ["signal", "maxStalenessMs"]);
     const call = this.#reads(options)("relationships/list", { ...encode.readFilter({ entity: "_:_" }), page_size: 1 });
-    const token = (await this.#connection.send("read", call)).optional("snap_token")?.string();
-    if (!token) throw nodeTooOld("return the current snap token");
-    return token;
+    const token = (await this.#connection.send("read", call)).get("snap_token");
+    return token.string() || token.refuse("a snap token");
   }
 
   /** Yields the stored attributes of an entity, or of all entities of a type. */
@@ -467,9 +456,7 @@ export class Client<S extends Schema = Schema> {
   #cascade(kind: "read" | "change", call: Call): Promise<decode.Reply> {
     const timeoutMs = Math.max(call.timeoutMs, MIN_CASCADE_TIMEOUT_MS);
     const joinedLists = ["shared", "restrictions"];
-    return this.#connection.send(kind, { ...call, timeoutMs, joinedLists }).catch((error) => {
-      throw isMissingRoute(error) ? nodeTooOld("run a cascade", error, "0.8.0") : error;
-    });
+    return this.#connection.send(kind, { ...call, timeoutMs, joinedLists });
   }
 
   /** Validates the options, and returns a function that makes calls below the tenant's path. */

@@ -106,19 +106,6 @@ export function isOutsideSchema(error: unknown): boolean {
   return error instanceof CallFailed && error.detailCode === "OUTSIDE_SCHEMA";
 }
 
-/** Whether a node or a proxy does not know the route. Any other NOT_FOUND of a node has a reason. */
-export function isMissingRoute(error: unknown): boolean {
-  return (
-    error instanceof CallFailed && (error.code === "UNIMPLEMENTED" || (error.code === "NOT_FOUND" && !error.reason))
-  );
-}
-
-/** Returns the error for a node that lacks a feature, such as "count relationships". */
-export function nodeTooOld(feature: string, cause?: unknown, release = "0.4.0"): CallFailed {
-  const message = `the node cannot ${feature}; upgrade all nodes to a version after ${release}`;
-  return new CallFailed(message, "UNIMPLEMENTED", cause ? { cause } : {});
-}
-
 /** Returns the snap token in the message with which a node ended a watch; empty for any other message. */
 export function resumeToken(message: string): string {
   return RESUME_POINT.exec(message)?.[1] ?? "";

@@ -158,10 +158,7 @@ async function announcedAddress(child: ChildProcessWithoutNullStreams, program: 
           `cannot be run (${error.message}); put the Ringward server on PATH, or pass its path to startNode as program`,
         );
       });
-      child.once("close", (code, signal) => {
-        if (log.includes("No such option")) fail("is too old; the test helper needs Ringward 0.6.0 or newer:");
-        else fail(`did not start; it ended with ${ending(code, signal)}:`);
-      });
+      child.once("close", (code, signal) => fail(`did not start; it ended with ${ending(code, signal)}:`));
       timer = setTimeout(() => {
         fail(`did not start within ${START_TIMEOUT_MS / 1000} s:`);
         child.kill("SIGKILL");

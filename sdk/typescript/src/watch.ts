@@ -2,7 +2,7 @@
 
 import type { Call, Connection } from "./connection.js";
 import * as decode from "./decode.js";
-import { CallFailed, nodeTooOld, resumeToken, Unavailable } from "./errors.js";
+import { CallFailed, resumeToken, Unavailable } from "./errors.js";
 import { backoffMs, pause } from "./retries.js";
 import type { Commit } from "./values.js";
 
@@ -10,7 +10,7 @@ interface Feed {
   snapToken: string;
   idleTimeoutMs: number;
   heartbeats: boolean;
-  /** The fields of the request that nodes up to 0.4.0 ignore. */
+  /** The fields of the request that select what to report. */
   wanted: { entity_types: string[] | undefined; relations: string[] | undefined; with_schemas: boolean };
   /** Returns a call below the tenant's path. */
   call(path: string, body: object): Call;
@@ -22,16 +22,12 @@ export async function* commits(connection: Connection, feed: Feed): AsyncGenerat
   let silences = 0; // Each doubles the idle timeout, since a huge commit may take longer.
   let reportedVersion = "";
   const warned = new Set<string>();
-  const needsStart = Object.values(feed.wanted).some(Boolean);
   while (true) {
     const call = feed.call("feed/watch", { snap_token: snapToken, send_start: true, ...feed.wanted });
     let changes: decode.Reply[] = [];
-    let hasStarted = false;
     try {
       for await (const message of connection.stream(call, feed.idleTimeoutMs * 2 ** silences)) {
         const start = message.optional("start");
-        if (start) hasStarted = true;
-        if (needsStart && !hasStarted) throw nodeTooOld("filter a watch or report schemas");
         for (const warning of start?.get("warnings").strings() ?? []) {
           if (!warned.has(warning)) console.warn(`ringward: ${warning}`);
           warned.add(warning);

@@ -248,18 +248,7 @@ test("calls in flight and in a backoff share one listener on a signal", async ()
   assert.equal(listeners, 1);
 });
 
-test("a batch falls back to BulkCheck once in a call, and needs a verdict or an error", async () => {
-  for (const status of [403, 404]) {
-    const routes: unknown[] = [];
-    const client = scripted(({ items }, url) => {
-      routes.push(url.split("/").at(-1));
-      if (url.endsWith("decide")) return new Response("no such route", { status });
-      return Response.json({ results: (items as unknown[]).map(() => ALLOWED) });
-    });
-    assert.equal((await client.filter("user:ann", "view", Array(101).fill("doc:1"))).length, 101);
-    await client.checkMany([QUESTION]);
-    assert.deepEqual(routes, ["decide", "bulk-check", "bulk-check", "decide", "bulk-check"]);
-  }
+test("an item of a batch needs a verdict or an error", async () => {
   const answering = (result: object) => scripted(({ items }) => Response.json(items ? { results: [result] } : ALLOWED));
   const can = "CHECK_RESULT_UNSPECIFIED";
   assert.deepEqual(await answering({ can, error: { code: 14 } }).checkMany([QUESTION]), [true]);

@@ -134,7 +134,7 @@ An error with the status 404 also has the field `details[0].metadata.code`. Its 
 lacks the type or permission of a check, lookup or filter. The value is `OTHER` in all other cases, such as a tenant
 without a schema.
 
-Since 0.8.0, nodes also set `details[0].metadata.code` when they cannot read the snapshot that a request asks for,
+Nodes also set `details[0].metadata.code` when they cannot read the snapshot that a request asks for,
 whether by a snap token, by a `continuous_token` or by a past time:
 
 | code | cause |

@@ -20,7 +20,6 @@ from ringward.node_access.pages import current_snap_token, readable_snap_token
 from ringward.node_access.retries import TRANSIENT, next_pause_s
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit, FeedRequest, FeedResponse
 from ringward.proto.ringward.v1.insight_pb2 import Decision, DecisionsRequest, DecisionsResponse
-from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
 from ringward.sdk.feed import FeedEvent, FeedFollower, StreamFollower
 from ringward.sdk.operations import Scope
 from ringward.sdk.steps import Call, Items, Pause, Receive
@@ -54,7 +53,7 @@ def follow_decisions(node: NodeClient, request: DecisionsRequest) -> Generator[D
 
 
 def present_token(node: NodeClient) -> str:
-    """Return a snap token of the current state, or "" if the node can tell none.
+    """Return a snap token of the current state, or "" from a Permify that refuses an empty write.
 
     It sends an empty write. If that is refused, for lack of a role or of a schema, it reads instead.
     """
@@ -137,22 +136,6 @@ def item_of(change: FeedChange) -> DataItem:
     return relationship_from_proto(change) if change.HasField("tuple") else attribute_from_proto(change.attribute)
 
 
-def stores_times(node: NodeClient) -> bool:
-    """Return whether the node's release supports start and end times.
-
-    Raises:
-        CallFailed: The call failed with a transient error.
-    """
-    request = ReadRelationshipsRequest(tenant_id=node.tenant, page_size=1)
-    try:
-        node.call("/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse)
-    except CallFailed as error:
-        if error.code in TRANSIENT:
-            raise
-        return error.code is not grpc.StatusCode.UNIMPLEMENTED
-    return True
-
-
 class _ResponseFollower(FeedFollower[FeedResponse]):
     """Yields one response for each transaction, and gives up as ``next_pause_s`` says."""
 
@@ -181,15 +164,15 @@ class _ResponseFollower(FeedFollower[FeedResponse]):
         _log.warning(warning)
 
     def _on_missing_feed(self) -> bool:
-        node = self._node
-        if stores_times(node):
-            _log.warning(f"{node.address} reports no times, so relationships that end look permanent; upgrade it")
         try:
-            return node.is_ringward()  # Permify sends no heartbeats
+            is_ringward: bool | None = self._node.is_ringward()
         except CallFailed as error:
             if error.code in TRANSIENT:
                 raise
-            return False  # a gateway may block health checks
+            is_ringward = None  # a gateway may block health checks
+        if is_ringward is not False:
+            _log.warning(f"{self._node.address} does not serve Feed.Watch, so relationships that end look permanent")
+        return bool(is_ringward)  # Permify sends no heartbeats
 
 
 class _DecisionFollower(StreamFollower[Decision]):

@@ -18,7 +18,6 @@ from ringward.proto.ringward.v1 import backup_pb2, insight_pb2
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
-from ringward.sdk.errors import ensure_narrowed, narrowed_read, too_old
 from ringward.sdk.steps import Call, turn_page
 
 PAGE_SIZE = 1000
@@ -75,7 +74,7 @@ def stored_tenant_ids(node: NodeClient) -> list[str]:
     """Return the ids of the caller's tenants that were created or have anything stored, in order.
 
     Raises:
-        CallFailed: A call failed. Permify and the earliest releases answer UNIMPLEMENTED.
+        CallFailed: A call failed. Permify answers UNIMPLEMENTED.
     """
     request = backup_pb2.BackupListTenantsRequest(page_size=PAGE_SIZE)
     listed = pages(node, "/ringward.v1.Backup/ListTenants", request, backup_pb2.BackupListTenantsResponse)
@@ -125,8 +124,7 @@ def read_items(
                 is_first_page = False
                 yield from map(relationship_from_proto, page.relationships)
         except CallFailed as error:
-            # Permify and older nodes lack this service. Fall back only on the first page, or items would be yielded
-            # twice.
+            # Permify lacks this service. Fall back only on the first page, or items would be yielded twice.
             if error.code is not grpc.StatusCode.UNIMPLEMENTED or not is_first_page:
                 raise
             yield from _read_tuples(node, tuples, snap_token, page_size)
@@ -139,12 +137,10 @@ def read_narrowed(node: NodeClient, request: ReadRelationshipsRequest) -> Iterat
     """Yield the relationships of a request that has an id prefix or several relations.
 
     Raises:
-        CallFailed: A call failed, or the node is too old to apply these filters.
+        CallFailed: A call failed. Permify answers UNIMPLEMENTED.
     """
-    with narrowed_read(node.address):
-        for page in pages(node, "/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse):
-            ensure_narrowed(page, node.address)
-            yield from map(relationship_from_proto, page.relationships)
+    for page in pages(node, "/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse):
+        yield from map(relationship_from_proto, page.relationships)
 
 
 def readable_snap_token(node: NodeClient) -> str:
@@ -153,12 +149,12 @@ def readable_snap_token(node: NodeClient) -> str:
     request = ReadRelationshipsRequest(tenant_id=node.tenant, filter=nothing, page_size=1)
     token = node.call("/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse).snap_token
     if not token:
-        raise too_old(node.address, "tell the snap token of a read")
+        raise CallFailed(f"the response of {node.address} lacks a snap token", grpc.StatusCode.DATA_LOSS)
     return token
 
 
 def _read_tuples(node: NodeClient, where: base_pb2.TupleFilter, snap_token: str, page_size: int) -> Iterator[DataItem]:
-    """Yield relationships from a node that does not support start and end times."""
+    """Yield relationships from Permify, which has no start and end times."""
     asked = pb.RelationshipReadRequest(
         tenant_id=node.tenant,
         metadata=pb.RelationshipReadRequestMetadata(snap_token=snap_token),

@@ -58,7 +58,7 @@ class PastClient(NodeClient):
         """Return the response that a call had at the moment.
 
         Raises:
-            CallFailed: The call failed. The code is never UNIMPLEMENTED, on which callers try an older method.
+            CallFailed: The call failed. The code is never UNIMPLEMENTED, on which callers try Permify's method.
             TypeError: The step has no past form. Nothing was sent.
         """
         if not isinstance(step, Call) or step.method not in _FIELDS:
@@ -69,12 +69,9 @@ class PastClient(NodeClient):
         try:
             response = super().perform(step._replace(method=_ASK, request=request, response=PastResponse), sleep)
         except CallFailed as error:
-            # Drop this reason, which a narrowed read takes for a sign of an old release.
-            if error.reason == "ERROR_CODE_INVALID_CONTINUOUS_TOKEN":
-                error.reason = ""
             if error.code is not grpc.StatusCode.UNIMPLEMENTED:
                 raise
-            text = f"{self.address} cannot answer for a past moment; use the gRPC port of a node newer than 0.5.0"
+            text = f"cannot answer for a past moment: {error}"
             raise CallFailed(text, grpc.StatusCode.FAILED_PRECONDITION) from error
         # A missing answer would read as "denied", or as an empty list.
         if not response.HasField(field):

@@ -16,13 +16,10 @@ from ringward.sdk.steps import Call, Receive
 _M = TypeVar("_M", bound=Message)
 
 
-def receive_joined(node: NodeClient, method: str, request: Message, response: type[_M], *, if_unknown: str) -> _M:
+def receive_joined(node: NodeClient, method: str, request: Message, response: type[_M]) -> _M:
     """Read a stream to its end, and return one response with all of its lists and the summary.
 
     Unlike ``NodeClient.stream``, this keeps to the client's timeout, and to the keepalive of ``without_timeout``.
-
-    Args:
-        if_unknown: What the error says after the node's address, if the node lacks the method.
 
     Raises:
         CallFailed: The call failed, or its answer is incomplete.
@@ -39,8 +36,6 @@ def receive_joined(node: NodeClient, method: str, request: Message, response: ty
                 break
             joined.MergeFrom(message)
     except CallFailed as error:
-        if error.code is grpc.StatusCode.UNIMPLEMENTED:
-            raise CallFailed(f"{node.address} {if_unknown}", error.code) from error
         # The connection's own message would speak of a heartbeat.
         if time.monotonic() >= deadline:
             text = f"{node.address} gave no complete answer within {timeout_s:g} s"

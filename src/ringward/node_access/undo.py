@@ -15,7 +15,7 @@ _ACTIONS = {pb.UNDO_ACTION_RESTORE, pb.UNDO_ACTION_REMOVE, pb.UNDO_ACTION_LEAVE,
 
 def plan_undo(node: NodeClient, selection: pb.UndoRequest) -> pb.UndoResponse:
     """Return what an undo of the selected changes would do, or raise CallFailed."""
-    plan = _receive_all(node, "/ringward.v1.Undo/Plan", selection)
+    plan = receive_joined(node, "/ringward.v1.Undo/Plan", selection, pb.UndoResponse)
     # Nobody can agree to a plan that is shown in part.
     if unknown := {row.action for row in plan.rows} - _ACTIONS:
         text = f"{node.address} plans the unknown action {min(unknown)}; use the command of the node's release"
@@ -34,9 +34,4 @@ def apply_undo(node: NodeClient, selection: pb.UndoRequest, plan: pb.UndoSummary
     request.plan_token = plan.plan_token
     request.since.CopyFrom(plan.since)
     request.until.CopyFrom(plan.until)
-    return _receive_all(node, "/ringward.v1.Undo/Apply", request)
-
-
-def _receive_all(node: NodeClient, method: str, request: pb.UndoRequest) -> pb.UndoResponse:
-    if_unknown = "cannot undo changes; use the gRPC port of a node newer than 0.5.0"
-    return receive_joined(node, method, request, pb.UndoResponse, if_unknown=if_unknown)
+    return receive_joined(node, "/ringward.v1.Undo/Apply", request, pb.UndoResponse)

@@ -3,10 +3,9 @@
 Only ``import_log.py`` says at which position an import goes on. But batches end out of order, and a failover may lose
 some. The journal is a file of JSON lines that only grows. Its first line has the import's request id and the position
 at which the journal began. Each further line has a batch, a checkpoint, the tokens of lost writes, or a position up to
-which no batch is missing. That last kind reveals a run that kept no journal, such as one of 0.6.0.
+which no batch is missing. That last kind reveals progress saved without a journal, as up to 0.6.0.
 
-A batch with rows of which only a part was written (see ``bans_first.py``) has another key, and the part's name. Up to
-0.9.0 such a line is ignored, so its rows are sent again.
+A batch with rows of which only a part was written (see ``bans_first.py``) has another key, and the part's name.
 """
 
 from __future__ import annotations
@@ -79,7 +78,7 @@ class BatchJournal:
     """Keeps the batches of an import in a file, and passes their tokens to a ledger.
 
     Attributes:
-        start: The position at which it began; 0 unless an earlier run kept no journal, like releases up to 0.6.0.
+        start: The position at which it began; 0 unless progress was saved without a journal, as up to 0.6.0.
         written: The number of items in the batches that ``resume`` found.
     """
 

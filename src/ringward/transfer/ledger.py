@@ -7,8 +7,8 @@ newest, since a surviving write implies all that it saw.
 A token that is too old says nothing by itself. Its write has survived if its epoch is still the current one, or if a
 later *checkpoint* has: a state at which the ledger had found all earlier writes. Otherwise its fate is unknown.
 
-Writes of schemas, bundles and tenants have no token, so they are read back. Tokens of Permify and of releases before
-0.4.0 have no epoch, and are ignored.
+Writes of schemas, bundles and tenants have no token, so they are read back. Tokens of Permify have no epoch, and are
+ignored.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ class _SuppressFailure(AbstractContextManager[object, bool]):
 
 
 def if_implemented() -> _SuppressFailure:
-    """Suppress the failure of a call that the node does not implement.
+    """Suppress the failure of a call that Permify lacks.
 
     A block that ends in ``return`` thus falls through to the code after it, which is the fallback.
     """

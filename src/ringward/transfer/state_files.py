@@ -23,7 +23,7 @@ JOURNAL_SUFFIX = ".batches"
 class SavedRequestId:
     """Keeps the request id of an unfinished import, so that all its runs have the same one in the history.
 
-    It has a file beside that of the progress, since release 0.5.0 discards progress that has an unknown key.
+    It has a file of its own, beside that of the progress.
 
     Args:
         subject: Identifies the import, as for ``ImportLog``.
@@ -56,7 +56,7 @@ class SavedRequestId:
         """Return whether the tenant has lost a schema version that it had in an unfinished earlier run."""
         if earlier := self._load("schema_version"):
             return earlier not in self._schema_times
-        # Releases up to 0.5.0 saved no version. But their rows needed a schema, which is older than their progress.
+        # Progress that releases up to 0.5.0 saved has no version. But its rows needed a schema, which is older than it.
         try:
             saved_s = self._file.with_suffix(".json").stat().st_mtime
         except OSError:

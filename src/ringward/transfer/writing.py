@@ -108,7 +108,7 @@ class BatchWriter:
             token = send(items)
         except CallFailed as error:
             if error.code is grpc.StatusCode.UNIMPLEMENTED:
-                raise CallFailed(f"importing times needs a newer node: {error}", error.code) from error
+                raise CallFailed(f"importing times needs Ringward as the target: {error}", error.code) from error
             # Without a schema every item would be refused, so bisecting would not help.
             if error.code not in _REFUSALS or error.reason == _NO_SCHEMA:
                 raise

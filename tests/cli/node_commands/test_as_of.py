@@ -93,7 +93,7 @@ def test_an_answer_across_an_erasure_says_that_subjects_are_missing(ringward, to
 
 
 @pytest.mark.parametrize("command", ANSWERS)
-def test_an_older_node_is_asked_nothing_about_the_present(run, fake, command):
+def test_a_server_without_a_past_is_asked_nothing_about_the_present(run, fake, command):
     result = run(*command.split(), "--as-of", "1h", "--address", fake.address)
     assert (result.exit_code, result.stdout) == (2, "")
     assert "cannot answer for a past moment" in result.stderr
@@ -139,15 +139,6 @@ def test_later_pages_ask_for_the_moment_of_the_first(run, fake):
     first, second = fake.requests
     assert before <= first.time.ToDatetime(UTC) + timedelta(days=3) <= datetime.now(UTC)
     assert (second.time.ToDatetime(UTC), second.lookup_entity.continuous_token) == (moment["time"], "next")
-
-
-def test_a_refused_page_is_not_blamed_on_an_old_release(run, fake):
-    def refuse(context):
-        context.abort(grpc.StatusCode.INVALID_ARGUMENT, "ERROR_CODE_INVALID_CONTINUOUS_TOKEN")
-
-    fake.responses = [refuse]
-    result = run("data", "read", "document", "--id-prefix", "a", "--as-of", "1h", "--address", fake.address)
-    assert (result.exit_code, result.stderr) == (2, "error: ERROR_CODE_INVALID_CONTINUOUS_TOKEN\n")
 
 
 def test_a_response_without_the_answer_is_no_denial(run, fake):

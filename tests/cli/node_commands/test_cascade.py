@@ -125,11 +125,11 @@ class StandIn(grpc.GenericRpcHandler):
         return grpc.unary_stream_rpc_method_handler(lambda _, call: call.abort(grpc.StatusCode.UNAVAILABLE, "gone"))
 
 
-def test_an_earlier_release_deletes_no_half_cascade_and_a_plain_delete_still_works(run):
+def test_permify_deletes_no_half_cascade_and_a_plain_delete_still_works(run):
     with serving(StandIn()) as address:
         refused = run(*CASCADE, "--address", address)
         plain = run("data", "delete", "organization:acme#admin@user:ann", "--yes", "--address", address)
-    assert (refused.exit_code, "cannot run a cascade, and deleted nothing" in refused.stderr) == (2, True)
+    assert (refused.exit_code, "does not have this call" in refused.stderr) == (2, True)
     assert (plain.exit_code, "cannot tell whether the deletion lifts restrictions" in plain.stderr) == (0, True)
 
 

@@ -4,13 +4,9 @@ import json
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
-import grpc
 import pytest
 
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterResponse
 from tests.support.commands import SCHEMA, Run
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.programs import node
@@ -86,22 +82,6 @@ async def test_file_log_on_a_cluster_is_reported_as_partial(run: Run, database: 
             assert (result.exit_code, result.stdout) == (code, "")
             assert f"sent to the node {fleet['a'].address}. Other nodes ({fleet['b'].address})" in result.stderr
             assert "decisions.sink: postgres" in result.stderr
-
-
-@pytest.mark.parametrize("has_the_call", [False, True])
-def test_an_older_node_gives_no_warning(logged: Run, monkeypatch: pytest.MonkeyPatch, has_the_call: bool) -> None:
-    call = NodeClient.call
-
-    def older(client: NodeClient, method: str, *rest: Any) -> Any:
-        if not method.endswith("/DescribeCluster"):
-            return call(client, method, *rest)
-        if has_the_call:
-            return DescribeClusterResponse(distributed=True, nodes=[{"address": "a:1"}, {"address": "b:1"}])
-        raise CallFailed("unknown method", grpc.StatusCode.UNIMPLEMENTED)
-
-    monkeypatch.setattr(NodeClient, "call", older)
-    result = logged("decisions")
-    assert (len(result.stdout.splitlines()), result.stderr) == (3, "")
 
 
 @pytest.mark.slow

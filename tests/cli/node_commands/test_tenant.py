@@ -8,8 +8,8 @@ import pytest
 from ringward.node_access import pages
 from tests.support.commands import Run
 from tests.support.filled_nodes import serving
+from tests.support.permify_api import permify
 from tests.support.programs import node
-from tests.support.releases import program_of
 
 
 def test_tenants_are_created_listed_and_deleted(run: Run, address: str) -> None:
@@ -69,12 +69,12 @@ def test_a_key_learns_only_of_its_own_tenants(run: Run, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_server_that_lists_only_created_tenants_says_so(run: Run, tmp_path: Path) -> None:
-    with serving(tmp_path, code=program_of("0.1.0-2")) as old:
-        write = ("schema", "write", "-", "--tenant", "typo", "--address", old.address)
+def test_permify_lists_only_created_tenants_and_the_command_says_so(run: Run, tmp_path: Path) -> None:
+    with serving(tmp_path) as node, permify(node.address, {}) as address:
+        write = ("schema", "write", "-", "--tenant", "typo", "--address", address)
         assert ["first schema" in run(*write, stdin=SCHEMA).stderr for _ in range(2)] == [True, False]
         for more in ((), ("--all",)):
-            result = run("tenant", "list", *more, "--address", old.address)
+            result = run("tenant", "list", *more, "--address", address)
             assert (result.exit_code, result.stdout.split()[0]) == (0, "t1")
             assert "lists only tenants that were created" in result.stderr
 

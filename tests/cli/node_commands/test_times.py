@@ -1,15 +1,12 @@
 """Commands write, show, export and import the times of relationships."""
 
 import json
-import subprocess
-import sys
 import time
 from types import SimpleNamespace
 
 import pytest
 
 from ringward.model.periods import parse_relationship
-from tests.support.releases import program_of
 
 ANN, BOB, EVE = (f"document:1#owner@user:{name}" for name in ("ann", "bob", "eve"))
 START, END = "2098-01-01T00:00:00Z", "2099-01-01T00:00:00Z"
@@ -79,21 +76,13 @@ def test_what_commands_print_is_imported_with_its_times(ringward, tmp_path, name
     assert stored(ringward) == ROWS
 
 
-@pytest.mark.slow
-def test_compare_sees_times_and_the_previous_release_rejects_the_export(ringward, address, tmp_path):
+def test_compare_sees_times(ringward, tmp_path):
     path = tmp_path / "export.jsonl"
     ringward("data", "write", *ROWS)
     ringward("export", str(path))
     ringward("compare", str(path))
     ringward("data", "write", ANN)
     assert f"missing {ROWS[0]}" in ringward("compare", str(path), code=1).stdout
-    program = program_of("0.1.0-2")
-    words = ("import", str(path), "--address", address, "--tenant", "restored")
-    refused = subprocess.run(
-        [sys.executable, "-c", program, *words], capture_output=True, text=True, check=False, cwd=tmp_path
-    )
-    assert refused.returncode
-    assert "not whole" in " ".join(refused.stderr.split())
 
 
 @pytest.fixture

@@ -10,8 +10,7 @@ empty         the reply is a message without fields
 cut           a stream breaks after its first message, not counting one that only announces its start
 end-early     a stream ends without an error after its first message
 forbidden     the proxy does not admit the method
-no-method     the node is of 0.4.0, and lacks the method
-old           the node is of 0.4.0, and ignores the later fields of a read or a watch
+no-method     the proxy has no route for the method
 """
 
 import json
@@ -28,8 +27,7 @@ from google.protobuf.json_format import MessageToDict
 
 from ringward.api.errors import rich_status
 from ringward.model.errors import LimitExceeded
-from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
-from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest
+from ringward.proto.ringward.v1.feed_pb2 import FeedResponse
 
 _BUSY = rich_status(LimitExceeded("too many calls", retry_after_s=0.001))
 _HEADERS = {
@@ -39,9 +37,7 @@ _HEADERS = {
     "ringward-change-reason",
     "ringward-max-staleness",
 }
-_LATER_FIELDS = ("entity_id_prefix", "relations", "send_start", "entity_types", "with_schemas")
 _FEED = "/ringward.v1.Feed/Watch"
-_EXTENDED = {_FEED: FeedRequest, "/ringward.v1.Relationships/Read": ReadRelationshipsRequest}
 _NO_ROUTE = {"code": 5, "message": "Not Found", "details": []}
 _UNLIMITED = [("grpc.max_receive_message_length", -1)]
 
@@ -114,11 +110,6 @@ class _GrpcHandler(grpc.GenericRpcHandler):
                 context.abort(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
             case "forbidden":
                 context.abort(grpc.StatusCode.PERMISSION_DENIED, "access denied")
-            case "old":
-                message = _EXTENDED[details.method].FromString(request)
-                for name in (each for each in _LATER_FIELDS if each in message.DESCRIPTOR.fields_by_name):
-                    message.ClearField(name)
-                yield from self._pass_on(details, message.SerializeToString(), context, "pass")
             case _:
                 yield from self._pass_on(details, request, context, fault)
 
@@ -160,11 +151,6 @@ class _RestHandler(BaseHTTPRequestHandler):
                     self._begin(403, b"access denied", "text/plain")
                 case "no-method":
                     self._begin(404, json.dumps(_NO_ROUTE).encode())
-                case "old":
-                    known = {name: value for name, value in json.loads(body).items() if name not in _LATER_FIELDS}
-                    self._pass_on(
-                        json.dumps(known, separators=(",", ":"), ensure_ascii=False).encode().ljust(len(body)), "pass"
-                    )
                 case _:
                     self._pass_on(body, fault)
 

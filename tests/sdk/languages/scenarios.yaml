@@ -107,10 +107,9 @@ scenarios:
       fails: {code: NOT_FOUND, outside_schema: true}
     - each: [no-method, forbidden]
       filter: {<<: *owned, entities: ["document:00007", "document:00008"]}
-      faults: [$each]  # then BulkCheck, and Check for its doubtful denial
-      gives: ["document:00007"]
-      calls: 3
-    - {check_many: {checks: [["user:ann", veiw, "document:plan"]]}, faults: [no-method], fails: {code: NOT_FOUND}}
+      faults: [$each]
+      fails: CallFailed
+      calls: 1
 
   all permissions on an entity:
     - write: {facts: [*team_views, *ann_owns, *level]}
@@ -197,18 +196,12 @@ scenarios:
       count: $each
       fails: {text: $any}
     - {count: {}, faults: [empty], fails: {code: $any}}
+    - {current_token: {}, faults: [empty], fails: {code: DATA_LOSS}}
 
-  an older node does not widen a read:
+  a read by several relations has pages:
     - each: [a, b]
       write: {facts: {repeat: 600, of: {<<: *ann_owns, entity: "document:$each$n"}}}
-    - write: {facts: [*ann_owns]}
-    - {relationships: {entity: document, id_prefix: pl}, faults: [old], fails: &too_old {code: UNIMPLEMENTED}}
-    - {relationships: {entity: document, relations: [viewer, blocked]}, faults: [old], fails: *too_old}
-    - {relationships: {entity: document, relations: [owner, viewer]}, faults: [pass, old], fails: *too_old}
-    - {relationships: {entity: document, relations: [owner, viewer]}, gives: {repeat: 1201, of: $any}, calls: 2}
-    - {relationships: *plan, faults: [old], gives: [*ann_owns]}
-    - {count: *plan, faults: [no-method], fails: *too_old}
-    - {current_token: {}, faults: [empty], fails: *too_old}
+    - {relationships: {entity: document, relations: [owner, viewer]}, gives: {repeat: 1200, of: $any}, calls: 2}
 
   paging:
     - each: [a, b, c]
@@ -389,9 +382,9 @@ scenarios:
       says: $each
       calls: 0
     - {plan_cascade: {<<: *acme, belongs_to: ["project#owner"]}, fails: CallFailed, says: owner, calls: 1}
-    - {plan_cascade: *acme, faults: [no-method], fails: {code: UNIMPLEMENTED}, says: 0.8.0, calls: 1}
+    - {plan_cascade: *acme, faults: [no-method], fails: CallFailed, calls: 1}
     - plan_cascade: *acme
-    - {apply_cascade: {}, faults: [no-method], fails: {code: UNIMPLEMENTED}, says: 0.8.0, calls: 1}
+    - {apply_cascade: {}, faults: [no-method], fails: CallFailed, calls: 1}
     - using: {tenant: other}
     - {apply_cascade: {}, fails: Other, says: $tenant, calls: 0}
 
@@ -521,14 +514,6 @@ scenarios:
     - connect: {}
     - watch: {snap_token: $start, relations: [owner, blocked]}
     - {next_commit: {}, faults: [cut], gives: {written: [*ann_owns]}}
-    - write: {facts: [*member]}
-    - {next_commit: {}, faults: [old], fails: *too_old}
-    - connect: {}
-    - watch: {snap_token: $start, schemas: true}
-    - {next_commit: {}, faults: [old], fails: *too_old}
-    - connect: {}
-    - watch: {snap_token: $start}
-    - {next_commit: {}, faults: [old], gives: {written: [*member]}}
 
   watch joins the parts of a large commit:
     - each: [a, b, c]

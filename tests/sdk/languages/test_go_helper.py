@@ -16,7 +16,6 @@ from tests.support.eventually import wait_until
 from tests.support.extended import if_extended
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import RINGWARD, read_until
-from tests.support.releases import program_of
 from tests.support.toolchains import GO, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -196,12 +195,6 @@ def test_mistakes_are_reported_at_the_line_of_the_test(machine, tests):
 @pytest.mark.parametrize("variables", [{"PATH": ""}, {"TEST_PROGRAM": "./missing"}], ids=["on PATH", "named"])
 def test_a_missing_program_is_reported(machine, tests, variables):
     assert "install the Ringward server" in machine.run(tests, "-test.run=TestStart", check=False, **variables)
-
-
-@pytest.mark.extended
-def test_an_old_node_is_reported(machine, tests):
-    machine.install(program_of("0.5.0"))
-    assert "ringward is too old: install Ringward 0.6.0" in machine.run(tests, "-test.run=TestStart", check=False)
 
 
 @pytest.mark.extended

@@ -10,7 +10,6 @@ import subprocess
 import pytest
 import requests
 import trustme
-import yaml
 
 from ringward_client import Client
 from tests.sdk.languages.player import Player
@@ -18,7 +17,6 @@ from tests.sdk.languages.proxies import Faults, rest_proxy
 from tests.support.certificates import Files, issue
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until
-from tests.support.releases import source_of
 from tests.support.running_node import running_node
 from tests.support.toolchains import TYPESCRIPT, TYPESCRIPT_DRIVER, built, run
 from tests.support.typescript_projects import TOOLS, TSC, application, copy_of_the_package, pack
@@ -146,26 +144,6 @@ def test_private_ca_and_client_certificate(project):
     flags = [f"--{port}-tls-{name}-path={path}" for port in ("http", "grpc") for name, path in paths.items()]
     with running_node("--http-tls-enabled", "--grpc-tls-enabled", *flags, home=project) as addresses:
         assert_passes(project, "tls", ADDRESS=addresses.rest, TLS=str(project))
-
-
-@pytest.mark.extended
-def test_the_programs_of_0_4_compile_and_pass(packed, node, secured_node, tmp_path):
-    released = source_of("0.4.0") / "sdk" / "typescript"
-    project = application(tmp_path, packed=packed, tests=released / "test")
-    generate_prisma(project, "postgresql")
-    generate_prisma(project, "sqlite")
-    run(*TSC, "--noEmit", "types.ts", cwd=project)
-    assert_passes(project, "schema", ADDRESS=node.http)
-
-    shutil.copytree(released / "test", project / "test")
-    (project / "src").symlink_to("node_modules/ringward-client/dist")
-    run(*TSC, "--exactOptionalPropertyTypes", "--noUncheckedIndexedAccess", *project.glob("test/*.ts"), cwd=project)
-    for name in "arguments", "transport":
-        assert_file_passes(project / "test" / f"{name}.test.js")
-    file = yaml.safe_load((source_of("0.4.0") / "tests/sdk/languages/scenarios.yaml").read_text("utf-8"))
-    del file["scenarios"]["snap tokens"]  # expects a token to hide a later revocation
-    for steps in file["scenarios"].values():
-        play(steps, driver=project / "test" / "driver.js", node=secured_node)
 
 
 @pytest.mark.extended

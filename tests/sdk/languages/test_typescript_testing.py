@@ -12,7 +12,6 @@ import pytest
 
 from tests.support.eventually import wait_until
 from tests.support.patience import NEVER_S, PATIENCE_S
-from tests.support.releases import source_of
 from tests.support.toolchains import TYPESCRIPT, run
 from tests.support.typescript_projects import TSC, application, integrations, save_from_reference
 
@@ -172,11 +171,3 @@ def test_a_given_address_starts_no_node(packed, node, tmp_path):
     developer = suite("node", tmp_path, packed=packed)
     assert f"pass {TESTS}" in developer.run(RUNNERS["node"], TEST_RINGWARD_ADDRESS=node.http)
     assert not developer.pids
-
-
-@pytest.mark.extended
-def test_a_node_of_0_5_is_too_old(packed, tmp_path):
-    developer = suite("node", tmp_path, packed=packed)
-    variables = developer.variables | {"PYTHONPATH": str(source_of("0.5.0") / "src")}
-    done = run("node", "run-tests.mjs", cwd=tmp_path, env=variables, check=False)
-    assert '"ringward" is too old; the test helper needs Ringward 0.6.0' in done.stdout

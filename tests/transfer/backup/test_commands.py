@@ -11,7 +11,7 @@ import grpc
 import pytest
 
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
-from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.connection import CallFailed, NodeClient, connected
 from ringward.storage.base import SchemaRecord, Tenant
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile
@@ -29,6 +29,7 @@ from ringward.transfer.writing import BatchWriter
 from tests.support.commands import Run
 from tests.support.filled_nodes import NEW, OLD, ROWS, command, create, delete, fill, rows_of, serving, write_bundle
 from tests.support.patience import PATIENCE_S
+from tests.support.permify_api import permify
 from tests.support.programs import started
 from tests.support.releases import program_of
 
@@ -217,9 +218,9 @@ def test_compare_checks_order_time_and_text_of_versions(source: NodeClient, targ
 
 
 @pytest.mark.extended
-def test_the_previous_release_is_a_source_and_a_target(source: NodeClient, target: NodeClient, tmp_path: Path) -> None:
+def test_an_export_of_0_1_0_is_imported(source: NodeClient, tmp_path: Path) -> None:
     release = program_of("0.1.0-2")
-    file, folder = tmp_path / "old.jsonl", tmp_path / "all"
+    file = tmp_path / "old.jsonl"
     with serving(tmp_path, code=release) as old:
         pinned = fill(old)
         words = ("export", str(file), "--address", old.address, "--tenant", "acme")
@@ -229,17 +230,32 @@ def test_the_previous_release_is_a_source_and_a_target(source: NodeClient, targe
         assert (rows_of(source), read_versions(source)[0].version) == (ROWS, pinned)
         assert "cannot compare its name" in command(source, "compare", file, code=2).stderr
 
-        assert "lists only tenants that were created" in command(old, "export", folder, "--all-tenants").stderr
+
+@pytest.mark.slow
+def test_permify_is_a_source_and_a_target(target: NodeClient, tmp_path: Path) -> None:
+    folder = tmp_path / "all"
+    with (
+        serving(tmp_path) as node,
+        permify(node.address, {}) as address,
+        connected(replace(node.access, address=address)) as other,
+    ):
+        create(node, "acme")
+        write_version(node, OLD)
+        write_version(node, NEW)
+        command(node, "data", "write", "doc:1#viewer@user:ann")
+        rows = rows_of(node)
+        assert "lists only tenants that were created" in command(other, "export", folder, "--all-tenants").stderr
         command(target, "import", folder)
-        command(target, "compare", "--source", old.address)
+        compared = command(target, "compare", "--source", other.address, code=2)
+        assert ("acme: equal" in compared.stdout, "cannot compare all its bundles" in compared.stderr) == (True, True)
         assert "cannot tell" in command(target, "compare", folder, code=2).stderr
 
-        delete(old, "acme")
-        warnings = command(old, "import", folder / "acme.jsonl").stderr
+        delete(other, "acme")
+        warnings = command(other, "import", folder / "acme.jsonl").stderr
         assert "cannot keep the ids and times" in warnings
         assert "cannot restore its creation time" in warnings
-        command(old, "import", folder / "acme.jsonl")
-        assert (rows_of(old), len(read_versions(old))) == (ROWS, 2)
+        command(other, "import", folder / "acme.jsonl")
+        assert (rows_of(other), len(read_versions(other))) == (rows, 2)
 
 
 def test_an_import_warns_if_it_was_begun_through_another_address(

@@ -2,7 +2,7 @@
 
 import json
 import signal
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import replace
 from threading import Event
 
@@ -19,12 +19,10 @@ from ringward.proto.ringward.v1.feed_pb2 import FeedResponse
 from ringward.transfer.backup.catalog import read_versions, restore_versions, write_version
 from ringward.transfer.following import change_copier, schema_copier
 from ringward.transfer.writing import copying, write_items
-from tests.support.extended import if_extended
 from tests.support.filled_nodes import NEW, OLD, command, create, delete, fill, rows_of, serving, write_bundle
 from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify
 from tests.support.programs import read_until
-from tests.support.releases import program_of
 from tests.transfer.backup.copies import assert_equal, catch_up, exported, following
 
 pytestmark = pytest.mark.slow
@@ -41,40 +39,31 @@ def schema_with(name):
     return f"{NEW}\nentity {name} {{ relation reader @user }}"
 
 
-@pytest.mark.parametrize("case", ["to PostgreSQL", "from PostgreSQL", *if_extended("to 0.5.0", "from 0.5.0")])
+@pytest.mark.parametrize("case", ["to PostgreSQL", "from PostgreSQL"])
 def test_versions_and_bundles_since_the_export_arrive_with_the_rows_that_need_them(source, target, tmp_path, case):
-    with _other_side(case, target, tmp_path) as other:
-        source, target = (source, other) if case.startswith("to") else (other, source)
-        old = fill(source)
-        write_bundle(source, "dropped")
-        since = exported(source, target, tmp_path)
-        written = []
-        for name in ("first", "second", "third"):
-            written.append(write_version(source, schema_with(name)).version)
-            command(source, "data", "write", f"{name}:1#reader@user:ann", f"{name}:2#reader@user:ann")
-        pinned = ["doc:2#banned@user:bob", "doc:3#banned@user:bob until 2099-01-01T00:00:00Z"]
-        write_items(copying(source), "acme", [*map(parse_item, pinned)], old)
-        command(source, "data", "delete", "first:1#reader@user:ann", "doc:1#banned@user:ann")
-        write_bundle(source, "share", "banned")
-        source.call(
-            "/base.v1.Bundle/Delete", pb.BundleDeleteRequest(tenant_id="acme", name="dropped"), pb.BundleDeleteResponse
-        )
-        written.append(write_version(source, NEW).version)
+    if case.startswith("from"):
+        source, target = target, source
+    old = fill(source)
+    write_bundle(source, "dropped")
+    since = exported(source, target, tmp_path)
+    written = []
+    for name in ("first", "second", "third"):
+        written.append(write_version(source, schema_with(name)).version)
+        command(source, "data", "write", f"{name}:1#reader@user:ann", f"{name}:2#reader@user:ann")
+    pinned = ["doc:2#banned@user:bob", "doc:3#banned@user:bob until 2099-01-01T00:00:00Z"]
+    write_items(copying(source), "acme", [*map(parse_item, pinned)], old)
+    command(source, "data", "delete", "first:1#reader@user:ann", "doc:1#banned@user:ann")
+    write_bundle(source, "share", "banned")
+    source.call(
+        "/base.v1.Bundle/Delete", pb.BundleDeleteRequest(tenant_id="acme", name="dropped"), pb.BundleDeleteResponse
+    )
+    written.append(write_version(source, NEW).version)
 
-        lines = [*map(json.loads, catch_up(source, target, since, "--schemas", "--json").stdout.splitlines())]
-        assert [line["schema_version"] for line in lines if "schema_version" in line] == written
-        assert_equal(source, target)
-        assert "schema version" not in catch_up(source, target, since, "--schemas").stdout
-        assert_equal(source, target)
-
-
-@contextmanager
-def _other_side(case, postgres, home):
-    if case.endswith("PostgreSQL"):
-        yield postgres
-        return
-    with serving(home, *WATCHED, code=program_of("0.5.0")) as node:
-        yield node
+    lines = [*map(json.loads, catch_up(source, target, since, "--schemas", "--json").stdout.splitlines())]
+    assert [line["schema_version"] for line in lines if "schema_version" in line] == written
+    assert_equal(source, target)
+    assert "schema version" not in catch_up(source, target, since, "--schemas").stdout
+    assert_equal(source, target)
 
 
 def test_a_running_copy_gets_versions_in_quick_succession_until_the_target_diverges(source, target, tmp_path):

@@ -15,7 +15,7 @@ await authz.writeSchema(`entity user {}
   }`);
 await authz.write({ entity: "room:hall", relation: "guest", subject: new Everyone("user") });
 
-/** Writes as a client of 0.4.0 could. */
+/** Writes ids that this client refuses, as another client can. */
 async function store(room: string, user: string): Promise<void> {
   const tuples = [{ entity: { type: "room", id: room }, relation: "guest", subject: { type: "user", id: user } }];
   const body = JSON.stringify({ metadata: {}, tuples });

@@ -83,6 +83,6 @@ def apply(
     for warning in written_warnings(node, written):
         warn(warning)
     token = response.snap_token
-    counts = {"deleted": response.deleted} if delete and response.HasField("deleted") else {}
+    counts = {"deleted": response.deleted} if delete else {}
     deleted = f"deleted: {response.deleted}, " if counts else ""
     print_one({"snap_token": token, **counts}, f"applied, {deleted}snap token {token}", output)

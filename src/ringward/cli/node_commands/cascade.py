@@ -94,8 +94,7 @@ def _entity_of(pattern: DataPattern) -> Entity:
 
 
 def _call(node: NodeClient, method: str, request: pb.CascadeRequest) -> pb.CascadeResponse:
-    if_unknown = "cannot run a cascade, and deleted nothing; use the gRPC port of a node newer than 0.8.0"
-    return receive_joined(node, f"/ringward.v1.Cascade/{method}", request, pb.CascadeResponse, if_unknown=if_unknown)
+    return receive_joined(node, f"/ringward.v1.Cascade/{method}", request, pb.CascadeResponse)
 
 
 def _apply(node: NodeClient, request: pb.CascadeRequest) -> pb.CascadeResponse:

@@ -424,7 +424,7 @@ def _delete_matching(node: NodeClient, patterns: Sequence[DataPattern], output: 
     except CallFailed as error:
         if error.code is not grpc.StatusCode.UNIMPLEMENTED:
             raise
-        # The server lacks Ringward's own call. Fall back to that of Permify's API, which returns no count.
+        # Permify has only its own call, which returns no count.
         tokens = [delete_by_pattern(node, node.tenant, pattern) for pattern in patterns]
         token = tokens[-1]
         warn(f"{node.address} does not tell how many rows it deleted")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -121,14 +121,12 @@ def _search(
         if any(map(wildcard_note, equal.values())) and not _has_records(node, request):
             warn_of_wildcards(*equal.values())
         output = "jsonl" if output == "json" else output
-        print_each(
-            _as_filtered(follow_decisions(node, request), request), text=_line_of, value=_value_of, output=output
-        )
+        print_each(follow_decisions(node, request), text=_line_of, value=_value_of, output=output)
         return
     results: set[int] = set()
 
     def found() -> Iterator[pb.Decision]:
-        for decision in _as_filtered(_stream(node, request), request):
+        for decision in _stream(node, request):
             results.add(decision.can)
             yield decision
 
@@ -140,14 +138,6 @@ def _search(
         _warn_of_sampling(node, request)
 
 
-def _as_filtered(decisions: Iterable[pb.Decision], request: pb.DecisionsRequest) -> Iterator[pb.Decision]:
-    """Yield the records, and give up if the node has ignored the filter for slow checks."""
-    for decision in decisions:
-        if request.slow and not decision.slow:
-            give_up("this node cannot search for slow checks; ask a node of 0.9.0 or later", code=FAILED)
-        yield decision
-
-
 def _has_records(node: NodeClient, request: pb.DecisionsRequest) -> bool:
     """Return whether any record already matches a request that is to be followed."""
     newest = pb.DecisionsRequest(limit=1)
@@ -157,7 +147,7 @@ def _has_records(node: NodeClient, request: pb.DecisionsRequest) -> bool:
 
 
 def _warn_of_other_nodes(node: NodeClient) -> None:
-    """Warn if the node belongs to a cluster and logs to its own file; older nodes don't report that."""
+    """Warn if the node belongs to a cluster and logs to its own file."""
     try:
         cluster = node.call(
             "/ringward.v1.Inspect/DescribeCluster",

@@ -149,9 +149,7 @@ def _call(node: NodeClient, address: str, request: pb.EraseSubjectRequest) -> pb
     except CallFailed as error:
         if warning and error.code is grpc.StatusCode.UNAVAILABLE:
             warn(warning)
-        if error.code is not grpc.StatusCode.UNIMPLEMENTED:
-            raise
-        give_up(f"{address} lacks the method Erase; use the gRPC port of a node newer than 0.2.0", code=FAILED)
+        raise
 
 
 def _text_of(erased: pb.EraseSubjectResponse, request: pb.EraseSubjectRequest) -> str:

@@ -317,7 +317,7 @@ class _Asker:
 
 
 def _first_page(found: Iterator[LookupSubjectsResponse]) -> LookupSubjectsResponse | None:
-    """Return the first page, or None if the server lacks the call or a rule fails.
+    """Return the first page, or None if a rule fails or the server is Permify, which lacks the call.
 
     This call also evaluates rules for a subject that occurs in no data. If a rule fails only for that one, a lookup of
     the stored subjects still succeeds.

@@ -68,8 +68,7 @@ def _has_changed_nothing(call: Call, response: Any) -> bool:
             return False
         if not call.request.deletes:
             return True
-    is_counted = call.method in {APPLY, DELETE} and response is not None and response.HasField("deleted")
-    return is_counted and not response.deleted
+    return call.method in {APPLY, DELETE} and response is not None and not response.deleted
 
 
 def _is_permify(node: NodeClient, call: Call, response: Any) -> bool:

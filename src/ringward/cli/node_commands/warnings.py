@@ -33,7 +33,6 @@ from ringward.transfer.backup.catalog import read_latest_version
 _MAX_PROBES = 100  # each is a call, and must not hold up the deletion of thousands of percent-encoded ids
 _MAX_SEARCH_S = 10.0  # a revocation must not wait long for a warning
 _FAULTS_OF_REQUESTS = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNAUTHENTICATED)
-_TOO_OLD = "that needs a node newer than 0.8.0"
 
 
 def warn_of_wildcards(*filters: object) -> None:
@@ -93,10 +92,9 @@ def lifted_warnings(node: NodeClient, parts: Iterable[Sequence[DataPattern]]) ->
         try:
             plan = node.perform(Call("/ringward.v1.Restrictions/PlanDelete", request, PlanDeleteResponse, timeout_s))
         except CallFailed as error:
-            # The deletion itself reports a bad request, and must work on a node that lacks this call.
+            # The deletion itself reports a bad request, and must work on Permify, which lacks this call.
             if error.code not in _FAULTS_OF_REQUESTS:
-                cause = _TOO_OLD if error.code is grpc.StatusCode.UNIMPLEMENTED else error
-                yield f"cannot tell whether the deletion lifts restrictions: {cause}"
+                yield f"cannot tell whether the deletion lifts restrictions: {error}"
             return
         texts = dict.fromkeys(map(restriction_text, plan.restrictions))
         yield from (f"the deletion can allow more: {text}" for text in texts)

@@ -20,7 +20,7 @@ ACCESS_CHANGES = 3
 """The exit code of --fail-on-gain and --fail-on-loss."""
 
 REFUSALS = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED)
-"""The codes of a node that will not compare schemas for this caller."""
+"""The codes of a node that will not compare schemas for this caller, and of Permify, which cannot."""
 
 _MAX_TIME_LIMIT_S = 3600
 _STYLES = {"widens": "red", "narrows": "yellow", "unknown": "yellow"}
@@ -100,8 +100,7 @@ def comparison_of(
 
 def failure_message(error: CallFailed) -> str:
     """Return the message for a failed comparison."""
-    reason = "the node cannot compare schemas; upgrade it" if error.code is grpc.StatusCode.UNIMPLEMENTED else error
-    return f"who gains or loses access is unknown: {reason}"
+    return f"who gains or loses access is unknown: {error}"
 
 
 def read_impacts(node: NodeClient, text: str, version: str, options: ImpactOptions) -> list[pb.PermissionImpact] | None:

@@ -259,7 +259,7 @@ def _first_schema(node: NodeClient) -> str:
 
 
 def _is_unchanged(stored: str, text: str) -> bool:
-    """Return whether a stored text is the given one, or the form in which an earlier release stored that."""
+    """Return whether a stored text is the given one, or its printed form, which earlier releases stored."""
     return stored.strip() == text.strip() or stored == print_schema(parse_schema(text))
 
 

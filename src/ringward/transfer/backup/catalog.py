@@ -1,6 +1,6 @@
 """Reads and restores a node's tenants and schema versions, with their ids and times.
 
-Permify and older releases lack the Backup service. With them, these functions use ``base.v1`` and report what is lost.
+Permify lacks the Backup service. With Permify, these functions use ``base.v1`` and report what is lost.
 All raise CallFailed.
 """
 
@@ -49,7 +49,7 @@ def restore_tenant(node: NodeClient, tenant: Tenant) -> None:
         )
         RetryingCaller(node).call("/ringward.v1.Backup/WriteTenant", request, backup.BackupWriteTenantResponse)
         return
-    # Without the Backup service a tenant can only be created, with the current time.
+    # Permify can only create a tenant, with the current time.
     lost = "name and creation time"
     if all(each.id != tenant.id for each in registered_tenants(node)):
         created = pb.TenantCreateRequest(id=tenant.id, name=tenant.name)
@@ -61,7 +61,7 @@ def restore_tenant(node: NodeClient, tenant: Tenant) -> None:
 def read_versions(node: NodeClient) -> list[SchemaRecord]:
     """Return the schema versions of the node's tenant, oldest first.
 
-    Without the Backup service the texts are printed from the compiled form, which may raise NotPrintable.
+    Permify's texts are printed from the compiled form, which may raise NotPrintable.
     """
     with if_implemented():
         request = backup.BackupListSchemasRequest(tenant_id=node.tenant)
@@ -107,15 +107,13 @@ def read_text(node: NodeClient, version: str) -> str:
 
     Raises:
         CallFailed: There is no such version.
-        NotPrintable: The node lacks the Backup service, and the compiled form cannot be printed.
+        NotPrintable: The server is Permify, and the compiled form cannot be printed.
     """
     with if_implemented():
-        request = backup.BackupListSchemasRequest(tenant_id=node.tenant, version=version, page_size=0 if version else 1)
-        for page in pages(node, "/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse):
-            # Earlier releases ignore the request's version, and list them all.
-            for each in page.versions:
-                if version in ("", each.version):
-                    return each.schema
+        request = backup.BackupListSchemasRequest(tenant_id=node.tenant, version=version, page_size=1)
+        page = node.call("/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse)
+        if page.versions:
+            return page.versions[0].schema
     return print_definition(read_version(node, version))
 
 
@@ -123,8 +121,8 @@ def restore_versions(node: NodeClient, records: Sequence[SchemaRecord]) -> list[
     """Append schema versions, oldest first, to the node's tenant; return them with the ids that they have there.
 
     A version that exists with the same text is skipped, and one with another text is refused. Versions are written
-    together where they fit into one call, so that no check is answered under an old one meanwhile. A node without the
-    Backup service stores each as a new version, with a warning.
+    together where they fit into one call, so that no check is answered under an old one meanwhile. Permify
+    stores each as a new version, with a warning.
     """
     with if_implemented():
         responses = [

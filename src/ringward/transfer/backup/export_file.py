@@ -7,8 +7,7 @@ that other formats need. An unknown header field is not an error.
 Git and editors change line ends. So the checksum is verified without blank lines and the white space around a line,
 and with a line feed after each. That hides no change of a value, since JSON escapes line ends inside of strings.
 
-If any relationship has a start or an end, the trailer begins with their count and not with the checksum. That makes
-releases that don't support times reject the whole file.
+If any relationship has a start or an end, the trailer begins with their count and not with the checksum.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ def renames_in(versions: Sequence[SchemaRecord], *, after: RenameLog = NO_RENAME
     """
     log = after
     for record in dropwhile(lambda each: not (after or may_rename(each.text)), versions):
-        with suppress(InvalidSchema, LimitExceeded):  # a version of Permify, or of an earlier release
+        with suppress(InvalidSchema, LimitExceeded):  # a text that Permify or an earlier release stored
             if step := log.step_to(record.version, compile_schema(record.text)):
                 log = log.followed_by(step)
     return log

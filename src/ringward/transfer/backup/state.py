@@ -86,7 +86,7 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = (), *, pace: JobP
         snap_token = head.snap_token
         versions = versions_up_to(head.schema_version, read_versions(node))
     else:
-        # Permify and older releases lack the Backup service.
+        # Permify lacks the Backup service.
         tenant = next((each for each in registered_tenants(node) if each.id == node.tenant), None)
         snap_token, versions = _read_by_base_api(node)
         if versions:

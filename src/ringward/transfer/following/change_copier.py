@@ -19,7 +19,7 @@ from ringward.model.undo import RowKey
 from ringward.node_access.change_request import APPLY, PatternChange, apply_request
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern, Stored, shape_of, without_times
-from ringward.node_access.feed import item_of, stores_times
+from ringward.node_access.feed import item_of
 from ringward.node_access.pages import read_items, schema_versions
 from ringward.node_access.retries import RetryingCaller
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
@@ -73,7 +73,6 @@ class ChangeCopier:
         try:
             self._versions = schema_versions(target)
             self._is_ringward = target.is_ringward()
-            self._keeps_times = stores_times(target)
         except CallFailed as error:
             hint = "for a key or TLS, give --to the name of a saved connection (ringward context)"
             raise CallFailed(f"cannot copy to {target.address}: {error}; {hint}", error.code) from error
@@ -158,7 +157,7 @@ class ChangeCopier:
                 self.waiting.pop(item.key, None)
             if operation == FeedChange.OPERATION_DELETE:
                 deleted.append(without_times(item))
-            elif self._keeps_times:
+            elif self._is_ringward:
                 written.append(item)
             elif operation == FeedChange.OPERATION_SCHEDULE and isinstance(item, Relationship):
                 # It may have been in effect until now. The feed reports it again when it starts.
