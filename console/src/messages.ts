@@ -34,7 +34,7 @@ export interface Decision {
   context: { data?: object | null; tuples?: unknown[]; attributes?: unknown[] } | null;
   arguments: string[];
   masked: boolean;
-  slow?: boolean;
+  slow: boolean;
   can: string;
   error: string;
   schema_version: string;
@@ -62,8 +62,7 @@ export interface HistoryEntry extends Fact {
 export interface Moment {
   time: string;
   schema_version: string;
-  /** Absent in the answers of 0.8.0 and earlier. */
-  erased_subjects_missing?: boolean;
+  erased_subjects_missing: boolean;
 }
 
 export interface Paged {
@@ -80,8 +79,7 @@ export interface Evidence extends Fact {
   author: Author | null;
   rescheduled: HistoryEntry | null;
   redundant: boolean;
-  /** Absent from nodes of 0.8.0 and earlier. */
-  lifts?: string[];
+  lifts: string[];
 }
 
 export interface Event {
@@ -96,16 +94,14 @@ export interface Change extends Fact {
   add: boolean;
   replaces_start: string | null;
   ends_at: string | null;
-  /** Absent from nodes of 0.8.0 and earlier. */
-  missing?: boolean;
+  missing: boolean;
 }
 
 export interface ChangeSet {
   changes: Change[];
   broad: boolean;
   summary: string[];
-  /** Absent from nodes of 0.8.0 and earlier. */
-  lifts?: string[];
+  lifts: string[];
 }
 
 export interface UnknownId {
@@ -140,9 +136,8 @@ export interface Explanation extends Forecast {
   sentence: string;
   evidence: Evidence[];
   changes: ChangeSet[];
-  /** This and the next are absent from nodes of 0.8.0 and earlier. */
-  blocking_rules?: Step[];
-  request_change?: { text: string; stored: ChangeSet } | null;
+  blocking_rules: Step[];
+  request_change: { text: string; stored: ChangeSet } | null;
   obstacle: string;
   tree: Step;
   schema_version: string;
@@ -177,15 +172,12 @@ interface Fault {
   hint: string;
 }
 
-export const faultsOf = ({ fault, faults }: Pick<Validation, "fault" | "faults">) => faults ?? (fault ? [fault] : []);
-
 export interface Validation {
   fault: Fault | null;
-  /** Absent from nodes of 0.4.0 and earlier. */
-  faults?: Fault[];
+  faults: Fault[];
   warnings: string[];
   orphans: OrphanedRows[];
-  revived?: OrphanedRows[];
+  revived: OrphanedRows[];
   truncated: boolean;
 }
 
@@ -227,17 +219,16 @@ export interface NodeLoad {
   bounds_s: number[];
   tenants: { tenant_id: string; relationships: string; size_bytes: string; loading: boolean }[];
   tenant_count: number;
-  // A node of 0.4.0 sends none of the following.
-  partial_tenants?: PartialTenant[];
-  partial_tenant_count?: number;
-  index_needed_bytes?: string;
-  index_limit_bytes?: string;
-  index_bytes?: string;
-  memory_limit_bytes?: string;
-  intervals?: LoadInterval[];
-  busiest_tenants?: BusiestTenants | null;
-  /** Absent up to 0.6.0. `stored` is absent if the node could not read the lease. */
-  lease?: { stored?: { lease_ms: number; wait_ms: number } | null } | null;
+  partial_tenants: PartialTenant[];
+  partial_tenant_count: number;
+  index_needed_bytes: string;
+  index_limit_bytes: string;
+  index_bytes: string;
+  memory_limit_bytes: string;
+  intervals: LoadInterval[];
+  busiest_tenants: BusiestTenants | null;
+  /** `stored` is null if the node could not read the lease. */
+  lease: { stored: { lease_ms: number; wait_ms: number } | null };
 }
 
 export interface LoadInterval {
@@ -250,10 +241,10 @@ export interface LoadInterval {
   cache_hits: string;
   cpu_s: number;
   memory_bytes: string;
-  /** By the kind of call. Absent or empty for a node of 0.5.0, and for one that does not measure calls. */
-  outcomes?: Record<string, CallOutcomes>;
-  lease_calls?: string;
-  lease_waits?: string;
+  /** By the kind of call. Empty for a node that does not measure calls. */
+  outcomes: Record<string, CallOutcomes>;
+  lease_calls: string;
+  lease_waits: string;
 }
 
 export type CallOutcomes = Record<"ok" | "failed" | "refused" | "invalid", string>;
@@ -302,14 +293,14 @@ export interface ClusterState {
   distributed: boolean;
   zonal: boolean;
   decision_sink: string;
-  // A node of 0.5.0 sends neither of the following.
-  verdict?: { state: string; findings: ClusterFinding[] } | null;
-  busiest_tenants?: BusiestTenants | null;
+  /** Null in a report that is outdated. */
+  verdict: { state: string; findings: ClusterFinding[] } | null;
+  busiest_tenants: BusiestTenants | null;
 }
 
 export interface PlaygroundRun {
   fault: Validation["fault"];
-  faults?: Fault[];
+  faults: Fault[];
   problems: { line: number; message: string }[];
   warnings: { line: number; message: string }[];
   assertions: CheckedAssertion[];

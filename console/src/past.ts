@@ -1,5 +1,5 @@
 // Sends a question to the present or, with the text of the field "As of", to a past moment.
-import { ApiError, call, hasStatus, Status, tenantPath } from "./api";
+import { ApiError, call, Status, tenantPath } from "./api";
 import type { Moment } from "./messages";
 
 /** The route of each question about the present, by its field in a request about the past. */
@@ -26,7 +26,6 @@ export interface Scope {
 /** moment: set if the answer is about the past. */
 export type Answered<T> = T & { moment?: Moment };
 
-/** A question about the past uses a route of its own, so that an older node cannot answer it for today. */
 export async function ask<T extends object>(
   { tenant, asOf, keepsSnapshot }: Scope,
   question: keyof typeof ROUTES,
@@ -38,9 +37,7 @@ export async function ask<T extends object>(
   type Response = Record<typeof question, T> & { moment: Moment };
   const asked = parseAsOf(asOf);
   const request = { ...asked, [question]: body };
-  const response = await call<Response>(tenantPath(tenant, "past"), request, signal).catch((error) => {
-    throw isUnknownRoute(error) ? tooOld(error) : error;
-  });
+  const response = await call<Response>(tenantPath(tenant, "past"), request, signal);
   // The node takes a time just ahead of its clock for the present, which would be another moment in each request.
   if ("time" in asked && new Date(response.moment.time) < new Date(asked.time))
     throw new ApiError(
@@ -81,13 +78,3 @@ function endOfRounded(text: string): string {
   const date = [year, MONTHS.indexOf(month) + 1, day].map((part) => String(part).padStart(2, "0")).join("-");
   return `${date}T${minute}${second}.999999Z`;
 }
-
-/** NOT_FOUND is also the status for a permission that the schema lacks. */
-const isUnknownRoute = (error: Error) =>
-  hasStatus(error, Status.notServed) || (hasStatus(error, Status.notFound) && error.message === "Not Found");
-
-const tooOld = (error: Error) =>
-  new ApiError(
-    Status.unavailable,
-    `This node does not answer questions about the past (${error.message}). They need Ringward 0.6.0 or later.`,
-  );

@@ -14,9 +14,7 @@ export const PAST_VIEWS = ["why", "access"];
 
 export function href(view: string, tenant: string, params: Params = {}): string {
   const given = Object.entries({ ...params, tenant }).filter((entry): entry is [string, string] => Boolean(entry[1]));
-  // An older console would ignore `as_of` and show the present. With the prefix it finds no such view.
-  const prefix = params.as_of && PAST_VIEWS.includes(view) ? "past/" : "";
-  return `#/${prefix}${view}?${String(new URLSearchParams(given)).replaceAll("%3A", ":")}`;
+  return `#/${view}?${String(new URLSearchParams(given)).replaceAll("%3A", ":")}`;
 }
 
 export function go(view: string, tenant: string, params: Params = {}) {
@@ -35,6 +33,7 @@ export function useRoute(): Route {
     return () => removeEventListener("hashchange", update);
   }, []);
   const [, path, query] = /^#\/([^?]*)\??(.*)/.exec(hash) ?? [];
+  // Saved links of 0.6.0 to 0.9.0 have this prefix.
   const view = PAST_VIEWS.find((name) => path === `past/${name}`) ?? path;
   const { tenant, ...params } = Object.fromEntries(new URLSearchParams(query));
   return { view: view || "why", tenant: tenant ?? "", params };

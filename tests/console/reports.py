@@ -1,6 +1,6 @@
 """Prepared answers of DescribeCluster. Counts are text, as in the JSON of the API."""
 
-COUNTS = ("checks", "forwarded", "answered_for_peers", "cache_lookups", "cache_hits")
+COUNTS = ("checks", "forwarded", "answered_for_peers", "cache_lookups", "cache_hits", "lease_calls", "lease_waits")
 DESCRIBE = "**/cluster/describe"
 
 
@@ -19,6 +19,8 @@ def step(calls=0, *, check=None, write=None, other=None, **more):
 def node(address, steps, **more):
     sizes = {"memory_limit_bytes": str(2**30), "index_bytes": "1024", "index_limit_bytes": str(2**29)}
     load = {"health": "serving", "bounds_s": [0.01], "tenants": [], "tenant_count": 0, "intervals": steps, **sizes}
+    load |= {"partial_tenants": [], "partial_tenant_count": 0, "index_needed_bytes": "0"}
+    load |= {"busiest_tenants": None, "lease": {"stored": None}}
     return {"address": address, "zone": "", "share": 0.3, "state": "serving", "problem": "", "load": load | more}
 
 

@@ -4,7 +4,7 @@ import pytest
 from playwright.async_api import expect
 
 from tests.console.data import MARKUP
-from tests.console.pages import card, coloured, column, figure, press, verdict
+from tests.console.pages import card, column, figure, press, verdict
 from tests.console.reports import DESCRIBE, busiest, cluster, ended, finding, node, report, step
 
 pytestmark = [pytest.mark.extended, pytest.mark.asyncio(loop_scope="module")]
@@ -55,19 +55,6 @@ async def test_nothing_is_green_or_red_under_a_verdict_in_between(show, page, st
     await expect(page.locator(".good, .bad")).to_have_count(0)
 
 
-async def test_a_report_without_a_verdict_is_unknown(show, page):
-    older = step(10)
-    del older["outcomes"]
-    await page.route(DESCRIBE, lambda route: route.fulfill(json={"nodes": [node("a:1", [older] * 12)]}))
-    await show("cluster")
-    await expect(verdict(page)).to_have_text("Unknown")
-    await expect(card(page, "Summary")).to_contain_text("a:1, gives no verdict")
-    await expect(figure(page, "Failed writes").locator(".value")).to_have_text("unknown")
-    await expect(figure(page, "Checks received").locator(".value")).to_have_text("2/s")
-    await expect(card(page, "Your busiest tenants")).to_contain_text("Unknown")
-    await expect(coloured(page)).to_have_count(0)
-
-
 async def test_the_busiest_tenants_are_ranked_three_ways(show, page):
     counted = busiest({"slow": (9, 0, 30), MARKUP: (100, 2, 2), "wrong": (20, 10, 1)})
     await report(page, node("a:1", [step()], busiest_tenants=counted), busiest_tenants=counted)
@@ -90,9 +77,9 @@ async def test_the_busiest_tenants_say_why_they_are_partial(show, page):
 
 
 async def test_what_a_node_does_not_report_is_unknown(show, page):
-    older = node("b:1", []) | {"load": {"health": "serving", "bounds_s": [0.01], "tenants": [], "tenant_count": 0}}
+    just_started = node("b:1", [])
     down = node("c:1", []) | {"state": "unreachable", "problem": MARKUP, "load": None}
-    await report(page, node("a:1", [step(10)] * 3), older, down, state="unknown")
+    await report(page, node("a:1", [step(10)] * 3), just_started, down, state="unknown")
     await show("cluster")
     for name, known in (("Received", "2/s"), ("Failed checks", "0 %"), ("CPU", "10 %"), ("Memory", "128 MiB of 1 GiB")):
         await expect(column(page, name)).to_contain_text([known, "unknown", "unknown"])
@@ -133,9 +120,9 @@ async def test_the_read_lease_is_shown_only_as_far_as_it_is_known(show, page):
     steps = [step(100, lease_calls="100", lease_waits="25")] * 12
     leased = node("a:1", steps, lease={"stored": {"lease_ms": 50, "wait_ms": 50}})
     cut_off = node("b:1", [step()], lease={"stored": None})
-    await report(page, leased, cut_off, node("c:1", [step()]))
+    await report(page, leased, cut_off)
     await show("cluster")
-    await expect(column(page, "Lease")).to_have_text(["50 ms", "unknown", "unsupported"])
+    await expect(column(page, "Lease")).to_have_text(["50 ms", "unknown"])
     await expect(column(page, "Checks that still waited").first).to_have_text("25 %")
     await report(page, cut_off)
     await expect(card(page, "Read lease")).to_contain_text("Unknown")

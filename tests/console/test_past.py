@@ -96,7 +96,6 @@ async def test_why_answers_for_a_moment_and_leads_back_to_the_present(show, page
         )
         await expect(card(page, "What would have changed")).to_contain_text("Remove user:u00")
         await expect(card(page, "What would have changed").get_by_role("button")).to_have_count(0)
-        assert "#/past/why?" in page.url  # which a console of 0.5.0 does not take for a question about today
         await page.reload()
         await expect(page.get_by_label("As of")).to_have_value(as_of)
         await page.get_by_role("link", name="Back to the present").click()
@@ -218,14 +217,13 @@ async def test_a_list_is_removed_if_its_moment_goes_before_its_paths_are_read(se
     await page.unroute_all(behavior="ignoreErrors")
 
 
-@pytest.mark.parametrize(("status", "code", "message"), [(404, 5, "Not Found"), (501, 12, "Method not found")])
-async def test_an_older_node_is_named_and_not_asked_about_today(show, page, earlier, status, code, message):
+async def test_a_refused_question_about_the_past_is_not_asked_about_today(show, page, earlier):
     sent = recorded_requests(page)
-    await page.route("**/past", lambda route: route.fulfill(status=status, json={"code": code, "message": message}))
+    await page.route("**/past", lambda route: route.fulfill(status=503, json={"code": 14, "message": "no upstream"}))
     for view in (WHY, ACCESS):
         await show(earlier.at(view), "admin")
         await expect(page).to_have_title(re.compile(view.partition("?")[0], re.IGNORECASE))
-        await expect(page.get_by_role("alert")).to_contain_text("They need Ringward 0.6.0 or later")
+        await expect(page.get_by_role("alert")).to_contain_text("no upstream")
     assert set(dict(sent)) == {"past"}
     await page.unroute("**/past")
     await press(page, "Try again")
@@ -243,8 +241,9 @@ async def test_a_decision_fills_the_field_also_from_a_link_without_a_time(served
     await show("decisions?tenant=decided", "admin")
     time = await rows(page).locator("time").get_attribute("datetime")
     link = await rows(page).get_by_role("link").get_attribute("href")
-    of_0_5_0 = re.sub("&as_of=[^&]+", "", link.removeprefix("#/past/"))
-    for view in (link.removeprefix("#/"), of_0_5_0):
+    of_0_5_0 = re.sub("&as_of=[^&]+", "", link.removeprefix("#/"))
+    of_0_9_0 = link.replace("#/", "past/")
+    for view in (link.removeprefix("#/"), of_0_9_0, of_0_5_0):
         await show(view, "admin")
         await expect(card(page, "Verdict")).to_contain_text("Allowed")
         await expect(page.get_by_label("As of")).to_have_value(time)

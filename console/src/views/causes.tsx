@@ -27,7 +27,7 @@ interface CausesProps {
 /** What stands above the sentence of a verdict. */
 export function Causes({ tenant, params, explanation }: CausesProps) {
   const { can, events, unknown_ids: unknownIds, until, until_unknown: isUnknown } = explanation;
-  const rules = explanation.blocking_rules ?? [];
+  const rules = explanation.blocking_rules;
   const blocking = blockingFacts(explanation);
   const others = can === ALLOWED ? [] : eventsBesides(events, blocking);
   const isComing = ({ kind }: Event) => kind === "EVENT_KIND_STARTS" || kind === "EVENT_KIND_ENDS";

@@ -191,9 +191,8 @@ function Reading({ node, measure, scale, tone }: { node: ClusterNode; measure: M
 /** The process against its limit, and the index against its budget. */
 function Memory({ node, tone }: { node: ClusterNode; tone: Tone }) {
   const { load } = node;
-  if (!load?.intervals?.length) return <span class="muted small nowrap">unknown</span>;
-  const against = (used?: number | string, limit?: string) =>
-    `${bytesText(Number(used))} of ${bytesText(Number(limit))}`;
+  if (!load?.intervals.length) return <span class="muted small nowrap">unknown</span>;
+  const against = (used: number | string, limit: string) => `${bytesText(Number(used))} of ${bytesText(Number(limit))}`;
   const used = memoryOf(load.intervals);
   return (
     <div class={`reading ${tone}`}>

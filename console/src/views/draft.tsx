@@ -7,7 +7,6 @@ import {
   ALLOWED,
   DENIED,
   type Decision,
-  faultsOf,
   type OrphanedRows,
   type Replayed,
   type SchemaVersion,
@@ -53,13 +52,7 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
   return (
     <div class="columns wide-first">
       <Card title="Draft" actions={actions}>
-        <Editor
-          key={resets}
-          label="Draft"
-          text={text}
-          onChange={edit}
-          marks={validation.value && faultsOf(validation.value)}
-        />
+        <Editor key={resets} label="Draft" text={text} onChange={edit} marks={validation.value?.faults} />
       </Card>
       <div class="stack">
         <Card title="Validation">
@@ -87,12 +80,11 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
   );
 }
 
-function Findings(found: Validation) {
-  const { fault, warnings, orphans, revived = [], truncated } = found;
+function Findings({ fault, faults, warnings, orphans, revived, truncated }: Validation) {
   return (
     <ul class="list" aria-live="polite">
       {fault ? (
-        faultsOf(found).map(({ line, column, message, hint }) => (
+        faults.map(({ line, column, message, hint }) => (
           <li key={`${line}:${column} ${message}`}>
             <span class="badge bad">
               Line {line}, column {column}

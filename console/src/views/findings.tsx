@@ -36,14 +36,7 @@ export function Summary({ cluster, live }: { cluster: ClusterState; live: Live<u
           {reporting} of {countText(nodes.length, "node")} reported · <Age of={live} />
         </span>
       </header>
-      {verdict ? (
-        <Findings findings={verdict.findings} nodes={nodes} />
-      ) : (
-        <p>
-          The node that answered, <code>{nodes[0]?.address}</code>, gives no verdict: its release is 0.5.0 or earlier.
-          Upgrade it, or open the console of a newer node.
-        </p>
-      )}
+      {verdict && <Findings findings={verdict.findings} nodes={nodes} />}
     </section>
   );
 }

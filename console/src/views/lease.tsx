@@ -12,7 +12,7 @@ const UNKNOWN = <span class="muted small">unknown</span>;
 
 export function Lease({ cluster, live }: { cluster: ClusterState; live: Live<unknown> }) {
   const { nodes } = cluster;
-  const readings = nodes.flatMap(({ load }) => load?.lease?.stored ?? []);
+  const readings = nodes.flatMap(({ load }) => load?.lease.stored ?? []);
   return (
     <Card title="Read lease" actions={<Age of={live} />}>
       {readings.some((stored) => stored.wait_ms) ? (
@@ -35,7 +35,6 @@ export function Lease({ cluster, live }: { cluster: ClusterState; live: Live<unk
 
 function cellsOf(node: ClusterNode, { verdict }: ClusterState) {
   if (!node.load) return [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN];
-  if (!node.load.lease) return ["unsupported", "–", "–", "–"];
   const { stored } = node.load.lease;
   const findings = findingsAbout(node, verdict?.findings ?? []).filter(({ kind }) => kind === "lease_too_short");
   const minute = lastMinute([node]);

@@ -96,7 +96,7 @@ export function blockingFacts(explanation: Explanation): Evidence[] {
   if (explanation.can === ALLOWED) return [];
   const steps = [...stepsOf(explanation.tree)].filter(([step, isAgainst]) => isAgainst && step.can === ALLOWED);
   const against = new Set(steps.flatMap(([step]) => step.evidence.map(factText)));
-  for (const rule of explanation.blocking_rules ?? []) for (const fact of rule.evidence) against.delete(factText(fact));
+  for (const rule of explanation.blocking_rules) for (const fact of rule.evidence) against.delete(factText(fact));
   return orderedEvidence(explanation)
     .filter((fact) => against.has(factText(fact)))
     .slice(0, MAX_BLOCKING);
@@ -104,7 +104,7 @@ export function blockingFacts(explanation: Explanation): Evidence[] {
 
 /** restored: the facts of the path that a denial had before its removals, or will have after its starts. */
 export function pathOf(explanation: Explanation, subjectText: string, restored: Fact[]) {
-  const { can, tree, evidence, changes, events, blocking_rules: rules = [], request_change: request } = explanation;
+  const { can, tree, evidence, changes, events, blocking_rules: rules, request_change: request } = explanation;
   const nodes = new Map<string, GraphNode>();
   const edges = new Map<string, GraphEdge>();
   let isCut = false;

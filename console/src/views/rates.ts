@@ -20,7 +20,7 @@ export interface Measure {
 /** So many intervals of each node, without its newest `skipped` ones. */
 function periodOf(nodes: ClusterNode[], count: number, skipped = 0): Period {
   return nodes.flatMap(({ load }) => {
-    const intervals = load?.intervals?.slice(-count - skipped, -skipped || undefined);
+    const intervals = load?.intervals.slice(-count - skipped, -skipped || undefined);
     return load && intervals?.length ? [{ load, intervals }] : [];
   });
 }
@@ -50,7 +50,7 @@ export const callsOf: Count = (interval) => interval.calls.at(-1);
 const ended =
   (outcomes: Outcome[], kind?: string): Count =>
   (interval) => {
-    const kinds = Object.entries(interval.outcomes ?? {}).filter(([name]) => !kind || name === kind);
+    const kinds = Object.entries(interval.outcomes).filter(([name]) => !kind || name === kind);
     return sum(kinds.flatMap(([, counts]) => outcomes.map((outcome) => counts[outcome])));
   };
 
@@ -75,7 +75,7 @@ export interface Share extends Measure {
   whole: Count;
 }
 
-const hasOutcomes = (interval: LoadInterval) => Object.keys(interval.outcomes ?? {}).length > 0;
+const hasOutcomes = (interval: LoadInterval) => Object.keys(interval.outcomes).length > 0;
 
 const shareOf = (part: Count, whole: Count, findings: string[]): Share => ({
   of: (period) =>
@@ -119,7 +119,7 @@ const usage = (shares: (period: Period) => number[]): Measure => ({
   scale: 1,
 });
 
-export const memoryOf = (intervals: LoadInterval[] = []) => Number(intervals.at(-1)?.memory_bytes ?? 0);
+export const memoryOf = (intervals: LoadInterval[]) => Number(intervals.at(-1)?.memory_bytes ?? 0);
 
 export const RECEIVED: Measure = { ...perSecond(callsOf), of: ofCalls((period) => sum(rates(period, callsOf))) };
 export const CHECKS = perSecond((each) => each.checks);

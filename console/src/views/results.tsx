@@ -1,7 +1,7 @@
 // The results of the playground: errors, assertions, and the reasons for one of them.
 import { useMemo } from "preact/hooks";
 import { countText, factText } from "../format";
-import { type Explanation, type Fact, faultsOf, type PlaygroundRun } from "../messages";
+import type { Explanation, Fact, PlaygroundRun } from "../messages";
 import type { Mark } from "../parts/codemirror";
 import { Graph } from "../parts/graph";
 import { Card, Muted, Time, Verdict, WithIds } from "../parts/layout";
@@ -28,7 +28,7 @@ export function findingsOf(run: PlaygroundRun, lines: FileLine[]) {
     return { pane: found?.pane, line: found?.line ?? 0, message: message.replace(/^\w+\[\d+\]: /, "") };
   };
   const errors: Finding[] = fault
-    ? faultsOf(run).map((each) => ({
+    ? run.faults.map((each) => ({
         ...each,
         pane: "Schema",
         message: [each.message, each.hint].filter(Boolean).join("; "),

@@ -62,8 +62,7 @@ export function Tenants({ nodes, live }: { nodes: ClusterNode[]; live: Live<unkn
 }
 
 const hasUnlisted = ({ load }: ClusterNode) =>
-  load &&
-  load.tenant_count + (load.partial_tenant_count ?? 0) > load.tenants.length + (load.partial_tenants?.length ?? 0);
+  load && load.tenant_count + load.partial_tenant_count > load.tenants.length + load.partial_tenants.length;
 
 const matches = (id: string, search: string) => id.toLowerCase().includes(search);
 
@@ -134,7 +133,7 @@ function PartialTenants({
   age: preact.ComponentChildren;
 }) {
   const all = nodes.flatMap(
-    ({ address, load }) => load?.partial_tenants?.map((tenant) => ({ address, load, tenant })) ?? [],
+    ({ address, load }) => load?.partial_tenants.map((tenant) => ({ address, load, tenant })) ?? [],
   );
   const count = nodes.reduce((sum, { load }) => sum + (load?.partial_tenant_count ?? 0), 0);
   const listed = all

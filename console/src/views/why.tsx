@@ -110,7 +110,7 @@ function QuestionFields({ tenant, bind, values }: { tenant: string; bind: (name:
 async function explain(tenant: string, params: Params, signal: AbortSignal) {
   const record = params.decision ? await findDecision(tenant, params.decision, signal) : undefined;
   if (record && !params.as_of) {
-    // Links of 0.5.0 name only the decision. The field and the links of this page take the moment from the address.
+    // Saved links of 0.5.0 name only the decision. This page's field and links take the moment from the address.
     location.replace(href("why", tenant, { ...params, as_of: record.time }));
     return null;
   }
@@ -225,9 +225,12 @@ export function Changes({ explanation, isPast }: { explanation: Explanation; isP
       <ul class="list">
         {stored.map((each) => (
           <li key={factText(each)}>
-            <ChangeLine change={{ ...each, add: false, replaces_start: null, ends_at: null }} isPast={isPast} />
+            <ChangeLine
+              change={{ ...each, add: false, replaces_start: null, ends_at: null, missing: false }}
+              isPast={isPast}
+            />
             {each.redundant && <div class="muted">This alone would not end the access.</div>}
-            {each.lifts?.length ? (
+            {each.lifts.length ? (
               <p class="banner warn">
                 This lifts the {each.lifts.length > 1 ? "restrictions" : "restriction"} {each.lifts.join(", ")} for
                 others, who may gain access.
@@ -267,7 +270,7 @@ export function Changes({ explanation, isPast }: { explanation: Explanation; isP
 
 /** If a set lifts restrictions, its summary is a warning. */
 function ChangeSetLines({ set, isPast }: { set: ChangeSet; isPast?: boolean }) {
-  const lifts = Boolean(set.lifts?.length);
+  const lifts = set.lifts.length > 0;
   return (
     <>
       {set.changes.map((change) => (
