@@ -208,9 +208,7 @@ class InvalidResults(ValueError):
 
 def to_json(run: BenchRun) -> str:
     """Encode a run."""
-    # Earlier releases refuse these fields, and should still read the kinds of runs that they know.
-    fields = {name: value for name, value in asdict(run).items() if value or name not in ("load_tests", "warnings")}
-    return json.dumps({"format": _FORMAT, **fields}, indent=1, allow_nan=False) + "\n"
+    return json.dumps({"format": _FORMAT, **asdict(run)}, indent=1, allow_nan=False) + "\n"
 
 
 def from_json(text: str) -> BenchRun:

@@ -62,19 +62,16 @@ async def wait_until_loaded(running: RunningSystem) -> None:
 async def limited_index(running: RunningSystem, endpoint: BenchEndpoint, workload: Workload) -> AsyncIterator[None]:
     """Restart the nodes with an index that holds only ``workload.index_share`` of the dataset.
 
-    At the end of the context they are restarted without the limit. A build without an index is restarted as
-    well, so that all builds begin with empty caches.
+    At the end of the context they are restarted without the limit.
     """
     assert running.restart is not None
     assert workload.index_share is not None
-    budget = None
-    if "index" in running.features:
-        # Measure the size of this dataset alone: the restart drops earlier ones from the index.
-        await running.restart(None)
-        await warm_up_tenants(running, endpoint, workload)
-        await require_complete(running)
-        sizes = [await read_metric(address, "ringward_index_bytes") for address in running.metrics]
-        budget = round(max(sizes) * workload.index_share)
+    # Measure the size of this dataset alone: the restart drops earlier ones from the index.
+    await running.restart(None)
+    await warm_up_tenants(running, endpoint, workload)
+    await require_complete(running)
+    sizes = [await read_metric(address, "ringward_index_bytes") for address in running.metrics]
+    budget = round(max(sizes) * workload.index_share)
     await running.restart(budget)
     try:
         await warm_up_tenants(running, endpoint, workload)

@@ -167,7 +167,7 @@ async def _writing(
 
 
 def _python_of(baseline: Path | None) -> list[str]:
-    """Return the baseline's Python as a list of one; empty if it has none, or if its client has no outbox."""
+    """Return the baseline's Python as a list of one; empty if it has none, or if that cannot import the outbox."""
     if baseline is None:
         return []
     python = str(baseline.resolve().with_name("python"))

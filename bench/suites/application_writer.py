@@ -4,7 +4,7 @@ A line is a kind of change and a number, such as ``update 7``. The arguments are
 and the size of a large team.
 
 ``application.py`` runs this file with the Python of each build that it compares, so it may use only what
-the client of 0.2.0 offers.
+the baseline's client offers too.
 """
 
 from __future__ import annotations

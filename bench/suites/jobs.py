@@ -128,13 +128,8 @@ class Jobs:
     @asynccontextmanager
     async def importing_elsewhere(self) -> AsyncIterator[Work]:
         """Import through an additional node that gets no checks, and so cannot pace the import by itself."""
-        log = self._folder / "import-help.log"
-        await self._command("import", "--help", log=log)
-        # A baseline of 0.6.0 or earlier lacks the option, and imports at full speed.
-        has_rate = not self._system.baseline or "--rate" in log.read_text(encoding="utf-8")
-        options = (_IMPORT_RATE,) if has_rate else ()
         async with self._extra_node() as other:
-            yield self._import(self._scaled(_IMPORTED_ROWS), *options, address=other.addresses[0])
+            yield self._import(self._scaled(_IMPORTED_ROWS), _IMPORT_RATE, address=other.addresses[0])
 
     @asynccontextmanager
     async def importing_other_tenant(self) -> AsyncIterator[Work]:

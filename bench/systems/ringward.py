@@ -38,7 +38,11 @@ RingKind = Literal["default", "all", "costly", "none"]
 _CLUSTER_KEY = "the key of a benchmark"
 _CLUSTER_START_S = 60.0
 _LEASE = "50ms"
-_MAX_AGE = "--server-max-connection-age"
+_FEATURES: frozenset[Feature] = frozenset(
+    {"permify-api", "rest", "authzen", "restart", "index", "times", "changes", "import"}
+)
+# Loading ten million tuples outlasts the default age of a connection, and the loader does not reconnect.
+_NO_MAX_AGE = "--server-max-connection-age=0s"
 _INDEX_SIZE = "--service-permission-index-max-size"
 _CACHED_ANSWERS = "--service-permission-cache-number-of-counters"
 _RINGS = {"default": "-cluster", "all": "-cluster-all", "costly": "-cluster-costly", "none": "-no-ring"}
@@ -115,9 +119,6 @@ class RingwardSystem:
     ) -> AsyncIterator[RunningSystem]:
         """Run the nodes over a store, and add their ids to ``processes``."""
         version = await self._version(folder)
-        features = await self._features(folder)
-        # Loading ten million tuples outlasts the default age of a connection, and the loader does not reconnect.
-        no_max_age = [f"{_MAX_AGE}=0s"] if _MAX_AGE in (folder / "help.log").read_text(encoding="utf-8") else []
         count = self.cluster_size or 1
         # Each node gets four consecutive ports of the list: for gRPC, REST, metrics, and calls from other nodes.
         ports = free_ports(4 * count)
@@ -132,8 +133,7 @@ class RingwardSystem:
                 options = (
                     *(store, f"--http-port={rest_port}", f"--metrics-port={metrics_port}"),
                     *self._peer_options(peers, number),
-                    *((_AMPLE_INDEX,) if "index" in features else ()),
-                    *no_max_age,
+                    *(_AMPLE_INDEX, _NO_MAX_AGE),
                     *(("--grpc-transport=grpcio",) if self.uses_grpcio else ()),
                     *self.options,
                     *(() if index_bytes is None else (f"{_INDEX_SIZE}={math.ceil(index_bytes / 1024)}KiB",)),
@@ -167,7 +167,7 @@ class RingwardSystem:
                 processes,
                 measures,
                 metrics,
-                features,
+                _FEATURES,
                 restart,
                 program=self._program,
                 addresses=grpc,
@@ -181,17 +181,6 @@ class RingwardSystem:
             return installed_version()
         await run_program((self.baseline, "version"), log=folder / "version.log")
         return (folder / "version.log").read_text(encoding="utf-8").strip().removeprefix("v")
-
-    async def _features(self, folder: Path) -> frozenset[Feature]:
-        """Return the features of the build, judging by the help text of ``serve``, which is saved as ``help.log``."""
-        await run_program((self._program, "serve", "--help"), log=folder / "help.log")
-        features: frozenset[Feature] = frozenset(
-            {"permify-api", "rest", "authzen", "restart", "index", "times", "changes", "import"}
-        )
-        if _INDEX_SIZE in (folder / "help.log").read_text(encoding="utf-8"):
-            return features
-        # A build from before the index would refuse its option, and lacks the later features too.
-        return features - {"authzen", "index", "times", "changes", "import"}
 
     @property
     def _program(self) -> Path:

@@ -314,8 +314,7 @@ def _running(
 ) -> AbstractAsyncContextManager[ChildProcess]:
     if not (program := shutil.which(os.fspath(command[0]))):
         raise NotStarted(f"{command[0]} is not an executable program")
-    # Drop the variables that point the command line at a node: they name none of the benchmark's nodes, and a baseline
-    # of 0.4.0 refuses to start with them.
+    # Drop the variables that point the command line at a node: they name none of the benchmark's nodes.
     inherited = {name: text for name, text in os.environ.items() if name not in TARGET_VARIABLES.values()}
     wrapped = (*usual_priority(), program, *command[1:])
     return running(str(command[0]), wrapped, log=log, environment={**inherited, **(environment or {})})

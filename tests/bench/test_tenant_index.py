@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator
-from dataclasses import replace
 
 import pytest
 from aiohttp import web
@@ -67,13 +66,6 @@ async def test_the_budget_is_a_share_of_the_tenant_and_is_lifted_afterwards(node
     async with limited_index(node.running, node.endpoint, stub_workload(index_share=0.1)):
         assert node.budgets == [None, 2_000]
     assert node.budgets == [None, 2_000, None]
-
-
-async def test_a_build_without_an_index_restarts_without_a_budget(node: FakeNode) -> None:
-    async with limited_index(
-        replace(node.running, features=frozenset()), node.endpoint, stub_workload(index_share=0.1)
-    ):
-        assert (node.budgets, node.readings) == ([None], 0)
 
 
 async def test_loading_is_measured_after_a_restart(node: FakeNode) -> None:

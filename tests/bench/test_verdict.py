@@ -154,7 +154,3 @@ async def test_failures_that_the_targets_tolerate_are_reported(search, max_rate)
 async def test_invalid_questions_end_a_search(search):
     with pytest.raises(NotMeasurable, match="NOT_FOUND"):
         await search(9_999, 9_999, error="NOT_FOUND")
-
-
-def test_results_of_other_runs_have_no_new_fields():
-    assert "load_tests" not in to_json(bench_run())
