@@ -24,12 +24,17 @@ def ringward_schema():
 @pytest.fixture(scope="module", autouse=True)
 def app():
     settings.configure()
+    from django.apps import apps
     from django.test import override_settings
+
+    from ringward_client.django import tracking
 
     installed = ["django.contrib.auth", "django.contrib.contenttypes", "ringward_client", "tests.sdk.library"]
     with override_settings(INSTALLED_APPS=installed):
         from tests.sdk.library import models
 
+        # These models get their declarations later, so the application has not connected to ``migrate`` by itself.
+        tracking.observe(apps.get_app_config("ringward_client"))
         yield models
 
 
