@@ -93,30 +93,20 @@ request id and the plan id with values from your own node.
 
 ### Unknown fields
 
-Over REST, a node refuses a request with an unknown field if ignoring the field could do harm. The rules depend on the
-call:
+**Over REST, a call of `ringward.v1` refuses every unknown field, enum value and query parameter.** The error has the
+status 400, and names the field and its place. Write names as this page does: `snapToken` for `snap_token` is unknown.
 
-- **Writes refuse unknown fields.** The calls `permissions/explain`, `relationships/count`, `past`, `undo/plan`,
-  `cascade/plan` and `/v1/lease/set` refuse them too. As an exception, the writes of `base.v1` accept some
-  [harmless fields](compatibility.md#rest).
-- **Every call refuses what looks like a misspelt field of the context**, such as `tupels` for `tuples`, or `value` in
-  place of `data`.
-- **Reads refuse any unknown key inside `filter`.** The exceptions are a comment, such as `_comment`, and a key whose
-  value is null or empty.
+A call of `base.v1` ignores unknown fields, as Permify does, unless that could do harm:
 
-A call of `ringward.v1` also refuses the following:
+- **Writes refuse unknown fields**, except for some [harmless ones](compatibility.md#rest).
+- **Reads refuse any unknown key inside `filter`.** A restriction that you put outside `filter` is ignored, and the
+  read returns unfiltered rows.
+- **Checks and lookups refuse any unknown key inside `context`**, such as `tupels` for `tuples`, since a ban could be
+  lost. Elsewhere in the request, they refuse an unknown field that could be meant for the context: one that holds an
+  object, a list, or a relationship or attribute in text form. They do ignore the fields `metadata`, `entity`,
+  `subject`, `subject_reference`, `scope` and `arguments`, which other checks and lookups have.
 
-- An unknown enum value in a filter.
-- A misspelt or misplaced field that was evidently meant to narrow the call or to make it safer. Examples are
-  `id_prefix` in place of `entity_id_prefix`, `dryRun` in place of `dry_run`, and `?ends_at=…` in the query string. The
-  node looks for such names in the whole body and in the query string. It accepts such a name if the request also sets
-  the correct field.
-- One of the call's own fields written in camel case, at any depth, such as `metadata.snapToken`. This rule does not
-  apply to `tenantId`, or to numbers and booleans such as `pageSize`. A number or boolean that makes the call safer,
-  such as `dryRun`, is still refused by the previous rule.
-
-**All other unknown fields are ignored.** If you put a restriction outside `filter`, under a name that the node does
-not recognize, a read returns unfiltered rows.
+Reads, checks and lookups always accept a comment, such as `_comment`, and a key whose value is null or empty.
 
 When a node ignores a JSON field, a query parameter or a `Ringward-` header, it logs the warning
 `a part of a request is ignored` with the ignored name. The node logs each name once an hour for each method, and logs
