@@ -43,9 +43,9 @@ export function OpenButton({ onOpen }: { onOpen: (files: File[]) => void }) {
 export async function readModel([file, ...others]: File[]): Promise<Example> {
   if (!file || others.length) throw new Error("open one file at a time");
   if (file.size > 2 * MAX_BYTES + 2) throw new Error(TOO_LARGE);
-  const bytes = await file.arrayBuffer().catch(() => Promise.reject(new Error("it is a folder, or cannot be read")));
-  const text = decode(new Uint8Array(bytes))?.replace(/\r\n?/g, "\n");
-  if (text === undefined || /(?![\t\n])\p{Cc}/u.test(text)) throw new Error("it is not UTF-8 or UTF-16 text");
+  const text = (await readText(file)).replace(/\r\n?/g, "\n");
+  // The browser puts U+FFFD in place of bytes that it cannot decode.
+  if (/(?![\t\n])[\p{Cc}\ufffd]/u.test(text)) throw new Error("it is not UTF-8 or UTF-16 text");
   if (new Blob([text]).size > MAX_BYTES) throw new Error(TOO_LARGE);
   if (!text.trim()) throw new Error("it is empty");
   const isSchema = /\.perm$/i.test(file.name) || (!KEY.test(text) && /^[ \t]*entity \w+\s*\{/m.test(text));
@@ -53,11 +53,12 @@ export async function readModel([file, ...others]: File[]): Promise<Example> {
   return { ...model, title: file.name, about: "This is a copy of your file. Download it to keep your edits." };
 }
 
-function decode(bytes: Uint8Array): string | undefined {
-  const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[bytes.slice(0, 2).join()] ?? "utf-8";
-  try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
-  } catch {
-    return undefined;
-  }
+/** Unlike `File.text`, FileReader obeys the byte-order mark of UTF-16. */
+function readText(file: File): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const reader = new FileReader();
+    reader.onload = () => resolve(reader.result as string);
+    reader.onerror = () => reject(new Error("it is a folder, or cannot be read"));
+    reader.readAsText(file, "utf-8");
+  });
 }
