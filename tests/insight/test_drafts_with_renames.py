@@ -9,7 +9,7 @@ from itertools import product
 from random import Random
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED
@@ -55,6 +55,7 @@ class Tenant:
     def __init__(self, storage):
         self.storage = storage
         self.pipeline = Pipeline(storage)
+        self.pipeline.store.schemas.read_page = storage.schemas.read_page  # for contextual rows that do not fit
 
     async def store(self, *texts):
         for text in texts:
@@ -395,7 +396,7 @@ def _assert_reports(report, checks, before, after):
         assert all(kind in expected for kind, one in found.items() if one.subject_type), (member, target)
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60, deadline=None, phases=[Phase.generate])  # shrinking would take minutes
 @given(
     case=cases(),
     stories=st.fixed_dictionaries(dict.fromkeys(RENAMABLE, st.sampled_from(STORIES))),
