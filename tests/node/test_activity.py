@@ -13,6 +13,7 @@ from click.testing import CliRunner
 from ringward.api.settings import LimitSettings
 from ringward.cli.main import main
 from ringward.cluster.invoker.routing.handover import Handover
+from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.peers import forwarding
 from ringward.cluster.task_group import kept_running
 from ringward.node.activity import ActivityLog, CounterReading
@@ -109,7 +110,9 @@ async def test_a_check_is_counted_on_the_owner_that_was_named(database, size, mo
     async with AsyncExitStack() as stack:
         nodes = []
         for port in ports:
-            cluster = ClusterSettings(f"static://{','.join(addresses)}", port=port, joining_s=0.01, grace_s=0.1)
+            cluster = ClusterSettings(
+                f"static://{','.join(addresses)}", port=port, forwarding=Forwarding.ALL, joining_s=0.01, grace_s=0.1
+            )
             nodes.append(await opened(stack, console=not nodes, database=store, cluster=cluster))
         (first, client), me = nodes[0], addresses[0]
 
