@@ -150,9 +150,9 @@ def test_omitted_versions_and_bundles_are_reported(
 
 
 @pytest.mark.slow
-def test_a_node_that_cannot_keep_ids_is_reported(ringward: Run, run: Run, address: str, permify_uri: str) -> None:
-    with base_api_only(address, {}) as old:
+def test_a_permify_as_target_cannot_keep_ids(ringward: Run, run: Run, address: str, permify_uri: str) -> None:
+    with base_api_only(address, {}) as target:
         for _ in range(2):
-            result = run("import", permify_uri, "--address", old)
+            result = run("import", permify_uri, "--address", target)
             assert (result.exit_code, "pin a schema version fail" in result.stderr) == (1, True)
     assert len(ringward("schema", "list").output.splitlines()) == 1

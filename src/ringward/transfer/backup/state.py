@@ -108,7 +108,7 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = (), *, pace: JobP
 
 
 def list_bundles(node: NodeClient) -> list[base_pb2.DataBundle] | None:
-    """Return the tenant's bundles, or None if the node cannot list them."""
+    """Return the tenant's bundles, or None from Permify, which cannot list them."""
     with if_implemented():
         listed = pages(node, "/ringward.v1.Bundles/List", BundleListRequest(tenant_id=node.tenant), BundleListResponse)
         return [bundle for page in listed for bundle in page.bundles if bundle.name != DELETION_BUNDLE]

@@ -112,9 +112,9 @@ def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None
     problems = []
     wanted = [record for record in theirs if record.version not in ids]
     if wanted and not _keeps_ids(node):
-        # This node gives versions new ids, so earlier imports are not recognized by id. Add only the newer ones.
+        # A Permify gives versions new ids, so earlier imports are not recognized by id. Add only the newer ones.
         wanted = theirs[known + 1 :]
-        problems.append(f"requests that pin a schema version fail until {node.address} is upgraded; then import again")
+        problems.append(f"requests that pin a schema version fail, since {node.address} cannot keep their ids")
     for record in wanted:
         try:
             _compiled(record)

@@ -321,7 +321,7 @@ class TenantMirror:
     def _verify_bundles(self, snapshot: PermifySnapshot) -> Sequence[str]:
         stored = self._stored_bundles()
         if stored is None:
-            return [f"{self._node.address} cannot list its bundles, so they are not compared; upgrade it"]
+            return [f"{self._node.address} cannot list its bundles, so they are not compared"]
         surplus = sorted(stored.keys() - snapshot.bundles(self.tenant).keys())
         if self._options.reconciles:
             delete_bundles(self._node, surplus)
