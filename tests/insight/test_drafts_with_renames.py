@@ -173,6 +173,12 @@ async def test_a_late_clause_changes_what_has_the_same_definition():
         }
 
 
+async def test_entities_that_differ_only_in_the_rows_of_a_late_clause_are_compared_apart():
+    rows = ["doc:1#viewer@user:eve", "doc:2#viewer@user:eve", "doc:2#blocked@user:eve"]
+    async with tenant_with(OLD, OLD.replace("blocked", "banned"), rows=rows) as tenant:
+        assert (await tenant.changes(LIVE))["doc.view"] == ["narrows: 1 user loses it on 1 doc, such as eve on doc:2"]
+
+
 async def test_a_new_name_that_a_rule_has_as_a_variable_changes_the_rule():
     stored = RULED.replace("double(level) <= context.data.clearance", "[1].all(rank, rank == level)")
     draft = stored.replace("level", "rank").replace("rank integer\n", "rank integer renamed from level\n")
