@@ -75,4 +75,5 @@ def test_a_schema_is_not_cut_off_at_a_nul(empty: Run) -> None:
 
 def test_an_unpaired_surrogate_in_json_rejects_its_row(tenant: Run) -> None:
     Path("rows").write_text(r'{"entity": "document:1", "attribute": "title", "value": "\ud800"}')
-    assert "unpaired surrogate" in tenant("import", "rows", "--allow-rejected-bans", code=1).stderr
+    tenant("import", "rows", "--allow-rejected-bans", code=1)
+    assert "unpaired surrogate" in Path("rows.rejected.csv").read_text()

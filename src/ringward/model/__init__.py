@@ -13,7 +13,7 @@ This package imports no other layer.
     renames/                                               renamed relations and attributes
     turns.py                                               sharing the event loop among tenants
     pacer.py                                               pacing background work by how long checks wait
-    client_tls.py, https_session.py                        the TLS context of outgoing connections
+    client_tls/                                            the TLS context of outgoing connections
     backoff.py, suggestions.py                             retry pauses, and "did you mean"
 
 Start at tuples.py, then read check.py.

@@ -12,8 +12,8 @@ from google.auth.credentials import Credentials
 from google.auth.exceptions import GoogleAuthError
 from google.auth.transport.requests import Request
 
+from ringward.model.client_tls.session import HttpsSession
 from ringward.model.errors import Misconfigured
-from ringward.model.https_session import HttpsSession
 from ringward.telemetry.destinations import Destination
 
 _SCOPES = ("https://www.googleapis.com/auth/cloud-platform",)

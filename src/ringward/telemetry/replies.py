@@ -23,7 +23,7 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTrace
 from urllib3.exceptions import InvalidHeader
 from urllib3.util import Retry
 
-from ringward.model.https_session import HttpsSession
+from ringward.model.client_tls.session import HttpsSession
 from ringward.telemetry.destinations import Signal
 from ringward.telemetry.export_queue import ExportFailed, RejectedItems
 

@@ -152,7 +152,7 @@ def _fetch(address: str) -> bytes:
     from requests.utils import get_environ_proxies  # noqa: PLC0415
     from urllib3.exceptions import HTTPError  # noqa: PLC0415
 
-    from ringward.model.https_session import HttpsSession  # noqa: PLC0415
+    from ringward.model.client_tls.session import HttpsSession  # noqa: PLC0415
 
     system = ssl.get_default_verify_paths()
     end = time.monotonic() + _FETCH_TIMEOUT_S

@@ -1,4 +1,4 @@
-"""Provides a session of ``requests`` whose TLS connections use our context (``client_tls.py``)."""
+"""Provides a session of ``requests`` whose TLS connections use ``client_context``."""
 
 from __future__ import annotations
 

@@ -4,7 +4,8 @@ From 3.13 on, Python's default context also demands extensions that libpq, redis
 authority key identifier, or a key usage in the CA. Many private certificates lack them, among them those of managed
 services, which their users cannot replace. So no code here connects with a default context.
 
-asyncpg and gRPC create contexts of their own, which make no such demands.
+asyncpg and gRPC create contexts of their own, which make no such demands. session.py gives the context to
+``requests``; it is a module of its own because that library takes long to import.
 """
 
 from __future__ import annotations
