@@ -17,18 +17,39 @@ PAGES = [
     if page.startswith(("docs/tutorial", "docs/guides/")) and page != "docs/guides/languages.md"  # generated clients
 ]
 
-STEPS = {}
-"""For each page: words of an upgrade step in the changelog, and the text that a reader replaces in following it."""
+SAVE = "    def perform_create(self, serializer):\n        serializer.save(owner"
+CREATE = "    @public\n    def create(self, request):\n        return super().create(request)\n\n"
+STEPS = {
+    "docs/tutorial-django.md": {
+        "For each W009": [
+            ("rest_framework import Parent", "rest_framework import Parent, public"),
+            (SAVE, CREATE + SAVE),
+        ]
+    },
+    "docs/guides/erasure.md": {
+        "Pass `--keep-bans` or `--lift-bans`": [
+            ("--keep-bans keeps them\n", "--keep-bans keeps them…\n"),
+            ("erase user:zoe --yes", "erase user:zoe --lift-bans --yes"),
+        ]
+    },
+    "docs/guides/import-export.md": {
+        "Correct the rows, or pass `--allow-rejected-bans`": [
+            ("$ ringward import shares.csv\n", "$ ringward import shares.csv --allow-rejected-bans\n"),
+        ]
+    },
+}
+"""For each page: the words of upgrade steps in the changelog, each with the texts that a reader then replaces."""
 
 
 def upgraded(page):
     """Return the text of a released page, with the upgrade steps applied."""
     text = (source_of(NEWEST) / page).read_text("utf-8")
     unreleased = (ROOT / "CHANGELOG.md").read_text("utf-8").partition(f"\n## {NEWEST} ")[0]
-    for step, old, new in STEPS.get(page, ()):
+    for step, replacements in STEPS.get(page, {}).items():
         assert step in unreleased
-        assert old in text
-        text = text.replace(old, new)
+        for old, new in replacements:
+            assert old in text
+            text = text.replace(old, new)
     return text
 
 
