@@ -110,7 +110,7 @@ CONSTRAINTS: Mapping[str, Schema] = {
     "autoscaling.minReplicas": _integer(1, 1000),
     "autoscaling.queueWaitMilliseconds": _integer(0, 1000),
     "autoscaling.scaleDownSeconds": _integer(0, 3600),
-    "cluster.forward": _one_of("auto", "all", "costly"),
+    "cluster.forward": _one_of("costly", "auto", "all"),
     "cluster.ipFamily": _one_of("IPv4", "IPv6"),
     "cluster.membership.engine": _one_of("kubernetes", "serf", "consul", "redis", "dns"),
     "cluster.membership.serf.profile": _one_of("lan", "wan"),

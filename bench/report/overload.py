@@ -18,7 +18,7 @@ from ringward.bench.report.tables import ReportTable
 from ringward.bench.results import ResultRow, Sample
 
 DEFAULTS = {
-    "systems": ("ringward-postgres", "ringward-cluster", "ringward-cluster-costly"),
+    "systems": ("ringward-postgres", "ringward-cluster", "ringward-cluster-auto"),
     "nodes": (3,),
     "cpu_limit": 0.2,
     "runs": 1,

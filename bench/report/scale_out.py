@@ -24,7 +24,7 @@ SYSTEMS = (
     "ringward-no-ring",
     "ringward-cluster",
     "ringward-cluster-all",
-    "ringward-cluster-costly",
+    "ringward-cluster-auto",
 )
 """One node, several without a ring, and rings with each value of ``distributed.forward``."""
 

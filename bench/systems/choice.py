@@ -1,8 +1,8 @@
 """Selects the systems that a run measures.
 
 ``ringward`` is one node over the embedded store, and ``ringward-postgres`` one over PostgreSQL. The suffix ``-away``
-adds network latency before the database, and ``-baseline`` runs another build of the program. ``-all`` and ``-costly``
-set ``distributed.forward``. ``ringward-no-ring`` is several nodes over one database that form no cluster.
+adds network latency before the database, and ``-baseline`` runs another build of the program. ``-all``, ``-auto`` and
+``-costly`` set ``distributed.forward``. ``ringward-no-ring`` is several nodes over one database, in no cluster.
 ``-lease`` turns the read lease on, and ``-grpcio`` serves gRPC without the native transport.
 ``spicedb-stale`` is a second SpiceDB with its default consistency, measured only if it is named.
 """
@@ -27,6 +27,7 @@ RINGWARD = (
     "ringward-cluster",
     "ringward-cluster-away",
     "ringward-cluster-all",
+    "ringward-cluster-auto",
     "ringward-cluster-costly",
     "ringward-no-ring",
 )
@@ -37,8 +38,9 @@ _SINGLE_NODES = RINGWARD[:5]
 _ADDRESS = re.compile(r"[^/\s]+:[0-9]+")
 _RINGS: dict[str, RingKind] = {
     "ringward-cluster-all": "all",
-    "ringward-no-ring": "none",
+    "ringward-cluster-auto": "auto",
     "ringward-cluster-costly": "costly",
+    "ringward-no-ring": "none",
 }
 
 

@@ -33,7 +33,7 @@ from ringward.local.processes import process_tree, resident_bytes
 from ringward.local.programs import Command, NotStarted
 from ringward.version import installed_version
 
-RingKind = Literal["default", "all", "costly", "none"]
+RingKind = Literal["default", "all", "auto", "costly", "none"]
 
 _CLUSTER_KEY = "the key of a benchmark"
 _CLUSTER_START_S = 60.0
@@ -45,7 +45,13 @@ _FEATURES: frozenset[Feature] = frozenset(
 _NO_MAX_AGE = "--server-max-connection-age=0s"
 _INDEX_SIZE = "--service-permission-index-max-size"
 _CACHED_ANSWERS = "--service-permission-cache-number-of-counters"
-_RINGS = {"default": "-cluster", "all": "-cluster-all", "costly": "-cluster-costly", "none": "-no-ring"}
+_RINGS = {
+    "default": "-cluster",
+    "all": "-cluster-all",
+    "auto": "-cluster-auto",
+    "costly": "-cluster-costly",
+    "none": "-no-ring",
+}
 _AMPLE_INDEX = f"{_INDEX_SIZE}=8GiB"  # holds all datasets of a run, also one of ten million tuples
 
 

@@ -50,9 +50,6 @@ distributed:
   port: 5001
   # A tenant's copies never all lie in one zone, and each machine is a zone. If you use several real zones, name each:
   # zone: eu-west-1a
-  # A node also loads other nodes' tenants while it has room, so it can answer if they are lost with the database.
-  # Price: more memory in use.
-  forward: costly
   cluster_key_file: /etc/ringward/secrets/cluster-key
   tls:
     enabled: true

@@ -82,10 +82,9 @@ cluster:
   # Which nodes share their work and caches: `cluster` (all nodes) or `zone` (the nodes of each zone). With `zone`, checks
   # are never forwarded to another zone, but each zone caches its own copy of the answers. `zone.from` must not be `none`.
   scope: cluster
-  # Which checks a node forwards to the node that is responsible for them: `all`, only the `costly` ones, or with
-  # `auto` all until it is busy
-  # (when to choose which: ../../docs/design/scaling.md#forwarding).
-  forward: auto
+  # Which checks a node forwards to the node that is responsible for them: only the `costly` ones, `all`, or with
+  # `auto` all until it is busy (when to choose which: ../../docs/design/scaling.md#forwarding).
+  forward: costly
   # Address family that nodes use among each other: IPv4 or IPv6.
   ipFamily: IPv4
   # Secret with the key that nodes use to authenticate each other. No client may have this key.

@@ -34,7 +34,7 @@ def warnings_of(tmp_path, text):
         ("tracer.sample_ratio: 0.01", "FILE:1: tracer.sample_ratio: ignored, since tracer.enabled is false"),
         ("meter.interval: 10", "meter.interval: ignored, since meter.enabled is false"),
         ("logger: {level: debug, protocol: grpc}", ": logger.protocol: ignored, since logger.enabled is false"),
-        ("distributed.forward: costly", "distributed.forward: ignored, since distributed.enabled is false"),
+        ("distributed.forward: all", "distributed.forward: ignored, since distributed.enabled is false"),
         ("authn: {enabled: false, method: preshared}", "authn.method: ignored, since authn.enabled is false"),
         ("authn: {enabled: false, oidc.audience: a}", "authn.oidc.audience: ignored, since authn.enabled is false"),
         ("tracer: {endpoint: localhost:4318, sample_ratio: 0.01}", "tracer.enabled is false: nothing is sent"),

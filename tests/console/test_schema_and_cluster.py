@@ -8,6 +8,7 @@ import pytest
 from playwright.async_api import expect
 
 from ringward.api.settings import RestSettings
+from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.node.node import open_node
 from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.storage.postgres.settings import PostgresSettings
@@ -103,7 +104,9 @@ async def test_a_cluster_of_three(database, page):
             grace_s=0.1,
             http=RestSettings(port=0, console=True),
             database=DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(database)),
-            cluster=ClusterSettings(members, port=port, zone=zone, joining_s=0.2, grace_s=0.1),
+            cluster=ClusterSettings(
+                members, port=port, forwarding=Forwarding.AUTO, zone=zone, joining_s=0.2, grace_s=0.1
+            ),
         )
 
     async with AsyncExitStack() as stack:

@@ -170,4 +170,4 @@ def test_reused_values_do_not_choose_none(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="--reset-then-reuse-values"):
         helm("template", chart, "--values", values_file("aurora"))
     for file, values in (("three-az", {}), ("sidecar", {}), ("aurora", CHOICES["client certificates, and no token"])):
-        assert rendered(file, chart=chart, **values).text == rendered(file, **values).text
+        assert rendered(file, chart=chart, **values).text == rendered(file, cluster__forward="auto", **values).text

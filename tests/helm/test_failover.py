@@ -72,10 +72,9 @@ async def start_with_tenant_in_memory(node: ChartNode) -> None:
 
 
 @pytest.mark.parametrize("file", ["aurora", "cloud-sql", "sidecar", "three-az"])
-def test_failover_changes_only_the_bound_preloading_and_forwarding(file: str) -> None:
+def test_failover_changes_only_the_bound_and_preloading(file: str) -> None:
     expected = rendered(file, "retention").config
     expected["service"] |= {"max_outage_staleness": "2m", "preload": ["*"]}
-    expected["distributed"]["forward"] = "costly"
     assert rendered(file, "retention", "failover").config == expected
 
 

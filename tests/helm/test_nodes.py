@@ -141,17 +141,13 @@ def test_the_autoscaler_can_follow_waiting_time_and_double_the_nodes() -> None:
     assert {"type": "Percent", "value": 100, "periodSeconds": 60} in spec["behavior"]["scaleUp"]["policies"]
 
 
-def test_three_zones_forward_only_costly_checks() -> None:
-    assert "forward: costly" in rendered("three-az").files["config.yaml"]
-
-
 def test_forwarding_reaches_the_configuration() -> None:
     def config(**values):
         return "".join(
             text for each in rendered(**DATABASE, **values).all("ConfigMap") for text in each["data"].values()
         )
 
-    assert "forward: costly" in config(cluster__forward="costly")
+    assert "forward: costly" in config()
     assert "forward: all" in config(cluster__forward="all")
     assert "forward: auto" in config(cluster__forward="auto")
 

@@ -65,6 +65,7 @@ class ClusterNode(OwnProcess):
             *("--log-output=json", "--database-engine=postgres"),
             *("--distributed-enabled", f"--distributed-address={engine}", f"--distributed-port={self.peer_port}"),
             *(f"--distributed-advertise={address}", f"--distributed-cluster-key={self._key}"),
+            "--distributed-forward=auto",  # the tenants of tests are small, so by default no check would be forwarded
             *self._options,
         ]
 

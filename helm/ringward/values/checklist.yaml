@@ -17,8 +17,3 @@ config:
   # The decision log keeps each check that took a second or more, and no other.
   # Price: a table in the database has the ids and the context of those checks for 30 days.
   decisions: {enabled: true, sink: postgres, keep_slow: true, sample_allowed: 0, sample_denied: 0}
-
-cluster:
-  # A node also loads other nodes' tenants while it has room, so it can answer if they are lost with the database.
-  # Price: more memory in use.
-  forward: costly

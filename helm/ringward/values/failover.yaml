@@ -16,7 +16,3 @@
 # "Database failovers", first.
 config:
   service: {max_outage_staleness: 2m, preload: ["*"]}
-
-cluster:
-  # A node also loads other nodes' tenants while it has room, so it can answer if those nodes are lost with the database.
-  forward: costly

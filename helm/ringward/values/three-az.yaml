@@ -27,7 +27,6 @@ zone: {from: node} # from Kubernetes 1.35 on leave this out: pods carry the labe
 
 cluster:
   scope: zone
-  forward: costly # nearly every node of a zone holds each tenant anyway
   keySecret: {name: ringward}
 
 database:

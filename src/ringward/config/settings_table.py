@@ -745,10 +745,10 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "distributed.forward",
-        "Which checks a node forwards to the node responsible for them. all: every check. costly: only expensive "
-        "checks. auto: like all, but fewer while the node is busy.",
-        default="auto",
-        choices=("auto", "all", "costly"),
+        "Which checks a node forwards to the node responsible for them. costly: only expensive checks, and those "
+        "of tenants for which it has no room. all: every check. auto: like all, but fewer while the node is busy.",
+        default="costly",
+        choices=("costly", "auto", "all"),
     ),
     Setting(
         "distributed.warm_up",

@@ -127,7 +127,7 @@ class ClusterSettings:
     grace_s: float = 5.0
     tls: TlsSettings | None = None
     server_name: str = ""
-    forwarding: Forwarding = Forwarding.AUTO
+    forwarding: Forwarding = Forwarding.COSTLY
     is_zone_per_machine: bool = False
     port_offset: int = 0
     host: str = LOOPBACK

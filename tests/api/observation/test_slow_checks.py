@@ -14,6 +14,7 @@ from ringward.api.checks import grpc_checks
 from ringward.api.observation import slow_calls
 from ringward.api.settings import DecisionLogSettings, DecisionRule, DecisionSink, LimitSettings, RestSettings
 from ringward.cli.main import main
+from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
 from ringward.cluster.peers import forwarding
 from ringward.node.node import open_node
@@ -251,7 +252,7 @@ async def test_forwarded_checks_are_recorded_by_the_called_node(start, lines, da
     ports = free_ports(2)
     engine = "static://" + ",".join(f"127.0.0.1:{port}" for port in ports)
     for port in ports:
-        cluster = ClusterSettings(engine, port=port, joining_s=0.01, grace_s=0.1)
+        cluster = ClusterSettings(engine, port=port, forwarding=Forwarding.ALL, joining_s=0.01, grace_s=0.1)
         _, channel, client = await start(**on_postgres(database), cluster=cluster)
 
     async def is_forwarded():

@@ -13,6 +13,7 @@ from itertools import product
 import grpc
 import pytest
 
+from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.convert import attribute_to_proto, relationship_from_proto, tuple_to_proto
 from ringward.engine.decisions import ALLOWED
 from ringward.model.attributes import Attribute
@@ -236,7 +237,11 @@ async def two_clients(stack, database, *, as_ring):
     members = "static://" + ",".join(f"127.0.0.1:{port}" for port in ports)
     addresses = []
     for port in ports[: 2 if is_shared else 1]:
-        more = {"cluster": ClusterSettings(members, port=port, grace_s=0.1)} if is_shared and as_ring else {}
+        more = (
+            {"cluster": ClusterSettings(members, port=port, forwarding=Forwarding.AUTO, grace_s=0.1)}
+            if is_shared and as_ring
+            else {}
+        )
         settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, database=database, **more)
         addresses.append((await stack.enter_async_context(open_node(settings))).grpc_address)
     return [Client(await stack.enter_async_context(grpc.aio.insecure_channel(addresses[at]))) for at in (0, -1)]

@@ -58,8 +58,8 @@ def test_only_rings_get_the_options_of_peers():
     options = {(each.name, each.cluster_size): each._peer_options(["a:1"], 0) for each in choose_systems(OPTIONS)}
     assert len(options) == 9
     assert options["ringward-no-ring", 6] == ()
-    assert set(options["ringward-cluster-costly", 3]) - set(options["ringward-cluster", 3]) == {
-        "--distributed-forward=costly"
+    assert set(options["ringward-cluster-auto", 3]) - set(options["ringward-cluster", 3]) == {
+        "--distributed-forward=auto"
     }
 
 

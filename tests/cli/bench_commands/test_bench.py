@@ -163,7 +163,7 @@ def test_overload_has_a_baseline_for_each_system() -> None:
     result = invoke("--list", "--overload", "-w", "*=1.3", "--nodes=2", f"--baseline={sys.executable}")
     _, line = result.output.splitlines()
     assert "1.3 times the capacity" in line
-    assert line.endswith("ringward-cluster-costly nodes=2, ringward-cluster-costly-baseline nodes=2")
+    assert line.endswith("ringward-cluster-auto nodes=2, ringward-cluster-auto-baseline nodes=2")
 
 
 @pytest.mark.parametrize(
