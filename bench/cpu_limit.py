@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path, PurePath
 
-from ringward.local.processes import process_tree
+from ringward.tools.local.processes import process_tree
 
 _PERIOD_US = 100_000  # the default of Kubernetes
 _PREFIX = "ringward-bench-"

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from ringward.bench.results import ProcessUse
-from ringward.local.processes import cpu_s, peak_bytes, process_tree
+from ringward.tools.local.processes import cpu_s, peak_bytes, process_tree
 from ringward.version import installed_version
 
 _ROOT = Path(__file__).resolve().parents[1]

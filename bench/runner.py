@@ -44,8 +44,8 @@ from ringward.bench.workloads.answers import compare_answers, styled_endpoint
 from ringward.bench.workloads.workload import Workload
 from ringward.bench.write_loads import ImportLoad, NeighbourLoad
 from ringward.cluster.task_group import all_results
-from ringward.local.postgres_server import PostgresMissing
-from ringward.local.programs import NotStarted
+from ringward.tools.local.postgres_server import PostgresMissing
+from ringward.tools.local.programs import NotStarted
 
 _MAX_DIFFERENCES = 5  # shown for each workload
 _CALLERS_BESIDE = 4  # for the unmeasured operations of ``Workload.beside``

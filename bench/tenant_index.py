@@ -16,7 +16,7 @@ from ringward.bench.workloads.applications import Application
 from ringward.bench.workloads.requests import first_checks
 from ringward.bench.workloads.workload import Workload
 from ringward.cluster.invoker.routing.placement import PLACEMENT_KEYS
-from ringward.local.processes import resident_bytes
+from ringward.tools.local.processes import resident_bytes
 
 _LOAD_TIMEOUT_S = 900.0
 _POLL_S = 0.2

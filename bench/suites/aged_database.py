@@ -26,7 +26,6 @@ from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import RunningSystem, durable_server
 from ringward.bench.tenant_index import wait_until_loaded
 from ringward.bench.workloads.aged import SMALL_TENANT, AgedData, RecentState, fill
-from ringward.local.postgres_server import PostgresServer, migrate
 from ringward.model.errors import AuthzError
 from ringward.model.snapshot import encode_snap_token
 from ringward.sdk.errors import CallFailed
@@ -35,6 +34,7 @@ from ringward.storage.postgres.admin.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.sqlite import SqliteStorage
+from ringward.tools.local.postgres_server import PostgresServer, migrate
 
 _BLOCKS = "SELECT sum(shared_blks_hit + shared_blks_read)::bigint FROM pg_stat_statements"
 _ROWS_READ = """

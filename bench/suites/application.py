@@ -26,11 +26,11 @@ from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from ringward.bench.systems.system import run_server
-from ringward.local.ports import free_port
-from ringward.local.postgres_server import PostgresServer, postgres_server
-from ringward.local.processes import cpu_s
 from ringward.sdk import AsyncClient, Entity, Related
 from ringward.sdk.sqlalchemy import AsyncOutbox, permitted_async
+from ringward.tools.local.ports import free_port
+from ringward.tools.local.postgres_server import PostgresServer, postgres_server
+from ringward.tools.local.processes import cpu_s
 
 _SCHEMA = """
 entity user {}

@@ -28,7 +28,7 @@ from ringward.bench.suites.large_tenant import FAILURES
 from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.workloads.large import LargeData
-from ringward.local.postgres_server import server_folder
+from ringward.tools.local.postgres_server import server_folder
 
 RATES = "rates"
 """The part that times an import, an export and a load without checks."""

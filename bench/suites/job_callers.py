@@ -22,7 +22,7 @@ from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.large import LargeData
 from ringward.bench.write_loads import MAX_S
 from ringward.cluster.task_group import all_results
-from ringward.local.processes import cpu_s
+from ringward.tools.local.processes import cpu_s
 
 P99 = "p99, ms"
 

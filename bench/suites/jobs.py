@@ -28,8 +28,8 @@ from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.large import customer
 from ringward.bench.write_loads import MAX_S
 from ringward.cluster.task_group import kept_running
-from ringward.local.programs import NotStarted
 from ringward.proto.base.v1.service_pb2 import SchemaWriteRequest
+from ringward.tools.local.programs import NotStarted
 
 Work = Callable[[], Awaitable[Mapping[str, float]]]
 """Does a job, and returns how much it has done by unit, such as ``{"rows": 60_000}``.

@@ -15,11 +15,11 @@ from pathlib import Path
 
 from ringward.bench.systems.system import run_program
 from ringward.bench.workloads.large import UUID_SQL, LargeData
-from ringward.local.ports import free_port
-from ringward.local.postgres_server import PostgresServer, migrate, programs_folder
-from ringward.local.processes import resident_bytes
-from ringward.local.programs import NotStarted, give_to_plain_user
 from ringward.model.tuples import RelationTuple
+from ringward.tools.local.ports import free_port
+from ringward.tools.local.postgres_server import PostgresServer, migrate, programs_folder
+from ringward.tools.local.processes import resident_bytes
+from ringward.tools.local.programs import NotStarted, give_to_plain_user
 
 TENANT = "t1"
 USER_RELATIONS = {"document": "viewer", "folder": "viewer", "group": "member"}

@@ -23,7 +23,7 @@ from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import RunningSystem, run_program
 from ringward.bench.tenant_index import IndexNotLoaded, wait_until_loaded
 from ringward.bench.write_loads import MAX_S
-from ringward.local.processes import peak_bytes, reset_peak, resident_bytes
+from ringward.tools.local.processes import peak_bytes, reset_peak, resident_bytes
 
 LOAD_TIME = "time to load, s"
 

@@ -24,8 +24,8 @@ from ringward.bench.systems.choice import choose_systems
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.tenant_index import IndexNotLoaded
 from ringward.bench.workloads.large import LargeData
-from ringward.local.postgres_server import PostgresMissing, server_folder
-from ringward.local.programs import NotStarted
+from ringward.tools.local.postgres_server import PostgresMissing, server_folder
+from ringward.tools.local.programs import NotStarted
 
 FAILURES = (RequestFailed, MetricsUnavailable, IndexNotLoaded, NotStarted, PostgresMissing, OSError)
 

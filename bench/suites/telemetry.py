@@ -38,7 +38,7 @@ from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import RunningSystem, durable_server
 from ringward.bench.workloads.applications import DriveApplication
 from ringward.bench.workloads.requests import NewRequests
-from ringward.local.ports import free_port
+from ringward.tools.local.ports import free_port
 
 _CALLERS = 64
 _CONNECTIONS = 4

@@ -25,7 +25,7 @@ import httptools
 
 from ringward.bench.operations import NO_SOCKET, BenchConnection, Reply, Request, RequestFailed
 from ringward.model.client_tls import client_context
-from ringward.node_access.connection import NodeAccess, channel_options
+from ringward.tools.client.connection import NodeAccess, channel_options
 from ringward.transport.calls import StatusError, TransportLimits
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 from ringward.bench.systems.system import delayed_server, durable_server
-from ringward.local.ports import free_port
-from ringward.local.postgres_server import PostgresServer, server_folder
+from ringward.tools.local.ports import free_port
+from ringward.tools.local.postgres_server import PostgresServer, server_folder
 
 STANDBY_DELAY_MS = 2.0
 

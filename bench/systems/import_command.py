@@ -10,8 +10,8 @@ from pathlib import Path
 from ringward.bench.operations import Dataset
 from ringward.bench.systems.permify import load_tenant
 from ringward.bench.systems.system import run_program
-from ringward.local.programs import Command
 from ringward.model.tuples import RelationTuple
+from ringward.tools.local.programs import Command
 
 
 @dataclass(frozen=True, slots=True)

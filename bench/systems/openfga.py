@@ -37,10 +37,10 @@ from ringward.bench.operations import (
 from ringward.bench.systems.connections import connect_grpc, connect_http
 from ringward.bench.systems.openfga_grpc import SERVICE, decode_response, encode_request
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, store
-from ringward.local.ports import free_port
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import Arrow, ComputedUserset, EntityDefinition, Rewrite, RewriteOperator, SetOperation
 from ringward.schema.compiler import compile_schema
+from ringward.tools.local.ports import free_port
 
 _SETTINGS = {
     "OPENFGA_LOG_LEVEL": "error",

@@ -35,13 +35,13 @@ from ringward.bench.operations import (
 from ringward.bench.systems.connections import connect_grpc, connect_http
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, send_writes, store
 from ringward.convert import attribute_to_proto, context_to_proto, tuple_to_proto
-from ringward.local.ports import free_port
 from ringward.model.check import NO_CONTEXT, Context, Question
 from ringward.model.tuples import EntityRef, RelationTuple
-from ringward.node_access.connection import NodeAccess
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest, RelationshipWrite
+from ringward.tools.client.connection import NodeAccess
+from ringward.tools.local.ports import free_port
 
 CACHE_OPTIONS = (
     "--service-permission-cache-max-cost=256MiB",

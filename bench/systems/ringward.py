@@ -27,10 +27,10 @@ from ringward.bench.systems.system import (
     run_program,
     run_server,
 )
-from ringward.local.ports import free_ports
-from ringward.local.postgres_server import PostgresServer
-from ringward.local.processes import process_tree, resident_bytes
-from ringward.local.programs import Command, NotStarted
+from ringward.tools.local.ports import free_ports
+from ringward.tools.local.postgres_server import PostgresServer
+from ringward.tools.local.processes import process_tree, resident_bytes
+from ringward.tools.local.programs import Command, NotStarted
 from ringward.version import installed_version
 
 RingKind = Literal["default", "all", "auto", "costly", "none"]

@@ -13,10 +13,10 @@ from ringward.bench.operations import Dataset, RequestFailed
 from ringward.bench.results import Parameter
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.system import RunningSystem, StartPostgres, store
-from ringward.local.programs import NotStarted
-from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import bundles_pb2
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.local.programs import NotStarted
 
 _ABSENT = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED)
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from ringward.bench.options import BenchOptions
 from ringward.bench.systems.distant_database import STANDBY_DELAY_MS, distant_database
 from ringward.bench.systems.system import DURABLE_SETTINGS, durable_server
-from ringward.local.postgres_server import PostgresServer
+from ringward.tools.local.postgres_server import PostgresServer
 
 
 @dataclass(slots=True)

@@ -29,10 +29,10 @@ from ringward.bench.operations import (
 from ringward.bench.priorities import usual_priority
 from ringward.bench.results import CheckCounts, Parameter
 from ringward.config.sources import TARGET_VARIABLES
-from ringward.local.ports import free_port
-from ringward.local.postgres_server import PostgresServer, postgres_server
-from ringward.local.programs import ChildProcess, Command, NotStarted, last_lines, running
 from ringward.model.tuples import RelationTuple
+from ringward.tools.local.ports import free_port
+from ringward.tools.local.postgres_server import PostgresServer, postgres_server
+from ringward.tools.local.programs import ChildProcess, Command, NotStarted, last_lines, running
 
 DURABLE_SETTINGS: Mapping[str, str] = {
     "shared_buffers": "1GB",

@@ -5,12 +5,12 @@ cluster/invoker/invoker.py, which has the steps of a check in order; docs/archit
 from the socket to the row. A package imports only those that are listed after it:
 
     cli/                               the command ``ringward``
-    demo/, bench/, local/              the demo cluster, benchmarks, and the processes that both run
-    lsp/, shadow/, transfer/           the language server; comparing two systems; import and export
-    config/, validation/               settings; validation files
+    tools/demo/, bench/, tools/local/              the demo cluster, benchmarks, and the processes that both run
+    tools/lsp/, tools/shadow/, tools/transfer/           the language server; comparing two systems; import and export
+    config/, tools/validation/               settings; validation files
     node/                              creates the objects of a node and connects them
     insight/                           explanations, replay, the impact of a schema, the decision log, erasure
-    node_access/                       what commands use to call a node
+    tools/client/                       what commands use to call a node
     api/                               the gRPC and REST services
     cluster/                           the invoker, the hash ring, membership, and calls between nodes
     engine/, convert.py                evaluates permissions; converts messages to the model and back

@@ -13,7 +13,7 @@ import pytest
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
 from ringward.bench.load.load import WRONG as WRONG_ERROR
 from ringward.bench.load.load import Schedule
-from ringward.local.processes import process_tree
+from ringward.tools.local.processes import process_tree
 from tests.support.stub_system import BROKEN, WRONG, StubEndpoint, StubServer, StubSource
 
 SHORT = Schedule(0.2, callers=4)

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import pytest
 
 from ringward.bench.machine import CpuMeter
-from ringward.local.processes import peak_bytes
+from ringward.tools.local.processes import peak_bytes
 
 MB = 1 << 20
 

@@ -10,7 +10,7 @@ import pytest
 
 from ringward.bench.node_metrics import MetricsUnavailable, read_cache_counts, read_check_counts, read_metric
 from ringward.bench.results import CheckCounts
-from ringward.local.ports import free_port
+from ringward.tools.local.ports import free_port
 
 TEXT = """# HELP ringward_requests_total Calls that have ended.
 # TYPE ringward_requests_total counter

@@ -23,7 +23,7 @@ from ringward.bench.runner import Runner, schedule_of
 from ringward.bench.systems.system import RunningSystem, StartPostgres
 from ringward.bench.workloads.workload import Workload
 from ringward.cli.bench_commands.bench_run import ProgressBar
-from ringward.local.programs import NotStarted
+from ringward.tools.local.programs import NotStarted
 from tests.support.patience import NEVER_S
 from tests.support.stub_system import BROKEN, WRONG, StubEndpoint, StubServer, stub_workload
 

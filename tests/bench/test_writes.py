@@ -23,9 +23,9 @@ from ringward.bench.workloads.catalogue import choose_workloads
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.write_loads import ImportLoad
 from ringward.cli.bench_commands.bench import bench
-from ringward.local.programs import NotStarted
 from ringward.model.check import Question
 from ringward.model.tuples import RelationTuple
+from ringward.tools.local.programs import NotStarted
 
 WORKLOADS = choose_workloads(BenchOptions(writes=True, tuples=(200,)))
 

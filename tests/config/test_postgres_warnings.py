@@ -8,7 +8,7 @@ from ringward.config.loading import load_configuration
 from ringward.config.postgres_warnings import OVERRIDDEN, foreign_uri
 from ringward.storage.postgres.pool.connection import keepalive_settings
 from ringward.storage.postgres.pool.sessions import POOLED
-from ringward.transfer.reconcile.database import open_database
+from ringward.tools.transfer.reconcile.database import open_database
 
 REMEDY = "remove it, and the node keeps the data that it has"
 

@@ -14,7 +14,7 @@ from ringward.cli.demo_commands.sample import demonstrate, read_sample
 from ringward.cli.demo_commands.sample_history import write_earlier_schema, write_later_changes
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
-from ringward.validation.clients import GrpcClient
+from ringward.tools.validation.clients import GrpcClient
 from tests.console.data import KEYS, key_of, write_awkward_tenant
 from tests.support.client import Client
 

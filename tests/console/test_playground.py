@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from playwright.async_api import Dialog, expect
 
-from ringward.text.documents import read_document
-from ringward.validation.reader import read_validation_file
+from ringward.tools.documents.documents import read_document
+from ringward.tools.validation.reader import read_validation_file
 from tests.console.pages import card, press
 from tests.support.seeds import seeded
 

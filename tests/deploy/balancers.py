@@ -14,9 +14,9 @@ from tempfile import TemporaryDirectory
 import grpc
 import trustme
 
-from ringward.demo.balancers import configure_balancer
-from ringward.demo.layout import ClusterLayout, NodeLayout, NodePorts
-from ringward.demo.programs import Programs
+from ringward.tools.demo.balancers import configure_balancer
+from ringward.tools.demo.layout import ClusterLayout, NodeLayout, NodePorts
+from ringward.tools.demo.programs import Programs
 from tests.support.certificates import Files
 from tests.support.chart import tools
 from tests.support.processes import OwnProcess, free_port

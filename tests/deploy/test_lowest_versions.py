@@ -21,7 +21,7 @@ SERVER_TESTS = {
     "telemetry": ("telemetry", "node/test_exporting.py", "node/test_operating.py"),
     "storage": ("conformance/test_writing.py", "conformance/test_change_feed.py", "node/test_stores.py"),
     "cluster": ("cluster/hashring", "cluster/membership/test_dns.py", "cluster/membership/test_redis.py"),
-    "commands": ("cli/node_commands", "lsp"),
+    "commands": ("cli/node_commands", "tools/lsp"),
 }
 CLIENT_PROGRAMS = ("client.py", "django_backend.py", "sqlalchemy_triggers.py")
 CLIENT_TEST = """

@@ -13,7 +13,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from ringward.local.ports import free_port
+from ringward.tools.local.ports import free_port
 from tests.support.forked_command import forked_ringward
 from tests.support.page_steps import Command, File, matches
 from tests.support.patience import PATIENCE_S

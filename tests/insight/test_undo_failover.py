@@ -9,12 +9,12 @@ import grpc
 import pytest
 
 from ringward.node.settings import DatabaseEngine, DatabaseSettings
-from ringward.node_access.connection import CallFailed, NodeAccess, connected
-from ringward.node_access.past import PastClient
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import insight_pb2, past_pb2
 from ringward.sdk.steps import Call
 from ringward.storage.postgres.settings import PostgresSettings
+from ringward.tools.client.connection import CallFailed, NodeAccess, connected
+from ringward.tools.client.past import PastClient
 from tests.insight.nodes import SCHEMA, refusal, running
 from tests.insight.undo_calls import ALL_DOCS, BAN, as_call, call, outcomes, undo
 from tests.support.client import check_request

@@ -37,7 +37,7 @@ from ringward.telemetry.destinations import Destination, Signal, Wire
 from ringward.telemetry.export_queue import ExportFailed
 from ringward.telemetry.exporters import Exporter
 from ringward.telemetry.google_cloud import GoogleCredentials
-from ringward.text.documents import read_document
+from ringward.tools.documents.documents import read_document
 from tests.support.certificates import Files
 from tests.support.needs import require_program
 from tests.support.patience import PATIENCE_S

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.identifiers import has_id_characters, id_fault, name_fault
 from ringward.model.tuples import RelationTuple
-from ringward.node_access.data_text import DataPattern, parse_stored
 from ringward.proto.base.v1.base_pb2 import Entity
 from ringward.proto.validate import validate_pb2
+from ringward.tools.client.data_text import DataPattern, parse_stored
 
 ids = st.text(st.characters().filter(has_id_characters), min_size=1).filter(has_id_characters)
 

@@ -11,8 +11,8 @@ from ringward.cli.main import main
 from ringward.node.load import LoadReporter
 from ringward.node.metrics.calls import declare_checks
 from ringward.node.overview.description import describe_single_node
-from ringward.node_access.connection import NodeClient
 from ringward.telemetry.metrics import Metrics
+from ringward.tools.client.connection import NodeClient
 from tests.support.pipeline import Pipeline, storage, write
 
 __all__ = ["storage"]

@@ -10,11 +10,11 @@ import pytest
 from ringward.node.node import open_services
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.storage.postgres.settings import PostgresSettings
-from ringward.text.documents import read_document
-from ringward.validation.clients import InProcessClient
-from ringward.validation.file import ValidationFile
-from ringward.validation.reader import read_validation_file
-from ringward.validation.runner import Result, assertions_of, load, run_assertion
+from ringward.tools.documents.documents import read_document
+from ringward.tools.validation.clients import InProcessClient
+from ringward.tools.validation.file import ValidationFile
+from ringward.tools.validation.reader import read_validation_file
+from ringward.tools.validation.runner import Result, assertions_of, load, run_assertion
 from tests.support.extended import if_slow
 from tests.support.postgres import Databases
 

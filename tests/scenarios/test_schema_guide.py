@@ -10,12 +10,12 @@ import pytest
 from ringward.model.errors import InvalidSchema
 from ringward.node.node import open_services
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
-from ringward.schema.composition import ComposedSchema, SchemaFile
 from ringward.schema.faults import schema_problems
-from ringward.text.documents import read_document
-from ringward.validation.clients import InProcessClient
-from ringward.validation.reader import read_validation_file
-from ringward.validation.runner import Result, assertions_of, load, run_assertion
+from ringward.tools.documents.documents import read_document
+from ringward.tools.schemas.composition import ComposedSchema, SchemaFile
+from ringward.tools.validation.clients import InProcessClient
+from ringward.tools.validation.reader import read_validation_file
+from ringward.tools.validation.runner import Result, assertions_of, load, run_assertion
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "reference" / "schema-language.md").read_text()
 EXAMPLES = re.findall(r"```yaml\n(.*?)```", GUIDE, re.DOTALL)

@@ -4,11 +4,11 @@ import pytest
 from hypothesis import given
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.node_access.schema_text import print_definition
-from ringward.schema.codegen import typescript
 from ringward.schema.compiler import compile_schema
 from ringward.schema.orphans import copied_kinds, new_wildcards, orphaned_kinds, rename_hint, revived_kinds
 from ringward.schema.rename_steps import RenameEffect, rename_steps
+from ringward.tools.client.schema_text import print_definition
+from ringward.tools.schemas.codegen import typescript
 from tests.support.generated_schemas import schemas
 from tests.support.renamed_schemas import BOTH, LIVE, NEITHER, NEW, OLD
 

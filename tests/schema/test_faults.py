@@ -10,8 +10,8 @@ from lark.parsers.lalr_interactive_parser import InteractiveParser
 
 from ringward.model.errors import InvalidSchema
 from ringward.schema.compiler import compile_schema
-from ringward.schema.composition import ComposedSchema, SchemaFile
 from ringward.schema.faults import MAX_FAULTS
+from ringward.tools.schemas.composition import ComposedSchema, SchemaFile
 
 VALID = """entity user {
   attribute admin boolean

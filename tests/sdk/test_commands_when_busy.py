@@ -4,12 +4,12 @@ import grpc
 import pytest
 
 from ringward.model.errors import LimitExceeded
-from ringward.node_access import connection, retries
-from ringward.node_access.connection import CallFailed, NodeAccess, connected
-from ringward.node_access.pages import current_snap_token, schema_versions
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.sdk.operations import Scope
 from ringward.sdk.rows import StoredRows
+from ringward.tools.client import connection, retries
+from ringward.tools.client.connection import CallFailed, NodeAccess, connected
+from ringward.tools.client.pages import current_snap_token, schema_versions
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from uuid import UUID, uuid4
 import pytest
 import sqlalchemy as sa
 
-from ringward.local.ports import free_port
+from ringward.tools.local.ports import free_port
 from ringward_client import AsyncClient, Attribute, Everyone, InvalidReference, Match, Relationship, TooMany
 from ringward_client.sqlalchemy import permitted, permitted_async
 from tests.support.programs import ROOT

@@ -11,11 +11,11 @@ from types import SimpleNamespace
 import grpc
 import pytest
 
-from ringward.node_access import feed
-from ringward.node_access.connection import CallFailed, NodeAccess, connected
-from ringward.node_access.data_text import DataPattern
-from ringward.node_access.pages import read_items
 from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
+from ringward.tools.client import feed
+from ringward.tools.client.connection import CallFailed, NodeAccess, connected
+from ringward.tools.client.data_text import DataPattern
+from ringward.tools.client.pages import read_items
 from ringward_client import Client
 from tests.sdk.failovers import deployment
 from tests.sdk.languages.proxies import Faults, grpc_proxy
@@ -45,7 +45,7 @@ listen grpc
 @pytest.fixture
 def impatient(monkeypatch):
     monkeypatch.setattr("ringward.sdk.feed._IDLE_S", 0.05)
-    monkeypatch.setattr("ringward.node_access.retries._STREAM_PAUSES_S", (0,) * 60)
+    monkeypatch.setattr("ringward.tools.client.retries._STREAM_PAUSES_S", (0,) * 60)
 
 
 @pytest.mark.extended

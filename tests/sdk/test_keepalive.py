@@ -6,8 +6,8 @@ import signal
 
 import pytest
 
-from ringward.node_access.connection import NodeAccess, connected
-from ringward.node_access.feed import follow
+from ringward.tools.client.connection import NodeAccess, connected
+from ringward.tools.client.feed import follow
 from ringward.transport import grpcio
 from ringward_client import CallFailed, Unavailable, connection
 from tests.sdk.awaited import next_of
@@ -74,7 +74,7 @@ async def test_watch_leaves_a_silent_connection(relay, connect, ringward_client)
 async def test_commands_that_follow_changes_leave_a_silent_connection(
     relay, ringward_client, ringward_tenant, monkeypatch
 ):
-    monkeypatch.setattr("ringward.node_access.retries._STREAM_PAUSES_S", (0.01,) * 60)
+    monkeypatch.setattr("ringward.tools.client.retries._STREAM_PAUSES_S", (0.01,) * 60)
     with connected(NodeAccess(relay.address, tenant=ringward_tenant)) as client:
         commits = follow(client, ringward_client.write(OWNER))
         ringward_client.delete(OWNER)

@@ -9,8 +9,8 @@ from types import ModuleType
 
 import pytest
 
-from ringward.schema.codegen.python import render
 from ringward.schema.compiler import compile_schema
+from ringward.tools.schemas.codegen.python import render
 from ringward_client import Attribute, InvalidReference
 from tests.support.programs import ROOT
 from tests.support.renamed_schemas import LIVE

@@ -9,10 +9,10 @@ from pathlib import Path
 from click.testing import CliRunner, Result
 
 from ringward.cli.main import main
-from ringward.node_access.connection import NodeAccess, NodeClient, connected
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.transfer.backup.catalog import list_tenant_ids, write_version
+from ringward.tools.client.connection import NodeAccess, NodeClient, connected
+from ringward.tools.transfer.backup.catalog import list_tenant_ids, write_version
 from tests.support.programs import RINGWARD, read_until, started
 
 OLD = """entity user {}

@@ -20,7 +20,7 @@ from pathlib import Path
 import asyncpg
 import pytest
 
-from ringward.local.postgres_server import programs_folder
+from ringward.tools.local.postgres_server import programs_folder
 from tests.support.leaping_loop import LeapingLoop
 
 _MAX_CHILD_PAUSE_S = 0.5

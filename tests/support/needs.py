@@ -12,7 +12,7 @@ from importlib.util import find_spec
 
 import pytest
 
-from ringward.local.postgres_server import PostgresMissing
+from ringward.tools.local.postgres_server import PostgresMissing
 
 HAS_NATIVE = find_spec("ringward._native") is not None
 

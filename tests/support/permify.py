@@ -15,7 +15,7 @@ from google.protobuf import json_format
 
 from ringward.convert import value_to_any
 from ringward.model.attributes import Attribute
-from ringward.node_access.data_text import Stored, parse_stored
+from ringward.tools.client.data_text import Stored, parse_stored
 
 LIVE = 9223372036854775807
 LIVE_BEFORE_2025 = 0

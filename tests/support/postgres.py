@@ -17,10 +17,17 @@ from unittest.mock import patch
 
 import asyncpg
 
-from ringward.local.ports import free_port
-from ringward.local.postgres_server import PROGRAMS, SUPERUSER, PostgresMissing, PostgresServer, migrate, server_folder
-from ringward.local.programs import give_to_plain_user, plain_user
 from ringward.storage.postgres.errors import DRIVER_ERRORS
+from ringward.tools.local.ports import free_port
+from ringward.tools.local.postgres_server import (
+    PROGRAMS,
+    SUPERUSER,
+    PostgresMissing,
+    PostgresServer,
+    migrate,
+    server_folder,
+)
+from ringward.tools.local.programs import give_to_plain_user, plain_user
 from tests.support.eventually import eventually
 from tests.support.extended import require_marker
 from tests.support.patience import PATIENCE_S
@@ -116,7 +123,10 @@ def postgres_version(major: int, **settings: str) -> Iterator[PostgresServer]:
     require_marker(f"PostgreSQL {major}")
     installed = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "ringward", _VERSIONS[major])
     assert installed.exists(), f"PostgreSQL {major} is needed: make test-all installs it"
-    with server_folder() as folder, patch("ringward.local.postgres_server.programs_folder", lambda: folder / "pg/bin"):
+    with (
+        server_folder() as folder,
+        patch("ringward.tools.local.postgres_server.programs_folder", lambda: folder / "pg/bin"),
+    ):
         clone = ["micromamba", "create", "--yes", "--offline", "--prefix", folder / "pg", "--clone", installed]
         subprocess.run(clone, check=True)  # the server's user cannot read root's cache
         server = PostgresServer(folder, free_port())

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO
 
-from ringward.local.ports import free_port, free_ports
+from ringward.tools.local.ports import free_port, free_ports
 from tests.support.patience import PATIENCE_S
 
 __all__ = ("OwnProcess", "free_port", "free_ports")

@@ -2,8 +2,8 @@
 
 import shutil
 
-from ringward.schema.codegen.typescript import render
 from ringward.schema.compiler import compile_schema
+from ringward.tools.schemas.codegen.typescript import render
 from tests.support.page_steps import File, steps_of
 from tests.support.programs import ROOT
 from tests.support.toolchains import TYPESCRIPT, built, run

@@ -17,9 +17,9 @@ from ringward.model.identifiers import id_fault, name_fault
 from ringward.model.periods import Relationship, text_of_time
 from ringward.model.times import WrittenTime
 from ringward.model.tuples import RelationTuple
-from ringward.text.documents import STANDARD_INPUT, read_document
 from ringward.text.encoding import LINE_BREAK
 from ringward.text.value_forms import parse_duration
+from ringward.tools.documents.documents import STANDARD_INPUT, read_document
 
 DOCUMENT_PATH = click.Path(allow_dash=True, readable=False)
 """The type of arguments for ``read_document``: shells complete file names for it."""

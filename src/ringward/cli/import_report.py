@@ -9,14 +9,14 @@ import click
 
 from ringward.cli.ignored_options import is_given
 from ringward.cli.terminal import say, warn
-from ringward.text.documents import UnusableFile
-from ringward.text.text_file import TextFile, is_stream
-from ringward.transfer.backup.export_file import ExportFile
-from ringward.transfer.bans_first import StagedImport
-from ringward.transfer.file_source import FileSource
-from ringward.transfer.files.reading import FileOptions, InputShape
-from ringward.transfer.import_log import ImportLog
-from ringward.transfer.unused_options import unused_options
+from ringward.tools.documents.documents import UnusableFile
+from ringward.tools.documents.text_file import TextFile, is_stream
+from ringward.tools.transfer.backup.export_file import ExportFile
+from ringward.tools.transfer.bans_first import StagedImport
+from ringward.tools.transfer.file_source import FileSource
+from ringward.tools.transfer.files.reading import FileOptions, InputShape
+from ringward.tools.transfer.import_log import ImportLog
+from ringward.tools.transfer.unused_options import unused_options
 
 
 def rejected_path(files: Sequence[TextFile], chosen: Path | None) -> Path:

@@ -48,7 +48,7 @@ def warn(text: str) -> None:
 
 def print_library_logs() -> None:
     """From now on, print the log records of the packages that commands call as plain lines on the error stream."""
-    for name in ("ringward.config", "ringward.node_access", "ringward.shadow", "ringward.transfer"):
+    for name in ("ringward.config", "ringward.tools"):
         logger = logging.getLogger(name)
         logger.handlers = [_LineHandler()]
         logger.setLevel(logging.INFO)

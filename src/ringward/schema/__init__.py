@@ -12,11 +12,9 @@ one for people.
     rules/                               compiles and evaluates CEL rules
     faults.py, warnings.py               collect errors, and find likely mistakes
     declarations.py                      finds what a stored version declares, without compiling it
-    composition.py                       joins the files of a schema
     dependencies.py, restrictions.py     find what depends on each member, and which rows restrict access
     admission.py, orphans.py, grants.py  relate data to a schema: valid writes, orphaned rows, conditions
     unsafe_changes.py                    finds the orphans that lift bans, and the revived rows that grant
-    codegen/                             generates types for the clients
 
 Start at compiler.py.
 """

@@ -6,10 +6,10 @@ import pytest
 
 from ringward.api.rest.authzen.reader import context_of
 from ringward.api.rest.json_form import from_json
-from ringward.insight.replay.record_reader import RecordReader
 from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.text.documents import UnusableFile
+from ringward.tools.documents.documents import UnusableFile
+from ringward.tools.replay.record_reader import RecordReader
 
 NAMES = ("Check", "BulkCheck", "Expand", "LookupEntity", "LookupSubject", "SubjectPermission")
 QUESTIONS = [getattr(pb, f"Permission{name}Request") for name in NAMES]

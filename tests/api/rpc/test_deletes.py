@@ -8,12 +8,12 @@ import grpc
 import pytest
 
 from ringward.model.tuples import RelationTuple
-from ringward.node_access.change_request import PatternChange, apply_request, delete_request
-from ringward.node_access.data_text import DataPattern, parse_item
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.grants import grant_id
 from ringward.storage.base import AtomicChange, Changeset
+from ringward.tools.client.change_request import PatternChange, apply_request, delete_request
+from ringward.tools.client.data_text import DataPattern, parse_item
 from tests.support.client import TENANT, Client, context, explanation
 
 SCHEMA = """entity user {}

@@ -21,7 +21,6 @@ from ringward.api.settings import (
 )
 from ringward.cluster.tenants.index.budget import IndexBudget
 from ringward.insight import erasure
-from ringward.insight.replay.record_reader import RecordReader
 from ringward.model.errors import Unavailable
 from ringward.node.node import open_node
 from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings, NodeSettings
@@ -29,6 +28,7 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import changes_pb2, erasure_pb2, insight_pb2
 from ringward.storage.postgres.settings import PostgresSettings
+from ringward.tools.replay.record_reader import RecordReader
 from tests.support.client import TENANT, Client, check_request, context, explanation, tuple_message
 from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S

@@ -5,10 +5,10 @@ from __future__ import annotations
 import grpc
 import pytest
 
-from ringward.node_access.change_request import PatternChange, add_request, apply_request, write_request
-from ringward.node_access.data_text import parse_item
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiler import compile_schema
+from ringward.tools.client.change_request import PatternChange, add_request, apply_request, write_request
+from ringward.tools.client.data_text import parse_item
 from tests.support.client import TENANT, explanation
 
 SCHEMA = """entity user {}

@@ -8,11 +8,11 @@ import pytest
 from ringward.api.settings import WatchSettings
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
-from ringward.node_access.connection import NodeAccess, connected
-from ringward.node_access.feed import follow
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import insight_pb2, relationships_pb2
+from ringward.tools.client.connection import NodeAccess, connected
+from ringward.tools.client.feed import follow
 from ringward_client import AsyncClient
 from tests.support.client import TENANT, Client
 

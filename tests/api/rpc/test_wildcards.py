@@ -8,10 +8,10 @@ import pytest
 
 from ringward.api.settings import RestSettings
 from ringward.node.node import open_node
-from ringward.node_access.schema_text import print_definition
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import insight_pb2
+from ringward.tools.client.schema_text import print_definition
 from tests.support.client import check_request, context
 
 SCHEMA = """

@@ -13,7 +13,7 @@ from ringward.bench.load.h2load import FAILED, NO_MESSAGE, H2load, H2loadFailed,
 from ringward.bench.load.load import WRONG as WRONG_ERROR
 from ringward.bench.load.load import LoadResult, Schedule
 from ringward.bench.operations import RequestFailed
-from ringward.local.processes import process_tree
+from ringward.tools.local.processes import process_tree
 from tests.support.stub_system import WRONG, StubEndpoint, StubServer, stub_check
 
 OUTPUT = """\

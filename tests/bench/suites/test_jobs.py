@@ -16,7 +16,7 @@ from ringward.bench.suites.jobs import JOBS
 from ringward.bench.suites.large_database import large_database
 from ringward.bench.workloads.large import LargeData
 from ringward.cli.bench_commands.bench import bench
-from ringward.local.postgres_server import server_folder
+from ringward.tools.local.postgres_server import server_folder
 
 MEASURES = {"ringward-postgres: export: p99, ms": 12.0, "ringward-postgres: import: p99, ms": 31.0}
 

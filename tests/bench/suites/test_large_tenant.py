@@ -18,8 +18,8 @@ from ringward.bench.suites.large_database import LargeDatabase, large_database
 from ringward.bench.workloads.large import LargeData
 from ringward.cli.bench_commands.bench import bench
 from ringward.config import loading
-from ringward.local.postgres_server import server_folder
-from ringward.local.programs import NotStarted
+from ringward.tools.local.postgres_server import server_folder
+from ringward.tools.local.programs import NotStarted
 
 INDEX_SIZE = "--serve-option=--service-permission-index-max-size"
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from ringward.bench.systems.system import durable_server
-from ringward.local.postgres_server import PostgresServer
+from ringward.tools.local.postgres_server import PostgresServer
 
 
 @pytest.fixture(scope="session")

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 from ringward.bench.systems.delay_proxy import run_proxy
-from ringward.local.ports import free_port
+from ringward.tools.local.ports import free_port
 
 DELAY_S = 0.05
 

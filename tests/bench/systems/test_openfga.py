@@ -17,9 +17,9 @@ from ringward.bench.operations import Check, LookupEntities, Operation, RequestF
 from ringward.bench.systems.openfga import OpenFgaEndpoint, openfga, openfga_model
 from ringward.bench.systems.system import RunningSystem
 from ringward.bench.workloads.drive import DRIVE_SCHEMA
-from ringward.local.postgres_server import PostgresServer
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.tools.local.postgres_server import PostgresServer
 from tests.bench.systems.answering import ANN, PLAN, answers_all, status_of, takes_writes
 from tests.bench.systems.small_dataset import SCHEMA, SmallDataset, Store
 from tests.support.processes import free_port

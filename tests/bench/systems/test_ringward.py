@@ -28,10 +28,10 @@ from ringward.bench.workloads.catalogue import all_workloads, choose_workloads
 from ringward.bench.workloads.company import ChangedCompanyData
 from ringward.bench.workloads.long_lists import LongListData, LongLookups, root_changes
 from ringward.bench.workloads.workload import Workload
-from ringward.local.postgres_server import PostgresServer
-from ringward.local.programs import NotStarted
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.tools.local.postgres_server import PostgresServer
+from ringward.tools.local.programs import NotStarted
 from tests.bench.systems.answering import ANN, agrees, answers_all, takes_writes
 from tests.bench.systems.small_dataset import SmallDataset
 from tests.support.patience import PATIENCE_S

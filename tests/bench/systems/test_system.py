@@ -21,10 +21,10 @@ from ringward.bench.systems.system import (
     run_server,
     store,
 )
-from ringward.local.ports import free_port
-from ringward.local.postgres_server import PostgresServer
-from ringward.local.programs import NotStarted
 from ringward.model.tuples import RelationTuple
+from ringward.tools.local.ports import free_port
+from ringward.tools.local.postgres_server import PostgresServer
+from ringward.tools.local.programs import NotStarted
 from tests.bench.systems.small_dataset import SmallDataset
 from tests.support.eventually import eventually
 

@@ -15,7 +15,7 @@ from ringward.bench.load.load import Schedule
 from ringward.bench.results import from_json
 from ringward.bench.systems.delay_proxy import run_proxy
 from ringward.cli.main import main
-from ringward.local.ports import free_port
+from ringward.tools.local.ports import free_port
 from tests.support.certificates import Files, issue
 from tests.support.commands import SCHEMA
 from tests.support.needs import if_native

@@ -10,7 +10,7 @@ from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.cli.bench_commands.question_files import read_checks
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.proto.base.v1.service_pb2 import PermissionCheckRequest
-from ringward.text.documents import UnusableFile
+from ringward.tools.documents.documents import UnusableFile
 
 QUESTIONS = "doc:a#view@user:ann\r\n\r\ndoc:b#view@team:x#member\r\ndoc:a#view@user:ann"
 

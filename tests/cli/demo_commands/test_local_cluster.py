@@ -17,9 +17,9 @@ import click
 import pytest
 
 from ringward.cli.main import main
-from ringward.demo.layout import USUAL_PORTS
-from ringward.demo.programs import Programs
 from ringward.model.errors import Misconfigured
+from ringward.tools.demo.layout import USUAL_PORTS
+from ringward.tools.demo.programs import Programs
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT, read_until, started
 
@@ -96,8 +96,8 @@ def test_interrupt_during_startup_stops_all_processes(place: Path, tmp_path: Pat
 
 
 def test_all_programs_that_are_missing_are_named_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ringward.demo.programs._ALSO_IN", "/nowhere")
-    monkeypatch.setattr("ringward.local.postgres_server.PROGRAMS", Path("/nowhere"))
+    monkeypatch.setattr("ringward.tools.demo.programs._ALSO_IN", "/nowhere")
+    monkeypatch.setattr("ringward.tools.local.postgres_server.PROGRAMS", Path("/nowhere"))
     monkeypatch.setenv("PATH", "/nowhere")
     with pytest.raises(Misconfigured, match=r"initdb, postgres, redis-server, haproxy or traefik; .*apt-get install"):
         Programs.found()

@@ -11,8 +11,8 @@ import pytest
 
 from ringward.cli.demo_commands.quickstart import _run
 from ringward.node.settings import NodeSettings
-from ringward.text.documents import read_document
-from ringward.validation.reader import read_validation_file
+from ringward.tools.documents.documents import read_document
+from ringward.tools.validation.reader import read_validation_file
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT, finished, read_until, started
 

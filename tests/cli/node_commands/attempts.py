@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from ringward.cli.admin_commands import health
 from ringward.cli.main import main
 from ringward.cli.node_commands import command
-from ringward.node_access.connection import NodeAccess
+from ringward.tools.client.connection import NodeAccess
 
 PROD, STAGING = "localhost:1", "localhost:2"
 CONNECTED = 42

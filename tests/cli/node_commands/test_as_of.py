@@ -6,10 +6,10 @@ from datetime import UTC, datetime, timedelta
 import grpc
 import pytest
 
-from ringward.node_access.connection import NodeAccess, connected
-from ringward.node_access.pages import read_schema
-from ringward.node_access.past import PastClient
 from ringward.proto.ringward.v1.past_pb2 import PastRequest, PastResponse
+from ringward.tools.client.connection import NodeAccess, connected
+from ringward.tools.client.pages import read_schema
+from ringward.tools.client.past import PastClient
 from tests.cli.node_commands.stand_ins import serving
 from tests.support.commands import SCHEMA
 

@@ -12,8 +12,8 @@ import trustme
 from click.testing import CliRunner, Result
 
 from ringward.cli.node_commands.command import FAILED, ClientCommand
-from ringward.node_access.connection import NodeClient
 from ringward.proto.base.v1 import service_pb2
+from ringward.tools.client.connection import NodeClient
 from tests.support.certificates import Files
 from tests.support.processes import free_ports
 from tests.support.programs import node

@@ -6,9 +6,9 @@ from threading import Event
 
 import grpc
 
-from ringward.node_access.connection import NodeAccess, connected
-from ringward.node_access.feed import follow_decisions
 from ringward.proto.ringward.v1.insight_pb2 import DecisionsRequest, DecisionsResponse
+from ringward.tools.client.connection import NodeAccess, connected
+from ringward.tools.client.feed import follow_decisions
 
 
 def test_a_stream_without_heartbeats_is_opened_again(monkeypatch):
@@ -20,7 +20,7 @@ def test_a_stream_without_heartbeats_is_opened_again(monkeypatch):
             has_left.wait()
 
     monkeypatch.setattr("ringward.sdk.feed._IDLE_S", 0.05)
-    monkeypatch.setattr("ringward.node_access.retries._STREAM_PAUSES_S", (0,) * 60)
+    monkeypatch.setattr("ringward.tools.client.retries._STREAM_PAUSES_S", (0,) * 60)
     methods = {"Decisions": grpc.unary_stream_rpc_method_handler(answer_and_hang, DecisionsRequest.FromString)}
     with ThreadPoolExecutor() as threads:
         server = grpc.server(threads, [grpc.method_handlers_generic_handler("ringward.v1.Insight", methods)])

@@ -5,7 +5,7 @@ import json
 import grpc
 import pytest
 
-from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.tools.client.connection import CallFailed, NodeClient
 from tests.support.renamed_schemas import OLD
 
 

@@ -10,9 +10,9 @@ import pytest
 
 from ringward.cli.schema_commands.rollout import tenants
 from ringward.cli.schema_commands.rollout.common_schemas import CommonSchemas
-from ringward.node_access.connection import CallFailed
 from ringward.storage.base import SchemaRecord
-from ringward.transfer.backup.catalog import write_version
+from ringward.tools.client.connection import CallFailed
+from ringward.tools.transfer.backup.catalog import write_version
 from tests.support.programs import node
 
 V1 = "entity user {}\nentity doc {\n relation owner @user\n relation guest @user\n permission view = owner\n}\n"

@@ -11,8 +11,8 @@ from ringward.proto.ringward.v1.backup_pb2 import BackupWriteSchemasRequest
 from ringward.schema.compiler import compile_schema
 from ringward.schema.syntax.parser import parse_schema
 from ringward.schema.syntax.printer import print_schema
-from ringward.text.documents import read_document
-from ringward.validation.reader import schema_of
+from ringward.tools.documents.documents import read_document
+from ringward.tools.validation.reader import schema_of
 from tests.support.commands import SCHEMA, Run
 
 SMALLER = """

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from ringward.transfer.files.reading import FileOptions
-from ringward.transfer.opening import open_source
+from ringward.tools.transfer.files.reading import FileOptions
+from ringward.tools.transfer.opening import open_source
 
 CORE = "entity user {}\nentity org {\n  relation member @user\n}\n"
 BANS = "extend entity org {\n  relation banned @user\n  permission view = member not banned\n}\n"

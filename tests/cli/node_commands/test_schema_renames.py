@@ -7,7 +7,7 @@ import grpc
 import pytest
 
 from ringward.cli.schema_commands.rollout.tenants import TenantRollout, fingerprint
-from ringward.node_access.connection import CallFailed, NodeClient, connected
+from ringward.tools.client.connection import CallFailed, NodeClient, connected
 from tests.support.renamed_schemas import BOTH, LIVE, NEITHER, NEW, OLD
 
 ROWS = (

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from ringward.node_access import pages
+from ringward.tools.client import pages
 from tests.support.commands import Run
 from tests.support.filled_nodes import serving
 from tests.support.permify_api import permify

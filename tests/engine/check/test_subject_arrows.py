@@ -14,9 +14,9 @@ from ringward.model.check import CheckRequest, Context, Question
 from ringward.model.errors import InvalidSchema
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
-from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiler import compile_schema
 from ringward.schema.warnings import schema_warnings
+from ringward.tools.client.schema_text import print_definition
 from tests.support.memory_reader import MemoryReader
 
 SCHEMA = """

@@ -8,9 +8,9 @@ from contextlib import AsyncExitStack
 import grpc
 import pytest
 
-from ringward.node_access.change_request import PatternChange, apply_request
-from ringward.node_access.data_text import DataPattern, parse_item
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.tools.client.change_request import PatternChange, apply_request
+from ringward.tools.client.data_text import DataPattern, parse_item
 from tests.support.cluster_load import SCHEMA, client_of
 from tests.support.fleet import ClusterNode, fleet_of
 

@@ -16,13 +16,13 @@ import pytest
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Period, Relationship
-from ringward.node_access.change_request import APPLY, PatternChange, apply_request
-from ringward.node_access.connection import CallFailed, NodeAccess, connected
-from ringward.node_access.data_text import DataPattern, parse_item
-from ringward.node_access.pages import read_items, schema_versions
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
-from ringward.transfer.backup.catalog import write_version
-from ringward.transfer.writing import write_items
+from ringward.tools.client.change_request import APPLY, PatternChange, apply_request
+from ringward.tools.client.connection import CallFailed, NodeAccess, connected
+from ringward.tools.client.data_text import DataPattern, parse_item
+from ringward.tools.client.pages import read_items, schema_versions
+from ringward.tools.transfer.backup.catalog import write_version
+from ringward.tools.transfer.writing import write_items
 from tests.support.eventually import wait_until
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.patience import PATIENCE_S

@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 from ringward.api.convert_schema import schema_to_proto
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidSchema, RuleFailed
-from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiler import compile_schema
 from ringward.schema.rules.rule_functions import bind_parameters
 from ringward.schema.rules.rules import Rule
+from ringward.tools.client.schema_text import print_definition
 
 
 def rule(body: str) -> Rule:

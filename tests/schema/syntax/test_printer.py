@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiled import text_of
 from ringward.schema.compiler import compile_schema
 from ringward.schema.syntax.ast import EntityNode, SchemaNode
 from ringward.schema.syntax.parser import parse_schema
 from ringward.schema.syntax.printer import print_schema, shown_text
+from ringward.tools.client.schema_text import print_definition
 from tests.schema.samples import SAMPLE
 from tests.support.generated_schemas import schemas
 

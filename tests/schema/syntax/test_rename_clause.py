@@ -5,9 +5,9 @@ import pytest
 from ringward.model.errors import InvalidSchema, NotFound
 from ringward.model.renames.names import Rename
 from ringward.schema.compiler import compile_schema
-from ringward.schema.composition import ComposedSchema, SchemaFile
-from ringward.schema.syntax.formatter import format_schema
 from ringward.schema.syntax.partial import Partial, apply_partials
+from ringward.tools.schemas.composition import ComposedSchema, SchemaFile
+from ringward.tools.schemas.formatter import format_schema
 
 OLD = """entity user {}
 entity doc {

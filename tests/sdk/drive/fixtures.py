@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from ringward.local.ports import free_port
+from ringward.tools.local.ports import free_port
 from ringward_client import operations
 from tests.sdk.drive import SCHEMA, settings
 

@@ -10,8 +10,8 @@ from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
 from ringward.model.errors import InvalidRequest
 from ringward.proto.generate_client import descriptors
-from ringward.schema.codegen import go
 from ringward.schema.compiler import compile_schema
+from ringward.tools.schemas.codegen import go
 from tests.support.certificates import Files, issue
 from tests.support.renamed_schemas import LIVE
 from tests.support.running_node import running_node

@@ -6,7 +6,7 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import DeclarativeBase, mapped_column, relationship
 
-from ringward.local.postgres_server import programs_folder
+from ringward.tools.local.postgres_server import programs_folder
 from ringward_client import Entity, Related
 from tests.sdk.drive import stored
 from tests.sdk.outboxes import (

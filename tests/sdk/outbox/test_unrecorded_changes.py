@@ -2,7 +2,7 @@
 
 import pytest
 
-from ringward.local.ports import free_port
+from ringward.tools.local.ports import free_port
 from tests.sdk.drive import stored
 from tests.sdk.outboxes import (
     ANN,
@@ -38,7 +38,7 @@ entity note { relation box @box  relation reader @staff @group#member }
 MODELS = """
 from django.contrib.auth.models import Group, User
 from django.db import models
-from ringward.local.ports import free_port
+from ringward.tools.local.ports import free_port
 from ringward_client import Entity, Related
 
 class Alive(models.Manager):

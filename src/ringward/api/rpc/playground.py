@@ -1,7 +1,7 @@
 """Handles the Playground service: passes validation files to a child process, one at a time.
 
 Parsing YAML and evaluating rules cannot be interrupted. In a process of its own they don't hold up checks, and its time
-and memory can be limited. The process (``validation/playground.py``) starts with the first call and ends when idle.
+and memory can be limited. The process (``tools/validation/playground.py``) starts with the first call and ends when idle.
 """
 
 from __future__ import annotations
@@ -136,7 +136,7 @@ class _PlaygroundWorker(NamedTuple):
 
 @asynccontextmanager
 async def _started_worker() -> AsyncIterator[_PlaygroundWorker]:
-    command = (sys.executable, "-P", "-m", "ringward.validation.playground", str(TIME_LIMIT_S))
+    command = (sys.executable, "-P", "-m", "ringward.tools.validation.playground", str(TIME_LIMIT_S))
     environment = {name: value for name, value in os.environ.items() if name.startswith(_INHERITED)}
     try:
         ours, theirs = socket.socketpair()

@@ -28,9 +28,9 @@ from ringward.cli.node_commands.output import format_options
 from ringward.cli.terminal import TextTable, give_up, say, say_json, warn
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef, SubjectRef
-from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
 from ringward.proto.ringward.v1.cluster_pb2 import DrainNodeRequest, DrainNodeResponse
+from ringward.tools.client.connection import CallFailed, NodeClient
 
 _EPILOG = """\b
 Examples:

@@ -20,10 +20,10 @@ from ringward.cli.terminal import give_up, print_library_logs
 from ringward.model.errors import AuthzError
 from ringward.node.maintenance import opened_lease
 from ringward.node.settings import DatabaseSettings
-from ringward.node_access.connection import NodeClient
 from ringward.proto.ringward.v1 import lease_pb2 as pb
 from ringward.storage.lease import CLOCK_MARGIN, MAX_LEASE_MS, NO_LEASE, LeaseStore, ReadLease, change_lease
 from ringward.text.value_forms import parse_duration
+from ringward.tools.client.connection import NodeClient
 
 _EPILOG = """\b
 Examples:

@@ -24,7 +24,7 @@ from ringward.cli.bench_commands.extra import give_up_without
 from ringward.cli.exit_codes import common_exit_codes
 from ringward.cli.node_commands.command import FAILED, ClientCommand, connection_flags, read_duration
 from ringward.cli.node_commands.questions import context_of, context_options
-from ringward.node_access.connection import NodeAccess, NodeClient
+from ringward.tools.client.connection import NodeAccess, NodeClient
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 

@@ -44,8 +44,8 @@ from ringward.bench.workloads.workload import Workload
 from ringward.cli.exit_codes import INTERRUPTED
 from ringward.cli.running import StopRequested, cancel_on, run_until_signal
 from ringward.cli.terminal import TextTable, console, give_up, say, stdout_is_terminal
-from ringward.local.postgres_server import PostgresMissing
-from ringward.local.programs import NotStarted
+from ringward.tools.local.postgres_server import PostgresMissing
+from ringward.tools.local.programs import NotStarted
 
 _SECRETS = ("--token", "--spicedb-key", "--data", "--with")
 

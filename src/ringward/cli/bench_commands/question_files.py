@@ -11,13 +11,13 @@ from ringward.bench.workloads.recorded import RecordedChecks, check_of
 from ringward.cli.arguments import parse_lines
 from ringward.cli.progress import progress_bar
 from ringward.convert import context_to_proto
-from ringward.insight.replay.record_reader import RecordReader
 from ringward.model.check import Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1.insight_pb2 import Decision
-from ringward.text.documents import UnusableFile, refuse_secrets
-from ringward.text.text_file import TextFile
+from ringward.tools.documents.documents import UnusableFile, refuse_secrets
+from ringward.tools.documents.text_file import TextFile
+from ringward.tools.replay.record_reader import RecordReader
 
 _MAX_NAMED = 5  # tenants in a message
 _NO_PERMISSION = "records of failed calls that name no permission, and are left out"

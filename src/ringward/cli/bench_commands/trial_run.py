@@ -27,10 +27,10 @@ from ringward.cli.exit_codes import INTERRUPTED
 from ringward.cli.progress import progress_bar
 from ringward.cli.running import StopRequested, cancel_on, raise_open_file_limit, run_until_signal
 from ringward.cli.terminal import TextTable, give_up, say, say_line, warn
-from ringward.local.programs import NotStarted
 from ringward.model.check import Context
-from ringward.node_access.connection import NodeAccess
-from ringward.text.documents import UnusableFile
+from ringward.tools.client.connection import NodeAccess
+from ringward.tools.documents.documents import UnusableFile
+from ringward.tools.local.programs import NotStarted
 
 _EXIT_CODES = {"met": 0, "missed": 1, "no verdict": 2}
 _STYLES = {"met": "green", "missed": "red", "no verdict": "yellow"}

@@ -22,16 +22,16 @@ from ringward.cli.admin_commands.cluster_report import members_table, print_stat
 from ringward.cli.demo_commands.sample import demonstrate, read_sample
 from ringward.cli.running import run_until_signal
 from ringward.cli.terminal import give_up, require_unix, say
-from ringward.local.programs import ChildProcess, Command, as_plain_user, give_to_plain_user, last_lines, running
 from ringward.model.errors import Misconfigured, Unavailable
 from ringward.proto.ringward.v1.inspect_pb2 import DescribeClusterRequest, DescribeClusterResponse
-from ringward.text.documents import UnusableFile
-from ringward.validation.clients import GrpcClient
-from ringward.validation.file import ValidationFile
+from ringward.tools.documents.documents import UnusableFile
+from ringward.tools.local.programs import ChildProcess, Command, as_plain_user, give_to_plain_user, last_lines, running
+from ringward.tools.validation.clients import GrpcClient
+from ringward.tools.validation.file import ValidationFile
 
 if TYPE_CHECKING:
-    from ringward.demo.layout import ClusterLayout, NodeLayout
-    from ringward.demo.programs import Programs
+    from ringward.tools.demo.layout import ClusterLayout, NodeLayout
+    from ringward.tools.demo.programs import Programs
 
 # How long to wait for a server to listen, for a node to listen, and for the ring to be complete.
 _SERVER_S = 30.0
@@ -53,8 +53,8 @@ def local_cluster(once: bool) -> None:
     Exit code: 0 after an orderly stop, also by Ctrl-C or SIGTERM; 1 on error.
     """
     require_unix("running a node")
-    from ringward.demo.layout import ClusterLayout  # noqa: PLC0415 - needs Unix, and --help imports this module
-    from ringward.demo.programs import Programs  # noqa: PLC0415 - likewise
+    from ringward.tools.demo.layout import ClusterLayout  # noqa: PLC0415 - needs Unix, and --help imports this module
+    from ringward.tools.demo.programs import Programs  # noqa: PLC0415 - likewise
 
     try:
         file = read_sample()
@@ -86,7 +86,7 @@ async def _run_until_stopped(
 
 
 async def _run_cluster(file: ValidationFile, programs: Programs, layout: ClusterLayout, once: bool) -> None:
-    from ringward.demo.balancers import configure_balancer  # noqa: PLC0415 - needs Unix, like the layout
+    from ringward.tools.demo.balancers import configure_balancer  # noqa: PLC0415 - needs Unix, like the layout
 
     # A temporary folder is private, but under root PostgreSQL runs as nobody and must reach its subfolder.
     layout.folder.chmod(0o755)
@@ -123,7 +123,7 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Cluster
 
 async def _start_servers(stack: AsyncExitStack, programs: Programs, layout: ClusterLayout) -> None:
     """Start PostgreSQL and Redis with data that is not kept."""
-    from ringward.local.postgres_server import INITDB_OPTIONS  # noqa: PLC0415 - needs Unix, like the layout
+    from ringward.tools.local.postgres_server import INITDB_OPTIONS  # noqa: PLC0415 - needs Unix, like the layout
 
     folder = layout.folder / "postgres"
     folder.mkdir()

@@ -24,9 +24,9 @@ from ringward.model.errors import Unavailable
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.telemetry.logs import LogLevel
-from ringward.text.documents import UnusableFile
-from ringward.validation.clients import GrpcClient
-from ringward.validation.file import ValidationFile
+from ringward.tools.documents.documents import UnusableFile
+from ringward.tools.validation.clients import GrpcClient
+from ringward.tools.validation.file import ValidationFile
 
 _HOST = "127.0.0.1"
 _USUAL_PORT = 3478

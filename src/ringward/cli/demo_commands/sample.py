@@ -11,11 +11,11 @@ from google.protobuf import json_format
 from ringward.cli.terminal import say
 from ringward.model.errors import Unavailable
 from ringward.schema.rules.cel_library import HAS_CEL, NO_CEL
-from ringward.text.documents import read_document
-from ringward.validation.clients import CHECK, ServiceClient
-from ringward.validation.file import CheckCase, ValidationFile
-from ringward.validation.reader import read_validation_file
-from ringward.validation.runner import Assertion, Result, assertions_of, check_request, load, run_assertion
+from ringward.tools.documents.documents import read_document
+from ringward.tools.validation.clients import CHECK, ServiceClient
+from ringward.tools.validation.file import CheckCase, ValidationFile
+from ringward.tools.validation.reader import read_validation_file
+from ringward.tools.validation.runner import Assertion, Result, assertions_of, check_request, load, run_assertion
 
 _EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 if not _EXAMPLES.is_dir():  # a checkout without symbolic links

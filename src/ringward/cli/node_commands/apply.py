@@ -19,10 +19,10 @@ from ringward.cli.node_commands.warnings import (
 )
 from ringward.cli.terminal import give_up, warn
 from ringward.model.errors import InvalidRequest
-from ringward.node_access.change_request import APPLY, PatternChange, apply_request
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.data_text import DataPattern, parse_item
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
+from ringward.tools.client.change_request import APPLY, PatternChange, apply_request
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.client.data_text import DataPattern, parse_item
 
 _EPILOG = """\b
 Example, which moves a document unless somebody else has moved it:

@@ -16,8 +16,8 @@ from ringward.cli.ignored_options import given_flags
 from ringward.cli.node_commands.output import replacement_field
 from ringward.model.errors import InvalidRequest
 from ringward.model.snapshot import decode_snap_token
-from ringward.node_access.connection import NodeClient
-from ringward.node_access.past import PastClient
+from ringward.tools.client.connection import NodeClient
+from ringward.tools.client.past import PastClient
 
 _AT = {"at", "snap_token"}  # the names that commands give to the value of --at
 

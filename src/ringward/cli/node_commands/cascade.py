@@ -16,12 +16,12 @@ from ringward.cli.node_commands.undo_id import say_undo_command
 from ringward.cli.node_commands.warnings import restriction_text
 from ringward.cli.terminal import give_up, warn
 from ringward.model.errors import InvalidRequest
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.data_text import DataPattern
-from ringward.node_access.plans import may_be_applied, receive_joined
 from ringward.proto.base.v1.base_pb2 import Entity, RelationReference
 from ringward.proto.ringward.v1 import cascade_pb2 as pb
 from ringward.text.escapes import one_line, printable
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.client.data_text import DataPattern
+from ringward.tools.client.plans import may_be_applied, receive_joined
 
 _REFUSED = 1
 _COLUMNS = ("entities", "relationships", "attributes", "references")

@@ -22,7 +22,8 @@ from ringward.cli.terminal import give_up, print_library_logs, warn
 from ringward.config.sources import TARGET_VARIABLES, TOKEN_VARIABLE
 from ringward.model.errors import InvalidRequest
 from ringward.model.history import encode_reason
-from ringward.node_access.connection import (
+from ringward.text.value_forms import parse_duration
+from ringward.tools.client.connection import (
     DEFAULT_ADDRESS,
     DEFAULT_TENANT,
     CallFailed,
@@ -30,7 +31,6 @@ from ringward.node_access.connection import (
     NodeClient,
     connected,
 )
-from ringward.text.value_forms import parse_duration
 
 FAILED = 2
 """The exit code of a command that got no answer; 1 may be an answer, such as "denied"."""

@@ -32,11 +32,6 @@ from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import ALWAYS, Period, Relationship, time_at
 from ringward.model.tuples import RelationTuple
-from ringward.node_access.change_request import DELETE, delete_request
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.data_text import DataItem, DataPattern, parse_item, without_times
-from ringward.node_access.feed import follow, follow_to_present, in_batches, item_of, present_token
-from ringward.node_access.pages import PAGE_SIZE, read_items, read_narrowed, readable_snap_token
 from ringward.proto.base.v1.base_pb2 import RelationReference
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedRequest, FeedResponse
@@ -45,10 +40,15 @@ from ringward.proto.ringward.v1.relationships_pb2 import (
     CountRelationshipsResponse,
     ReadRelationshipsRequest,
 )
-from ringward.transfer.following.change_copier import ChangeCopier
-from ringward.transfer.following.copy_position import CopyPosition
-from ringward.transfer.ledger import epoch_of
-from ringward.transfer.writing import delete_by_pattern, write_items
+from ringward.tools.client.change_request import DELETE, delete_request
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.client.data_text import DataItem, DataPattern, parse_item, without_times
+from ringward.tools.client.feed import follow, follow_to_present, in_batches, item_of, present_token
+from ringward.tools.client.pages import PAGE_SIZE, read_items, read_narrowed, readable_snap_token
+from ringward.tools.transfer.following.change_copier import ChangeCopier
+from ringward.tools.transfer.following.copy_position import CopyPosition
+from ringward.tools.transfer.ledger import epoch_of
+from ringward.tools.transfer.writing import delete_by_pattern, write_items
 
 _EPILOG = """\b
 Examples:

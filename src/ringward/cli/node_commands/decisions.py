@@ -19,13 +19,13 @@ from ringward.cli.terminal import give_up, say, say_line, warn
 from ringward.model.errors import InvalidRequest
 from ringward.model.times import WrittenTime
 from ringward.model.tuples import EntityRef, SubjectRef
-from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
-from ringward.node_access.data_text import wildcard_note
-from ringward.node_access.feed import follow_decisions
-from ringward.node_access.retries import TRANSIENT
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.proto.ringward.v1 import inspect_pb2
+from ringward.tools.client.connection import DEPTH, CallFailed, NodeClient
+from ringward.tools.client.data_text import wildcard_note
+from ringward.tools.client.feed import follow_decisions
+from ringward.tools.client.retries import TRANSIENT
 
 _METHOD = "/ringward.v1.Insight/Decisions"
 _USUAL_LIMIT = 20

@@ -19,9 +19,9 @@ from ringward.cli.terminal import confirm, give_up, warn
 from ringward.model.erasure import OTHER_NODES, REDACTED
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef
-from ringward.node_access.connection import CallFailed, NodeClient, connected
 from ringward.proto.ringward.v1 import erasure_pb2 as pb
 from ringward.text.escapes import printable
+from ringward.tools.client.connection import CallFailed, NodeClient, connected
 
 _EPILOG = """\b
 Examples:

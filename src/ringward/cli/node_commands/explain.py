@@ -22,9 +22,9 @@ from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import RelationTuple
-from ringward.node_access.connection import DEPTH, NodeClient
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.tools.client.connection import DEPTH, NodeClient
 
 _METHOD = "/ringward.v1.Insight/Explain"
 _PATHS = {"shortest": pb.Paths.PATHS_SHORTEST, "all": pb.Paths.PATHS_ALL}

@@ -21,10 +21,10 @@ from ringward.model.errors import InvalidRequest
 from ringward.model.history import ItemKind
 from ringward.model.periods import text_of_time
 from ringward.model.times import WrittenTime
-from ringward.node_access.connection import NodeClient
-from ringward.node_access.data_text import DataPattern
-from ringward.node_access.pages import PAGE_SIZE, pages
 from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.tools.client.connection import NodeClient
+from ringward.tools.client.data_text import DataPattern
+from ringward.tools.client.pages import PAGE_SIZE, pages
 
 _DEFAULT_LIMIT = 50
 _KINDS = {kind.name.lower(): f"HISTORY_KIND_{kind.name}" for kind in ItemKind}

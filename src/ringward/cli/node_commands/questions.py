@@ -23,13 +23,13 @@ from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple, SubjectRef
-from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
-from ringward.node_access.data_text import DataPattern, Stored, parse_stored
-from ringward.node_access.pages import pages
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.lookup_pb2 import Condition, FilterRequest, FilterResponse, LookupSubjectsResponse
 from ringward.text.limits import parse_json
+from ringward.tools.client.connection import DEPTH, CallFailed, NodeClient
+from ringward.tools.client.data_text import DataPattern, Stored, parse_stored
+from ringward.tools.client.pages import pages
 
 DENIED = 1
 

@@ -8,11 +8,11 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.terminal import confirm, say, warn
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.pages import pages, stored_tenant_ids
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.transfer.refusals import if_implemented
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.client.pages import pages, stored_tenant_ids
+from ringward.tools.transfer.refusals import if_implemented
 
 _EPILOG = """\b
 Examples:

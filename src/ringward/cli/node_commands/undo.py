@@ -25,13 +25,13 @@ from ringward.cli.node_commands.undo_text import (
 from ringward.cli.terminal import give_up, warn
 from ringward.model.errors import InvalidRequest
 from ringward.model.times import WrittenTime
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.plans import may_be_applied
-from ringward.node_access.undo import apply_undo, plan_undo
 from ringward.proto.ringward.v1 import insight_pb2
 from ringward.proto.ringward.v1 import undo_pb2 as pb
 from ringward.text.escapes import one_line, printable
-from ringward.transfer.state_files import forget_import
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.client.plans import may_be_applied
+from ringward.tools.client.undo import apply_undo, plan_undo
+from ringward.tools.transfer.state_files import forget_import
 
 _EPILOG = """\b
 Examples:

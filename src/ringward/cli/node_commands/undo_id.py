@@ -18,10 +18,10 @@ from ringward.cli.node_commands.transport_variables import TLS_OPTIONS
 from ringward.config.sources import TARGET_VARIABLES, TOKEN_VARIABLE
 from ringward.model.errors import InvalidRequest
 from ringward.model.snapshot import is_of_permify
-from ringward.node_access.change_request import APPLY, DELETE
-from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.sdk.steps import Call
 from ringward.text.escapes import one_line, printable
+from ringward.tools.client.change_request import APPLY, DELETE
+from ringward.tools.client.connection import CallFailed, NodeClient
 
 _PROBE_TIMEOUT_S = 1.0
 

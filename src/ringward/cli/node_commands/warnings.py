@@ -17,18 +17,18 @@ from ringward.cli.terminal import warn
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
-from ringward.node_access.change_request import delete_request
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.data_text import DataItem, DataPattern, wildcard_note
-from ringward.node_access.pages import PAGE_SIZE, read_items, read_schema
-from ringward.node_access.schema_text import declares_wildcard
 from ringward.proto.ringward.v1.cascade_pb2 import LostRestriction, PlanDeleteResponse
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.grants import grant_types
 from ringward.schema.warnings import is_undeclared_wildcard, new_wildcard_warning, plain_id_warning
 from ringward.sdk.steps import Call
-from ringward.transfer.backup.catalog import read_latest_version
+from ringward.tools.client.change_request import delete_request
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.client.data_text import DataItem, DataPattern, wildcard_note
+from ringward.tools.client.pages import PAGE_SIZE, read_items, read_schema
+from ringward.tools.client.schema_text import declares_wildcard
+from ringward.tools.transfer.backup.catalog import read_latest_version
 
 _MAX_PROBES = 100  # each is a call, and must not hold up the deletion of thousands of percent-encoded ids
 _MAX_SEARCH_S = 10.0  # a revocation must not wait long for a warning

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from ringward.api.rest.json_form import to_object
 from ringward.cli.terminal import say
 from ringward.model.caller import Allowance
-from ringward.node_access.schema_diff import SchemaChange
 from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
-from ringward.transfer.orphans import CopiedRows, Orphans
+from ringward.tools.client.schema_diff import SchemaChange
+from ringward.tools.transfer.orphans import CopiedRows, Orphans
 
 ORPHANS = 1
 """The exit code if stored data would stop counting."""

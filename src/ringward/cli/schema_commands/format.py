@@ -16,14 +16,14 @@ import webencodings
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.terminal import give_up, say_line
 from ringward.model.errors import AuthzError, InvalidSchema
-from ringward.schema.composition import SchemaFile
 from ringward.schema.faults import schema_problems
-from ringward.schema.syntax.formatter import format_schema
-from ringward.text.documents import STANDARD_INPUT, UnusableFile, read_document
 from ringward.text.encoding import decode_text
 from ringward.text.limits import read_limited
 from ringward.text.secret_files import secret_problem
-from ringward.validation.schema_files import schema_paths
+from ringward.tools.documents.documents import STANDARD_INPUT, UnusableFile, read_document
+from ringward.tools.schemas.composition import SchemaFile
+from ringward.tools.schemas.formatter import format_schema
+from ringward.tools.validation.schema_files import schema_paths
 
 _UNFORMATTED = 1
 _INVALID = 2

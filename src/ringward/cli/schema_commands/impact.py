@@ -13,8 +13,8 @@ from ringward.cli.node_commands.command import FAILED, read_duration
 from ringward.cli.progress import progress_bar
 from ringward.cli.terminal import give_up, say_line, warn
 from ringward.insight.impact.summary import example_text
-from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.tools.client.connection import CallFailed, NodeClient
 
 ACCESS_CHANGES = 3
 """The exit code of --fail-on-gain and --fail-on-loss."""

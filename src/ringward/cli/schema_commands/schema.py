@@ -37,23 +37,23 @@ from ringward.cli.schema_commands.types import types
 from ringward.cli.terminal import give_up, say, warn
 from ringward.model.caller import Allowance
 from ringward.model.errors import InvalidSchema, LimitExceeded
-from ringward.node_access.cel_text import NotPrintable
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.pages import pages, read_schema, read_version, schema_versions
-from ringward.node_access.retries import TRANSIENT
-from ringward.node_access.schema_diff import compiled_changes
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
-from ringward.schema.composition import ComposedSchema
 from ringward.schema.rename_steps import RenameEffect
 from ringward.schema.syntax.parser import parse_schema
 from ringward.schema.syntax.printer import print_schema, shown_text
-from ringward.transfer.backup.catalog import read_latest_version, read_text, write_version
-from ringward.transfer.backup.rename_history import may_rename
-from ringward.transfer.orphans import ended_renames, find_copied, find_orphans, find_revived, orphan_lines
-from ringward.transfer.refusals import if_implemented
+from ringward.tools.client.cel_text import NotPrintable
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.client.pages import pages, read_schema, read_version, schema_versions
+from ringward.tools.client.retries import TRANSIENT
+from ringward.tools.client.schema_diff import compiled_changes
+from ringward.tools.schemas.composition import ComposedSchema
+from ringward.tools.transfer.backup.catalog import read_latest_version, read_text, write_version
+from ringward.tools.transfer.backup.rename_history import may_rename
+from ringward.tools.transfer.orphans import ended_renames, find_copied, find_orphans, find_revived, orphan_lines
+from ringward.tools.transfer.refusals import if_implemented
 
 _RENAME_CANCELLED = (
     "the version, with the rows that its rename copies or deletes, is either complete or has not happened; see"

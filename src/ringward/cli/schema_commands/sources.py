@@ -14,12 +14,12 @@ from ringward.cli.node_commands.command import FAILED
 from ringward.cli.terminal import give_up, warn
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.composition import ComposedSchema, SchemaFile
 from ringward.schema.faults import schema_problems
-from ringward.text.documents import UnusableFile, read_document
-from ringward.transfer.store_validation import translated_schema
-from ringward.validation.reader import schema_of, tenant_of
-from ringward.validation.schema_files import is_folder, read_schema_files
+from ringward.tools.documents.documents import UnusableFile, read_document
+from ringward.tools.schemas.composition import ComposedSchema, SchemaFile
+from ringward.tools.transfer.store_validation import translated_schema
+from ringward.tools.validation.reader import schema_of, tenant_of
+from ringward.tools.validation.schema_files import is_folder, read_schema_files
 
 schema_argument = click.argument("sources", type=DOCUMENT_PATH, nargs=-1, required=True, metavar="FILE|FOLDER|URL...")
 

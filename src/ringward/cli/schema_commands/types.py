@@ -11,10 +11,10 @@ from ringward.cli.node_commands.command import FAILED
 from ringward.cli.schema_commands.sources import compile_or_exit, load_schema, schema_argument
 from ringward.cli.terminal import give_up
 from ringward.model.errors import InvalidRequest
-from ringward.schema.codegen import NOTICE, go, python, typescript
 from ringward.schema.source import with_line_feeds
 from ringward.text.encoding import decode_text
-from ringward.text.text_file import open_text_writer
+from ringward.tools.documents.text_file import open_text_writer
+from ringward.tools.schemas.codegen import NOTICE, go, python, typescript
 
 OUT_OF_DATE = 1
 

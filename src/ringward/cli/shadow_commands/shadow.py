@@ -22,11 +22,11 @@ from ringward.cli.running import nonblocking_output, raise_open_file_limit, run_
 from ringward.cli.shadow_commands.shadow_process import DIFFERENT
 from ringward.cli.terminal import give_up, require_unix, say_line
 from ringward.model.client_tls import client_context
-from ringward.node_access.connection import NodeAccess, NodeClient
-from ringward.shadow.comparing import ComparisonSettings
-from ringward.shadow.observed import ComparisonQueue
-from ringward.shadow.relay import Relay, RelayRoute
-from ringward.shadow.token_filter import LOOPBACK, grpc_filter, http_filter
+from ringward.tools.client.connection import NodeAccess, NodeClient
+from ringward.tools.shadow.comparing import ComparisonSettings
+from ringward.tools.shadow.observed import ComparisonQueue
+from ringward.tools.shadow.relay import Relay, RelayRoute
+from ringward.tools.shadow.token_filter import LOOPBACK, grpc_filter, http_filter
 
 _EPILOG = """\b
 Examples:

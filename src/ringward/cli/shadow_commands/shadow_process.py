@@ -21,13 +21,13 @@ import msgpack
 
 from ringward.cli.node_commands.command import FAILED
 from ringward.cli.terminal import say, say_line, warn
-from ringward.node_access.connection import connected
-from ringward.shadow.comparing import CallComparer, ComparisonSettings
-from ringward.shadow.observed import MAX_CALL_BYTES
-from ringward.shadow.report import AnswerDifference, ComparisonReport, WriteReport
-from ringward.shadow.system import ComparedSystem
 from ringward.telemetry.logs import LogLevel, configure_logs
 from ringward.text.escapes import printable_json
+from ringward.tools.client.connection import connected
+from ringward.tools.shadow.comparing import CallComparer, ComparisonSettings
+from ringward.tools.shadow.observed import MAX_CALL_BYTES
+from ringward.tools.shadow.report import AnswerDifference, ComparisonReport, WriteReport
+from ringward.tools.shadow.system import ComparedSystem
 
 DIFFERENT = 1
 """The exit code if there was a difference without an explanation."""

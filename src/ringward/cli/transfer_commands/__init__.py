@@ -1,6 +1,6 @@
 """Defines the commands that move data into and out of a node, and that verify it.
 
-These modules handle options, progress and exit codes. The package ``ringward.transfer`` does most of the work.
+These modules handle options, progress and exit codes. The package ``ringward.tools.transfer`` does most of the work.
 
 import_data.py     import, from a file or an export folder
 import_target.py   writes the schema of an imported file

@@ -18,18 +18,18 @@ from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_
 from ringward.cli.terminal import give_up, say_line, warn
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
-from ringward.node_access.cel_text import NotPrintable
-from ringward.node_access.connection import NodeClient
-from ringward.node_access.data_text import DataItem
-from ringward.node_access.pace import JobPace
 from ringward.storage.base import Tenant
-from ringward.text.text_file import TextFile
-from ringward.transfer.backup.catalog import list_tenant_ids
-from ringward.transfer.backup.export_file import ExportFile, encode_row
-from ringward.transfer.backup.folder import read_folder
-from ringward.transfer.backup.schema_versions import is_same_schema
-from ringward.transfer.backup.state import Omission, TenantState, client_for, read_state
-from ringward.transfer.comparing import SetComparison, compare
+from ringward.tools.client.cel_text import NotPrintable
+from ringward.tools.client.connection import NodeClient
+from ringward.tools.client.data_text import DataItem
+from ringward.tools.client.pace import JobPace
+from ringward.tools.documents.text_file import TextFile
+from ringward.tools.transfer.backup.catalog import list_tenant_ids
+from ringward.tools.transfer.backup.export_file import ExportFile, encode_row
+from ringward.tools.transfer.backup.folder import read_folder
+from ringward.tools.transfer.backup.schema_versions import is_same_schema
+from ringward.tools.transfer.backup.state import Omission, TenantState, client_for, read_state
+from ringward.tools.transfer.comparing import SetComparison, compare
 
 DIFFERENT = 1
 

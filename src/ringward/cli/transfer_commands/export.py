@@ -19,16 +19,16 @@ from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, warn
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
-from ringward.node_access.cel_text import NotPrintable
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.data_text import DataItem
-from ringward.node_access.pace import JobPace
 from ringward.schema.syntax.printer import shown_text
-from ringward.text.documents import STANDARD_INPUT
-from ringward.text.text_file import Emit, is_stream, open_text_writer
-from ringward.transfer.backup.catalog import list_tenant_ids
-from ringward.transfer.backup.export_file import ExportRun, write_export
-from ringward.transfer.backup.state import Omission, TenantState, client_for, read_state
+from ringward.tools.client.cel_text import NotPrintable
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.client.data_text import DataItem
+from ringward.tools.client.pace import JobPace
+from ringward.tools.documents.documents import STANDARD_INPUT
+from ringward.tools.documents.text_file import Emit, is_stream, open_text_writer
+from ringward.tools.transfer.backup.catalog import list_tenant_ids
+from ringward.tools.transfer.backup.export_file import ExportRun, write_export
+from ringward.tools.transfer.backup.state import Omission, TenantState, client_for, read_state
 
 _PROGRESS_EVERY_ROWS = 1000
 _VALIDATION_SUFFIXES = (".yaml", ".yml")

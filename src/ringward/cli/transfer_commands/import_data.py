@@ -23,28 +23,28 @@ from ringward.cli.transfer_commands.import_target import ImportTarget
 from ringward.cli.transfer_commands.memory import collect_garbage_rarely
 from ringward.config.postgres_uri import is_postgres_address
 from ringward.model.errors import RulesUnavailable
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.pace import JobPace
-from ringward.node_access.pages import schema_versions
-from ringward.node_access.retries import TRANSIENT
 from ringward.schema.compiled import CompiledSchema
-from ringward.text.documents import STANDARD_INPUT, UnusableFile
-from ringward.text.text_file import TextFile
-from ringward.transfer.backup.export_file import ExportFile, is_export
-from ringward.transfer.backup.folder import ExportFolder, read_folder
-from ringward.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
-from ringward.transfer.backup.state import client_for
-from ringward.transfer.bans_first import StagedImport
-from ringward.transfer.file_source import FileSource
-from ringward.transfer.files.reading import FileOptions, RowFilter
-from ringward.transfer.files.time_columns import parse_date_format, parse_zone
-from ringward.transfer.import_log import ImportLog
-from ringward.transfer.ledger import WrittenDefinitions
-from ringward.transfer.opening import open_source
-from ringward.transfer.resuming import FinishedImports, ResumableImport, WriteOptions
-from ringward.transfer.source import RowRules
-from ringward.transfer.state_files import SavedRequestId, forget_files, unfinished_addresses
-from ringward.transfer.writing import copying
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.client.pace import JobPace
+from ringward.tools.client.pages import schema_versions
+from ringward.tools.client.retries import TRANSIENT
+from ringward.tools.documents.documents import STANDARD_INPUT, UnusableFile
+from ringward.tools.documents.text_file import TextFile
+from ringward.tools.transfer.backup.export_file import ExportFile, is_export
+from ringward.tools.transfer.backup.folder import ExportFolder, read_folder
+from ringward.tools.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
+from ringward.tools.transfer.backup.state import client_for
+from ringward.tools.transfer.bans_first import StagedImport
+from ringward.tools.transfer.file_source import FileSource
+from ringward.tools.transfer.files.reading import FileOptions, RowFilter
+from ringward.tools.transfer.files.time_columns import parse_date_format, parse_zone
+from ringward.tools.transfer.import_log import ImportLog
+from ringward.tools.transfer.ledger import WrittenDefinitions
+from ringward.tools.transfer.opening import open_source
+from ringward.tools.transfer.resuming import FinishedImports, ResumableImport, WriteOptions
+from ringward.tools.transfer.source import RowRules
+from ringward.tools.transfer.state_files import SavedRequestId, forget_files, unfinished_addresses
+from ringward.tools.transfer.writing import copying
 
 REJECTED = 1
 

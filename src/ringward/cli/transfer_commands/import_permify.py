@@ -15,17 +15,17 @@ import click
 from ringward.cli.node_commands.command import FAILED
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, say_line, warn
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.pace import JobPace
-from ringward.node_access.retries import TRANSIENT, next_pause_s
-from ringward.text.documents import UnusableFile
-from ringward.transfer.comparing import SetComparison
-from ringward.transfer.ledger import WritesLost
-from ringward.transfer.permify.database import PermifyDatabase, PermifySnapshot, PermifyUnavailable
-from ringward.transfer.permify.mirror import Mirror
-from ringward.transfer.permify.tenant_mirror import MirrorOptions, TenantReport
-from ringward.transfer.state_files import SavedRequestId
-from ringward.transfer.writing import copying
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.client.pace import JobPace
+from ringward.tools.client.retries import TRANSIENT, next_pause_s
+from ringward.tools.documents.documents import UnusableFile
+from ringward.tools.transfer.comparing import SetComparison
+from ringward.tools.transfer.ledger import WritesLost
+from ringward.tools.transfer.permify.database import PermifyDatabase, PermifySnapshot, PermifyUnavailable
+from ringward.tools.transfer.permify.mirror import Mirror
+from ringward.tools.transfer.permify.tenant_mirror import MirrorOptions, TenantReport
+from ringward.tools.transfer.state_files import SavedRequestId
+from ringward.tools.transfer.writing import copying
 
 __all__ = ("MirrorOptions", "import_permify")
 

@@ -11,18 +11,18 @@ from ringward.cli.terminal import give_up, say
 from ringward.model.attributes import AttributeKind
 from ringward.model.caller import Allowance
 from ringward.model.errors import InvalidSchema, LimitExceeded
-from ringward.node_access.cel_text import NotPrintable
-from ringward.node_access.connection import NodeClient
-from ringward.node_access.pages import read_schema, schema_versions
-from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.faults import likely_cause
-from ringward.transfer.backup.catalog import read_latest_version, read_versions, schema_writer, write_version
-from ringward.transfer.backup.rename_history import may_rename
-from ringward.transfer.file_source import FileSource
-from ringward.transfer.orphans import report_orphans
-from ringward.transfer.write_order import WriteOrder
+from ringward.tools.client.cel_text import NotPrintable
+from ringward.tools.client.connection import NodeClient
+from ringward.tools.client.pages import read_schema, schema_versions
+from ringward.tools.client.schema_text import print_definition
+from ringward.tools.transfer.backup.catalog import read_latest_version, read_versions, schema_writer, write_version
+from ringward.tools.transfer.backup.rename_history import may_rename
+from ringward.tools.transfer.file_source import FileSource
+from ringward.tools.transfer.orphans import report_orphans
+from ringward.tools.transfer.write_order import WriteOrder
 
 
 class ImportTarget:

@@ -19,31 +19,31 @@ from ringward.cli.terminal import give_up, say, warn
 from ringward.cli.transfer_commands.memory import collect_garbage_rarely
 from ringward.model.errors import AuthzError, FailedPrecondition
 from ringward.model.renames.log import RenameLog
-from ringward.node_access.cel_text import NotPrintable
-from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
-from ringward.node_access.pages import read_schema
-from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.sdk.operations import Scope
 from ringward.sdk.rows import StoredRows, held_back_repair
 from ringward.storage.base import SchemaRecord
-from ringward.text.documents import read_document
 from ringward.text.escapes import one_line, printable
-from ringward.transfer.backup.catalog import read_latest_version, read_versions
-from ringward.transfer.backup.rename_history import renames_in
-from ringward.transfer.ledger import WriteLedger
-from ringward.transfer.reconcile.database import ReadFailed, Shards
-from ringward.transfer.reconcile.ended_grants import EndedGrants
-from ringward.transfer.reconcile.queries import Query, read_queries
-from ringward.transfer.reconcile.reconciling import (
+from ringward.tools.client.cel_text import NotPrintable
+from ringward.tools.client.connection import DEPTH, CallFailed, NodeClient
+from ringward.tools.client.pages import read_schema
+from ringward.tools.client.schema_text import print_definition
+from ringward.tools.documents.documents import read_document
+from ringward.tools.transfer.backup.catalog import read_latest_version, read_versions
+from ringward.tools.transfer.backup.rename_history import renames_in
+from ringward.tools.transfer.ledger import WriteLedger
+from ringward.tools.transfer.reconcile.database import ReadFailed, Shards
+from ringward.tools.transfer.reconcile.ended_grants import EndedGrants
+from ringward.tools.transfer.reconcile.queries import Query, read_queries
+from ringward.tools.transfer.reconcile.reconciling import (
     MAX_DELETIONS,
     ReconcileOptions,
     Reconciler,
     ReconcileReport,
     RepairRefused,
 )
-from ringward.transfer.reconcile.sides import ApplicationSide
+from ringward.tools.transfer.reconcile.sides import ApplicationSide
 
 DIFFERENT = 1
 

@@ -15,10 +15,10 @@ from ringward.cli.terminal import say, say_json, say_line
 from ringward.cli.validation_commands.validate import UNUSABLE, print_problems, print_summary, run_assertions
 from ringward.model.errors import AuthzError
 from ringward.schema.compiler import compile_schema
-from ringward.text.documents import read_document
-from ringward.validation.coverage import Coverage, EntityCoverage, Share, coverage_of
-from ringward.validation.reader import read_validation_file
-from ringward.validation.runner import AssertionResult, Result
+from ringward.tools.documents.documents import read_document
+from ringward.tools.validation.coverage import Coverage, EntityCoverage, Share, coverage_of
+from ringward.tools.validation.reader import read_validation_file
+from ringward.tools.validation.runner import AssertionResult, Result
 
 _PERCENT = click.IntRange(0, 100)
 

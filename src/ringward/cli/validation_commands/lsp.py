@@ -21,6 +21,6 @@ def lsp() -> None:
     """
     if find_spec("pygls") is None:
         give_up(f"the language server needs pygls, which is not installed: {install_command('lsp')}")
-    from ringward.lsp.server import serve  # noqa: PLC0415 - help must work without the extra
+    from ringward.tools.lsp.server import serve  # noqa: PLC0415 - help must work without the extra
 
     raise click.exceptions.Exit(serve())

@@ -16,15 +16,15 @@ from ringward.cli.node_commands.output import format_options
 from ringward.cli.progress import progress_shown
 from ringward.cli.schema_commands.sources import compile_or_exit, load_schema
 from ringward.cli.terminal import give_up, say
-from ringward.insight.replay.batches import replay_checks
-from ringward.insight.replay.comparison import ReplayComparison, ReplayedBatch
-from ringward.insight.replay.record_reader import RecordReader
-from ringward.insight.replay.report_text import result_lines, text_lines
-from ringward.insight.replay.reports import REPORTS, ReplayReport, form_of
-from ringward.insight.replay.summary import ReplaySummary
-from ringward.node_access.connection import NodeClient
-from ringward.text.documents import STANDARD_INPUT, UnusableFile
-from ringward.text.text_file import open_text_writer
+from ringward.tools.client.connection import NodeClient
+from ringward.tools.documents.documents import STANDARD_INPUT, UnusableFile
+from ringward.tools.documents.text_file import open_text_writer
+from ringward.tools.replay.batches import replay_checks
+from ringward.tools.replay.comparison import ReplayComparison, ReplayedBatch
+from ringward.tools.replay.record_reader import RecordReader
+from ringward.tools.replay.report_text import result_lines, text_lines
+from ringward.tools.replay.reports import REPORTS, ReplayReport, form_of
+from ringward.tools.replay.summary import ReplaySummary
 
 FLIPPED = 1  # the exit code if an answer has changed from allowed to denied, or the other way round
 

@@ -16,14 +16,14 @@ from ringward.node.node import open_services
 from ringward.node.settings import NodeSettings
 from ringward.schema.faults import schema_problems
 from ringward.schema.source import MAX_SCHEMA_BYTES
-from ringward.text.documents import UnusableFile, read_document
-from ringward.transfer.store_validation import read_store
-from ringward.transfer.validation_folder import validation_files_in
-from ringward.validation.admission import admit_data, file_warnings
-from ringward.validation.clients import InProcessClient, ServiceClient
-from ringward.validation.file import ValidationFile
-from ringward.validation.reader import read_validation_file
-from ringward.validation.runner import (
+from ringward.tools.documents.documents import UnusableFile, read_document
+from ringward.tools.transfer.store_validation import read_store
+from ringward.tools.transfer.validation_folder import validation_files_in
+from ringward.tools.validation.admission import admit_data, file_warnings
+from ringward.tools.validation.clients import InProcessClient, ServiceClient
+from ringward.tools.validation.file import ValidationFile
+from ringward.tools.validation.reader import read_validation_file
+from ringward.tools.validation.runner import (
     Assertion,
     AssertionResult,
     Result,
@@ -32,7 +32,7 @@ from ringward.validation.runner import (
     load,
     run_assertion,
 )
-from ringward.validation.schema_files import is_folder, refuse_special_file
+from ringward.tools.validation.schema_files import is_folder, refuse_special_file
 
 UNUSABLE = 2  # the exit code for a file that cannot be run at all
 

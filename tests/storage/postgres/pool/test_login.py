@@ -12,15 +12,15 @@ import pytest
 import trustme
 from structlog.testing import capture_logs
 
-from ringward.local.postgres_server import programs_folder
 from ringward.model.errors import StorageFailed, Unavailable
 from ringward.storage.postgres.admin.readiness import open_connection, wait_for_server
 from ringward.storage.postgres.pool import idle_connections, login, passwords
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
-from ringward.text.documents import UnusableFile
-from ringward.transfer.permify.database import PermifyDatabase, PermifyUnavailable
-from ringward.transfer.reconcile.database import ReadFailed, open_database
+from ringward.tools.documents.documents import UnusableFile
+from ringward.tools.local.postgres_server import programs_folder
+from ringward.tools.transfer.permify.database import PermifyDatabase, PermifyUnavailable
+from ringward.tools.transfer.reconcile.database import ReadFailed, open_database
 from tests.support.eventually import eventually, wait_until
 from tests.support.passwords import MountedSecret, ask_for_passwords, set_password
 from tests.support.patience import NEVER_S, PATIENCE_S

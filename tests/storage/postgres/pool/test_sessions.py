@@ -17,7 +17,7 @@ from ringward.storage.postgres.pool import stalled
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.write.locks import lock_statement, locks_on_tenant
-from ringward.transfer.reconcile.database import open_database
+from ringward.tools.transfer.reconcile.database import open_database
 from tests.support.database_proxy import database_proxy
 from tests.support.eventually import eventually
 from tests.support.patience import NEVER_S

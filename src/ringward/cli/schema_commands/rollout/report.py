@@ -9,8 +9,8 @@ from ringward.cli.schema_commands.findings import changes_value, copied_value, f
 from ringward.cli.schema_commands.impact import ImpactOptions, print_impacts
 from ringward.cli.schema_commands.rollout.tenants import UNUSABLE_SCHEMA, SchemaStatus, TenantRollout, compile_cached
 from ringward.cli.terminal import say, say_line
-from ringward.node_access.schema_diff import SchemaChange, compiled_changes
 from ringward.schema.compiled import CompiledSchema
+from ringward.tools.client.schema_diff import SchemaChange, compiled_changes
 
 _MAX_NAMED = 10
 _LABELS = {SchemaStatus.OUTDATED: "to be changed", SchemaStatus.NO_SCHEMA: "without a schema"}

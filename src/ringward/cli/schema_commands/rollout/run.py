@@ -28,12 +28,12 @@ from ringward.cli.schema_commands.rollout.report import Tenants, lines_of
 from ringward.cli.schema_commands.rollout.tenants import UNUSABLE_SCHEMA, SchemaStatus, TenantRollout, fingerprint
 from ringward.cli.schema_commands.sources import compile_or_exit, load_schema
 from ringward.cli.terminal import console, give_up, say, warn
-from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.composition import ComposedSchema
-from ringward.transfer.backup.catalog import list_tenant_ids
-from ringward.transfer.backup.state import client_for
-from ringward.transfer.orphans import orphan_lines
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.schemas.composition import ComposedSchema
+from ringward.tools.transfer.backup.catalog import list_tenant_ids
+from ringward.tools.transfer.backup.state import client_for
+from ringward.tools.transfer.orphans import orphan_lines
 
 DIFFERENT_TENANTS = 4
 """The exit code if tenants with a different schema were left out unasked."""

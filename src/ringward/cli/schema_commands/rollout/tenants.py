@@ -19,18 +19,18 @@ from ringward.cli.node_commands.warnings import stored_warnings
 from ringward.cli.schema_commands.impact import REFUSALS, ImpactOptions, comparison_of, failure_message
 from ringward.cli.schema_commands.rollout.common_schemas import SchemaHistory
 from ringward.model.errors import InvalidSchema, LimitExceeded
-from ringward.node_access.cel_text import NotPrintable
-from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.data_text import DataPattern
-from ringward.node_access.pages import read_items, schema_versions
-from ringward.node_access.schema_diff import statements_of
 from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
 from ringward.schema.compiled import CompiledSchema, Rewrite, RewriteOperator, RuleCall, SetOperation
 from ringward.schema.compiler import compile_schema
 from ringward.schema.rename_steps import RenameEffect, rename_steps
-from ringward.transfer.backup.catalog import read_latest_version, read_versions, schema_writer, write_version
-from ringward.transfer.backup.rename_history import may_rename
-from ringward.transfer.orphans import CopiedRows, Orphans, find_copied, find_orphans, find_revived
+from ringward.tools.client.cel_text import NotPrintable
+from ringward.tools.client.connection import CallFailed, NodeClient
+from ringward.tools.client.data_text import DataPattern
+from ringward.tools.client.pages import read_items, schema_versions
+from ringward.tools.client.schema_diff import statements_of
+from ringward.tools.transfer.backup.catalog import read_latest_version, read_versions, schema_writer, write_version
+from ringward.tools.transfer.backup.rename_history import may_rename
+from ringward.tools.transfer.orphans import CopiedRows, Orphans, find_copied, find_orphans, find_revived
 
 # The errors of a stored schema that cannot be compiled or printed here.
 UNUSABLE_SCHEMA = (InvalidSchema, LimitExceeded, NotPrintable)

@@ -1,0 +1,195 @@
+"""Imports a source in the stages of ``write_order.py``, by reading it once for each.
+
+The first reading writes the bans, and finds the rejected rows that may be bans. The second is left out if no row can
+both deny and allow. Only the last reading, which writes the grants, counts the rows, saves the rejected ones and
+advances the saved position. A resumed import skips the rows of the earlier stages by its journal.
+
+A row with items of several stages is written in parts. A schema without bans needs only the last reading.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import Protocol
+
+from ringward.tools.transfer.import_log import ImportProgress
+from ringward.tools.transfer.importing import ProgressLog
+from ringward.tools.transfer.source import (
+    ALREADY_WRITTEN,
+    ImportSource,
+    Rejected,
+    Row,
+    RowPart,
+    RowRules,
+    SpanningCells,
+    has_ended,
+)
+from ringward.tools.transfer.write_order import Stage, WriteOrder
+
+
+class RunImport(Protocol):
+    """Runs ``import_rows`` with the caller's rules, writer and options."""
+
+    def __call__(self, source: ImportSource, log: ProgressLog, part: str, /) -> None:
+        """Import the rows after the log's position."""
+        ...
+
+
+class StagedImport:
+    """Writes the stages of one import: call ``write_bans``, and then ``write_grants``.
+
+    If a source ends early on request, call the same method again with one that goes on.
+
+    Args:
+        after: The position up to which all stages are known to be written.
+        stops_at_rejected_ban: Whether ``write_bans`` writes nothing that may allow, once ``rejected_bans`` is not 0.
+
+    Attributes:
+        rejected_bans: The number of rejected rows that may be bans.
+        first_rejected_ban: The line of one such row, and the reason.
+    """
+
+    def __init__(self, order: WriteOrder, rules: RowRules, *, after: int, stops_at_rejected_ban: bool) -> None:
+        self.rejected_bans = 0
+        self.first_rejected_ban = ""
+        self._order = order
+        self._rules = rules
+        self._stops_at_rejected_ban = stops_at_rejected_ban
+        self._refused: dict[int, str] = {}  # why the node refused an item, by the position of its row
+        self._logs = {stage: _StageLog(after, self._note_refused) for stage in (Stage.BANS, Stage.MIXED)}
+        self._has_mixed = False
+
+    @property
+    def written(self) -> int:
+        """The number of items that the stages before the grants have written."""
+        return sum(log.progress.written for log in self._logs.values())
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether no grant may be written."""
+        return self._stops_at_rejected_ban and self.rejected_bans > 0
+
+    def write_bans(self, source: ImportSource, run: RunImport, *, is_cut: Callable[[], bool] = lambda: False) -> None:
+        """Write all items that may be bans.
+
+        Args:
+            is_cut: Returns whether the source has ended early.
+        """
+        if not self._order.has_bans:
+            return
+        self._write_stage(Stage.BANS, source, run)
+        if self._has_mixed and not (self.is_stopped or is_cut()):
+            self._write_stage(Stage.MIXED, source, run)
+
+    def write_grants(self, source: ImportSource, run: RunImport, log: ProgressLog) -> None:
+        """Write the other items, and record the outcome of every row in the log."""
+        if self._order.has_bans:
+            source = _FilteredSource(source, self._rest_of)
+        run(source, log, part_name(self._order, Stage.GRANTS))
+
+    def _write_stage(self, stage: Stage, source: ImportSource, run: RunImport) -> None:
+        log = self._logs[stage]
+        selection = _FilteredSource(source, partial(self._parts_of, stage))
+        run(selection, log, part_name(self._order, stage))
+        log.progress.position = max(log.progress.position, selection.last)
+
+    def _parts_of(self, stage: Stage, rows: Iterator[Row]) -> Iterator[Row]:
+        """Yield the items of a stage before the grants, from the rows that are not rejected."""
+        stage_of = self._order.stage_of
+        fault_of = self._rules.fault_of
+        is_first = stage is Stage.BANS
+        for row in rows:
+            stages = [*map(stage_of, row.items)]
+            if not (is_first or stage in stages):
+                continue
+            if fault := next(filter(None, map(fault_of, row.items)), ""):
+                if is_first and self._may_hold_ban(row):
+                    self._note_rejected_ban(row, fault)
+                continue
+            if Stage.MIXED in stages:
+                self._has_mixed = True
+            if stage in stages and row.position not in self._refused:
+                yield _part_of(row, stages, stage)
+
+    def _rest_of(self, rows: Iterator[Row]) -> Iterator[Row]:
+        """Yield every row, without the items that are written."""
+        stage_of = self._order.stage_of
+        for row in rows:
+            stages = [*map(stage_of, row.items)]
+            is_untouched = Stage.BANS not in stages and Stage.MIXED not in stages
+            if is_untouched or any(map(self._rules.fault_of, row.items)) or all(map(has_ended, row.items)):
+                yield row
+            elif row.position in self._refused:
+                yield row._replace(items=[Rejected(self._refused[row.position])])
+            elif Stage.GRANTS in stages:
+                yield _part_of(row, stages, Stage.GRANTS)
+            else:
+                yield Row(row.position, ALREADY_WRITTEN, row.cells, row.line)
+
+    def _may_hold_ban(self, row: Row) -> bool:
+        return isinstance(row.cells, SpanningCells) or any(map(self._order.may_be_meant_as_ban, row.items))
+
+    def _note_refused(self, row: Row, reason: str) -> None:
+        self._refused[row.position] = reason
+        self._note_rejected_ban(row, reason)
+
+    def _note_rejected_ban(self, row: Row, reason: str) -> None:
+        self.rejected_bans += 1
+        self.first_rejected_ban = self.first_rejected_ban or f"line {row.line or row.position}: {reason}"
+
+
+def part_name(order: WriteOrder, stage: Stage) -> str:
+    """Return the journal's name for the parts of rows in a stage; under other stages, a row has other parts."""
+    return f"{stage.name.lower()} {order.digest}"
+
+
+def _part_of(row: Row, stages: Sequence[Stage], stage: Stage) -> Row:
+    if stages.count(stage) == len(stages):
+        return row
+    items = [item for item, its_stage in zip(row.items, stages, strict=True) if its_stage is stage]
+    return RowPart(row.position, items, row.cells, row.line)
+
+
+class _FilteredSource:
+    """An ``ImportSource`` that passes the rows of another through a function.
+
+    Attributes:
+        last: The position of the last row that was read.
+    """
+
+    def __init__(self, source: ImportSource, select: Callable[[Iterator[Row]], Iterator[Row]]) -> None:
+        self.last = 0
+        self.columns = source.columns
+        self.schemas = source.schemas
+        self.share_read = source.share_read
+        self._source = source
+        self._select = select
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """See ``ImportSource``."""
+        return self._select(self._read(after))
+
+    def _read(self, after: int) -> Iterator[Row]:
+        for row in self._source.rows(after):
+            self.last = row.position
+            self.columns = self._source.columns  # a table knows them only once it is read
+            yield row
+
+
+class _StageLog:
+    """A ``ProgressLog`` that is not saved."""
+
+    def __init__(self, position: int, on_refused: Callable[[Row, str], None]) -> None:
+        self.progress = ImportProgress(position=position)
+        self._on_refused = on_refused
+
+    def settle(self, position: int, written: int, rejected: Sequence[tuple[Row, str]], columns: Sequence[str]) -> None:  # noqa: ARG002
+        """See ``ProgressLog``."""
+        self.progress.position = position
+        self.progress.written += written
+        for row, reason in rejected:
+            self._on_refused(row, reason)
+
+    def save(self) -> None:
+        """Do nothing."""

@@ -1,0 +1,204 @@
+"""Applies the checks that rows of every file format get: wildcards, damaged ids, and names of other systems."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Iterable, Iterator, Sequence
+
+from ringward.model.attributes import MISTYPED_LIST, Attribute
+from ringward.model.errors import InvalidRequest
+from ringward.model.periods import ALWAYS, Relationship
+from ringward.schema.compiled import CompiledSchema
+from ringward.tools.client.data_text import DataItem
+from ringward.tools.transfer.files.condition_cells import VALUES_ADVICE
+from ringward.tools.transfer.files.reading import FileReader, ReadContext
+from ringward.tools.transfer.foreign.grants import Grants
+from ringward.tools.transfer.foreign.names import RowNames
+from ringward.tools.transfer.source import Conditional, Rejected, Row, RowItem, has_ended
+
+# The name of each group is a key of _REJECTIONS or _WARNINGS.
+_SUSPECT_ID = re.compile(
+    r"(?P<wildcard>\*)|(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d+[.,]0+)"
+    r"|(?P<missing>NaN|nan|NULL|null|None|N/A|NA|undefined)"
+    r"|(?P<quoted>'.*'|'\d+)"
+).fullmatch
+_SUSPECT_CHARACTERS = re.compile(
+    r"(?P<misread>[\xc2\xc3][\xa1-\xbf]|\xe2\u20ac)|(?P<typographic>[\u2010-\u2015\u2018-\u201f])"
+).search
+_ENDED = "a relationship has ended, and is skipped"
+_NO_VALUES = (
+    "a row has the condition {!r} but no column for its values, so each request may choose all of them, limits too;"
+    f" {VALUES_ADVICE}"
+)
+_REJECTIONS = {
+    "wildcard": "is a wildcard only as a subject whose relation declares it, as in @user:*",
+    "shortened": "is a number that a spreadsheet has shortened",
+}
+_WARNINGS = {
+    "point": "whole numbers seem to have got a decimal point; 7.0 and 7 are different ids",
+    "missing": "an id looks like a missing value, and is taken literally",
+    "quoted": "an id seems to be quoted with apostrophes, which are stored as part of it",
+    "misread": "an id looks like UTF-8 that was read in another encoding, and is taken literally",
+    "typographic": "an id has a typographic quote or dash, as word processors insert; it differs from ' and -",
+    "decomposed": "an id is not in Unicode's composed form (NFC); it differs from the composed id that looks the same",
+}
+
+
+class FileSource(FileReader):
+    """The checked rows of a file, as an ``ImportSource``.
+
+    Args:
+        is_native: Whether the file is a validation file or a schema of Ringward, whose ids and names are taken as they
+            are.
+    """
+
+    def __init__(self, reader: FileReader, context: ReadContext, *, is_native: bool = False) -> None:
+        self.warnings = context.warnings
+        self.files = context.files
+        self.shape = context.shape
+        self.tenant = reader.tenant
+        self._reader = reader
+        self._is_native = is_native
+        self._has_schema = False
+        self._checks_ids = not context.options.literal_ids
+        self._renamed = context.renamed
+        self._schema: CompiledSchema | None = None
+        self._names: RowNames | None = None
+        self._grants: Grants | None = None
+
+    def use_schema(self, schema: CompiledSchema | None, versions: Iterable[CompiledSchema] = ()) -> None:
+        """Set the schema that the rows are written under, and forget earlier rows.
+
+        Args:
+            versions: The tenant's schema versions, for ``Grants``.
+        """
+        self._schema = schema
+        if schema and not self._is_native:
+            self._names = RowNames(schema, self._renamed if self._has_schema else None, self.warnings.add)
+            self._grants = Grants(schema, self.warnings.add, versions=versions) or None
+
+    def check_columns(self) -> Sequence[str]:
+        """See ``FileReader``."""
+        with self.warnings.muted():
+            return self._reader.check_columns()
+
+    def has_schema(self) -> bool:
+        """See ``FileReader``."""
+        return self._reader.has_schema()
+
+    def schemas(self) -> Sequence[str]:
+        """See ``ImportSource``."""
+        schemas = self._reader.schemas()
+        self._has_schema = bool(schemas)
+        return schemas
+
+    def share_read(self) -> float | None:
+        """See ``ImportSource``."""
+        return self._reader.share_read()
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """See ``ImportSource``."""
+        row = None
+        # With grants, a resumed import reads from the start: a row may conflict with one before the interruption.
+        for row in self._reader.rows(0 if self._grants else after):
+            self.columns = self._reader.columns
+            checked = self.checked(row)
+            if row.position > after:
+                yield checked
+        if row is None and not after:
+            content = "has only a schema" if self.has_schema() else "is empty"
+            self.warnings.add(f"{self.files[0].place} {content}: no relationships or attributes were found")
+
+    def checked(self, row: Row) -> Row:
+        """Return a row with the schema's names, and with its suspect items rejected or warned about."""
+        line = row.line or row.position
+        items = []
+        for item in row.items:
+            items.append(self._checked(item, line))  # noqa: PERF401 - a comprehension costs a call in Python 3.11
+        return row if items == row.items else Row(row.position, items, row.cells, row.line)
+
+    def _checked(self, item: RowItem, line: int | str) -> RowItem:
+        try:
+            if isinstance(item, Relationship):
+                key = self._names.relationship(item.key) if self._names else item.key
+                if key is not item.key:
+                    item = Relationship(key, item.period)
+                if self._grants and self._grants.takes_condition(key):
+                    # Even a row without a condition must replace the relationship's other forms.
+                    return self._change(self._grants, Conditional(item), line)
+                if item.period is not ALWAYS and has_ended(item):
+                    self.warnings.add(_ENDED, line, str(item))
+                return self._check_ids(item, line) or item
+            if isinstance(item, Conditional):
+                key, period = item.relationship
+                key = self._names.relationship(key) if self._names else key
+                renamed = item._replace(relationship=Relationship(key, period))
+                return (
+                    self._change(self._grants, renamed, line)
+                    if self._grants
+                    else Rejected(item.reason, [renamed.relationship])
+                )
+        except InvalidRequest as error:
+            meant = item.relationship if isinstance(item, Conditional) else item
+            return Rejected(str(error), [meant] if isinstance(meant, Relationship) else ())
+        return self._checked_attribute(item, line) if isinstance(item, Attribute) else item
+
+    def _change(self, grants: Grants, item: Conditional, line: int | str) -> RowItem:
+        """Return the change that stores a relationship whose relation takes conditions.
+
+        The result is a Relationship if that has ended and is to be skipped, and Rejected if an id is suspect.
+        """
+        change = grants.change(item)
+        if isinstance(change, Relationship):
+            self.warnings.add(_ENDED, line, str(item.relationship))
+            return change
+        if item.may_lack_values:
+            self.warnings.add(_NO_VALUES.format(item.condition), line, str(item.relationship))
+        rejections = (self._check_ids(each, line) for each in change.write if isinstance(each, Relationship))
+        return next((Rejected(each.reason, change.write[:1]) for each in rejections if each), change)
+
+    def _checked_attribute(self, item: Attribute, line: int | str) -> Attribute | Rejected:
+        value = item.value.value
+        if not {"NaN", "nan"}.isdisjoint(value if isinstance(value, tuple) else (value,)):
+            self.warnings.add("a value is the text NaN, which often stands for a missing value", line, str(item))
+        # The reader of a validation file has already warned of mistyped lists.
+        shown = None if self._is_native else item.value.mistyped_list()
+        if shown:
+            self.warnings.add(f"{item.entity_type}${item.name}: {MISTYPED_LIST}", f"{line}: read as {shown}")
+        return self._check_id(item.entity_id, item, line) or item
+
+    def _check_ids(self, item: Relationship, line: int | str) -> Rejected | None:
+        key = item.key
+        entity_id = key.entity_id
+        subject_id = key.subject_id
+        if entity_id.isascii() and subject_id.isascii() and not (_SUSPECT_ID(entity_id) or _SUSPECT_ID(subject_id)):
+            return None
+        entity = self._schema.entities.get(key.entity_type) if self._schema else None
+        if entity and entity.is_wildcard(key.relation, key.subject):
+            # The subject is a wildcard that the relation declares, so only the entity's id can be suspect.
+            return self._check_id(entity_id, item, line)
+        return self._check_id(entity_id, item, line) or self._check_id(subject_id, item, line)
+
+    def _check_id(self, text: str, item: DataItem, line: int | str) -> Rejected | None:
+        kind = _suspicion(text) if self._checks_ids else None
+        if kind is None:
+            return None
+        if self._is_native:
+            if kind == "wildcard":
+                self.warnings.add("* is stored as a plain id: its relation declares no wildcard", line)
+        elif kind in _REJECTIONS:
+            return Rejected(f"{text} {_REJECTIONS[kind]}; --literal-ids stores it as a plain id", [item])
+        else:
+            self.warnings.add(_WARNINGS[kind], line, text)
+        return None
+
+
+def _suspicion(text: str) -> str | None:
+    """Return the key of the rejection or warning for an id; None if it looks intact."""
+    found = _SUSPECT_ID(text)
+    if not (found or text.isascii()):
+        found = _SUSPECT_CHARACTERS(text)
+        if not (found or unicodedata.is_normalized("NFC", text)):
+            return "decomposed"
+    return found.lastgroup if found else None
