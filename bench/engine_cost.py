@@ -20,8 +20,8 @@ from ringward.bench.machine import machine
 from ringward.bench.workloads.drive import DRIVE_SCHEMA, DriveData, folder_chain, wide_group
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.task_group import kept_running
-from ringward.insight.explain.explainer import Explainer
-from ringward.insight.explain.explanation import ExplainRequest
+from ringward.explain.explainer import Explainer
+from ringward.explain.explanation import ExplainRequest
 from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.node.check_stack import CheckStack

@@ -4,7 +4,7 @@ Older snapshots still read the subject's deleted rows, so they must be refused o
 removes the rows therefore adds a row to ``deletions_of_tenants``, which every read checks. That row acts as a horizon
 for this tenant alone: snapshots that see the subject's deletion stay valid. An erasure that removes no rows adds none.
 The erasure's entry names the horizon and the shapes of the removed rows, so that a question about the past can cross
-the horizon where those rows don't matter (``insight/lost_past.py``).
+the horizon where those rows don't matter (``history/lost_past.py``).
 
 Until then the history still has the subject's entries, and an interrupted erasure may never get there. So an erasure
 begins by adding a *mark*, which keeps an undo from restoring them. The mark is a hidden entry whose entity is the

@@ -142,7 +142,7 @@ async def test_not_after_does_not_end_the_wait(caller, held):
 
 
 async def test_an_erasure_removes_decisions_that_were_logged_during_the_lease(caller, held, monkeypatch):
-    monkeypatch.setattr("ringward.insight.erasure.SETTLE_S", 0.0)
+    monkeypatch.setattr("ringward.corrections.erasure.SETTLE_S", 0.0)
     check = CALLS["permissionCheck"]
     call = CALLS["erasureErase"].having(subject=check.body["subject"], dry_run=False)
     erasure = await held.holding(caller.succeed(call))
@@ -191,7 +191,7 @@ async def test_a_watch_waits_before_it_ends_for_the_deletion_of_its_tenant(clien
 @pytest.mark.parametrize("caller", ["grpc", "rest"], indirect=True)
 @pytest.mark.parametrize("change", [delete_tenant, erase_subject])
 async def test_the_refusal_of_a_token_waits_since_it_tells_of_a_deletion(caller, held, change, monkeypatch):
-    monkeypatch.setattr("ringward.insight.erasure.SETTLE_S", 0.0)
+    monkeypatch.setattr("ringward.corrections.erasure.SETTLE_S", 0.0)
     token = (await caller.succeed(CALLS["dataWrite"]))["snap_token"]
     await change(caller)
     for name in ("watch", "feedWatch", "dataReadRelationships", "dataReadAttributes", "relationshipsRead"):

@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from ringward.engine.lookup.reverse_expand import reverse_expand
 from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import ENTRY_BYTES, SchemaCatalog, WantedVersion
-from ringward.insight.replay.masked_rules import masked_plan
+from ringward.explain.replay.masked_rules import masked_plan
 from ringward.model.tuples import SubjectRef
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import version_digest

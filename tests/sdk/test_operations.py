@@ -220,7 +220,7 @@ async def test_a_dry_run_of_erase_names_the_bans(authz):
 
 
 async def test_erase_lifts_a_ban_only_on_request(authz, monkeypatch):
-    monkeypatch.setattr("ringward.insight.erasure.SETTLE_S", 0)
+    monkeypatch.setattr("ringward.corrections.erasure.SETTLE_S", 0)
     await authz.write("document:2#blocked@user:zoe")
     with pytest.raises(PreconditionFailed, match=r"keep_bans.*lift_bans"):
         await authz.erase("user:zoe")

@@ -28,9 +28,9 @@ from ringward.convert import (
     tuple_filter_from_proto,
 )
 from ringward.engine.check.check import check
-from ringward.insight.explain.explainer import Explainer
-from ringward.insight.lost_past import PastScope, PermissionScope, RowScope
-from ringward.insight.moments import Moment, Moments
+from ringward.explain.explainer import Explainer
+from ringward.history.lost_past import PastScope, PermissionScope, RowScope
+from ringward.history.moments import Moment, Moments
 from ringward.insight.service import explain_request_of, explanation_to_proto
 from ringward.model.check import CheckAnswer, CheckRequest
 from ringward.model.current_call import current_call

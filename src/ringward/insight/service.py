@@ -19,10 +19,10 @@ from ringward.convert import (
     tuple_from_proto,
     tuple_to_proto,
 )
-from ringward.insight.context_mask import EVERYTHING
-from ringward.insight.decision_log.streams import DecisionStreams
-from ringward.insight.explain.explainer import Explainer
-from ringward.insight.explain.explanation import (
+from ringward.decision_log.context_mask import EVERYTHING
+from ringward.decision_log.streams import DecisionStreams
+from ringward.explain.explainer import Explainer
+from ringward.explain.explanation import (
     Event,
     Evidence,
     ExplainRequest,
@@ -32,10 +32,10 @@ from ringward.insight.explain.explanation import (
     Proposal,
     Step,
 )
-from ringward.insight.explain.text import effect_lines, request_text, text_of
-from ringward.insight.history import author_to_proto, entry_to_proto, history_page
-from ringward.insight.impact.comparer import SchemaComparer
-from ringward.insight.replay.replayer import MaskedContextNeeded, RecordedCheck, ReplayedCheck, Replayer
+from ringward.explain.impact.comparer import SchemaComparer
+from ringward.explain.replay.replayer import MaskedContextNeeded, RecordedCheck, ReplayedCheck, Replayer
+from ringward.explain.text import effect_lines, request_text, text_of
+from ringward.history.entries import author_to_proto, entry_to_proto, history_page
 from ringward.model.check import Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.model.history import SCHEDULE_AUTHOR, UNKNOWN_AUTHOR, HistoryEntry

@@ -28,7 +28,7 @@ from ringward.api.tls import ListenerTls
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants.preload import Preloader
-from ringward.insight.erasure import ErasureService
+from ringward.corrections.erasure import ErasureService
 from ringward.node.activity import PeerTraffic
 from ringward.node.check_stack import CheckStack
 from ringward.node.cluster import Cluster, RingView

@@ -16,8 +16,8 @@ import structlog
 
 from ringward.api.settings import DecisionLogSettings, DecisionSink, WhenFull
 from ringward.cluster.task_group import kept_running
-from ringward.insight.decision_log.group_commit import GroupCommit
-from ringward.insight.decision_log.streams import DecisionStreams
+from ringward.decision_log.group_commit import GroupCommit
+from ringward.decision_log.streams import DecisionStreams
 from ringward.model.backoff import FailureStreak
 from ringward.model.erasure import Erasure
 from ringward.node.cluster import address_of
@@ -28,10 +28,10 @@ from ringward.telemetry.export_queue import CountedQueue, ExportQueue, ExportQue
 from ringward.telemetry.settings import LogSettings
 
 if TYPE_CHECKING:
-    from ringward.insight.decision_log.file import DecisionFile
-    from ringward.insight.decision_log.recorder import DecisionRecorder
-    from ringward.insight.decision_log.search import DecisionSearch
-    from ringward.insight.decision_log.table import DecisionTable
+    from ringward.decision_log.file import DecisionFile
+    from ringward.decision_log.recorder import DecisionRecorder
+    from ringward.decision_log.search import DecisionSearch
+    from ringward.decision_log.table import DecisionTable
 
 log = structlog.get_logger(__name__)
 
@@ -94,9 +94,9 @@ async def opened_decision_log(
     if decisions is None:
         yield NO_DECISION_LOG
         return
-    from ringward.insight.decision_log.recorder import DecisionRecorder
-    from ringward.insight.decision_log.records import DecisionEncoder
-    from ringward.insight.decision_log.slow_checks import SlowCheckRecorder
+    from ringward.decision_log.recorder import DecisionRecorder
+    from ringward.decision_log.records import DecisionEncoder
+    from ringward.decision_log.slow_checks import SlowCheckRecorder
 
     encoder = DecisionEncoder(address_of(settings) if settings.cluster else socket.gethostname(), storage.mark)
     async with AsyncExitStack() as stack:
@@ -106,7 +106,7 @@ async def opened_decision_log(
         removal_failures = FailureStreak()
         send: _Send
         if decisions.sink is DecisionSink.FILE:
-            from ringward.insight.decision_log.file import DecisionFile
+            from ringward.decision_log.file import DecisionFile
 
             search = file = DecisionFile(
                 decisions.path,
@@ -182,7 +182,7 @@ def _queue_settings(decisions: DecisionLogSettings) -> ExportQueueSettings:
 
 
 def _table_of(storage: Storage, decisions: DecisionLogSettings) -> DecisionTable:
-    from ringward.insight.decision_log.table import DecisionTable
+    from ringward.decision_log.table import DecisionTable
     from ringward.storage.postgres.store import PostgresStorage
 
     assert isinstance(storage, PostgresStorage), "the configuration was checked"

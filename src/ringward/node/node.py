@@ -18,7 +18,7 @@ from ringward.api.limits.cluster_limit import opened_cluster_limit
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.services import Services
 from ringward.api.tls import ListenerTls
-from ringward.insight.erasure import ErasureService
+from ringward.corrections.erasure import ErasureService
 from ringward.node.assembly import NodeAssembly, NodeResources
 from ringward.node.check_stack import CheckStack
 from ringward.node.decision_log import NO_DECISION_LOG, opened_decision_log

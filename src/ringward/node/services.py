@@ -24,16 +24,16 @@ from ringward.api.rpc.watch import WatchService
 from ringward.api.services import Services
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.watch.tails import Tails
-from ringward.insight.cascade.plain_delete import RestrictionsService
-from ringward.insight.cascade.service import CascadeService
-from ringward.insight.erasure import ErasureService
-from ringward.insight.explain.explainer import Explainer
-from ringward.insight.impact.comparer import SchemaComparer
-from ringward.insight.moments import Moments
+from ringward.corrections.cascade.plain_delete import RestrictionsService
+from ringward.corrections.cascade.service import CascadeService
+from ringward.corrections.erasure import ErasureService
+from ringward.corrections.undo import UndoService
+from ringward.explain.explainer import Explainer
+from ringward.explain.impact.comparer import SchemaComparer
+from ringward.explain.replay.replayer import Replayer
+from ringward.history.moments import Moments
 from ringward.insight.past import PastService, PresentServices
-from ringward.insight.replay.replayer import Replayer
 from ringward.insight.service import InsightService
-from ringward.insight.undo import UndoService
 from ringward.node.cluster import Cluster
 from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog
 from ringward.node.settings import NodeSettings

@@ -10,9 +10,9 @@ from ringward.api.limits.background import BackgroundCalls
 from ringward.api.rpc.data import ChangesService, DataService
 from ringward.api.rpc.schema import SchemaService
 from ringward.api.services import Services
-from ringward.insight.explain.explainer import Explainer
-from ringward.insight.impact.comparer import SchemaComparer
-from ringward.insight.replay.replayer import Replayer
+from ringward.explain.explainer import Explainer
+from ringward.explain.impact.comparer import SchemaComparer
+from ringward.explain.replay.replayer import Replayer
 from ringward.insight.service import InsightService
 from ringward.node.check_stack import CheckStack
 from ringward.node.decision_log import NO_DECISION_LOG

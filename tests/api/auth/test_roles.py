@@ -167,7 +167,7 @@ def test_read_only_roles_cannot_write():
 
 @EVERY_WAY
 async def test_every_rpc_needs_its_role_and_its_tenant(tmp_path, monkeypatch, way, grpc_transport):
-    monkeypatch.setattr("ringward.insight.erasure.SETTLE_S", 0)
+    monkeypatch.setattr("ringward.corrections.erasure.SETTLE_S", 0)
     refusals = (StatusCode.PERMISSION_DENIED, StatusCode.UNAUTHENTICATED)
     async with serving(tmp_path, grpc_transport) as served:
         call = getattr(served, way)

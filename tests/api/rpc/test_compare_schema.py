@@ -7,7 +7,7 @@ import asyncio
 import grpc
 import pytest
 
-from ringward.insight.impact.comparison import SchemaComparison
+from ringward.explain.impact.comparison import SchemaComparison
 from ringward.proto.base.v1 import service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 

@@ -20,7 +20,7 @@ from ringward.api.settings import (
     WatchSettings,
 )
 from ringward.cluster.tenants.index.budget import IndexBudget
-from ringward.insight import erasure
+from ringward.corrections import erasure
 from ringward.model.errors import Unavailable
 from ringward.node.node import open_node
 from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings, NodeSettings

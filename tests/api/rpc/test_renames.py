@@ -7,7 +7,7 @@ from dataclasses import replace
 import grpc
 import pytest
 
-from ringward.insight import erasure
+from ringward.corrections import erasure
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import (
     changes_pb2,

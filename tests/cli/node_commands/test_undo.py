@@ -234,7 +234,7 @@ def test_the_plan_keeps_text_as_text_and_says_what_it_omits(run, fake):
 
 
 def test_a_wildcard_without_its_erased_ban_needs_the_option(ringward, monkeypatch):
-    monkeypatch.setattr("ringward.insight.erasure.SETTLE_S", 0)
+    monkeypatch.setattr("ringward.corrections.erasure.SETTLE_S", 0)
     everyone = "document:plan#owner@user:*"
     ringward("schema", "write", "-", stdin=BANS.replace("owner @user", "owner @user:*"))
     ringward("data", "write", everyone, "document:plan#blocked@user:ann")

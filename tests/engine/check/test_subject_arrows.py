@@ -6,9 +6,9 @@ from ringward.api.convert_schema import schema_to_proto
 from ringward.engine.check.check import CheckRun
 from ringward.engine.decisions import ALLOWED, DENIED
 from ringward.engine.plan import Plan
-from ringward.insight.explain.explain import explain
-from ringward.insight.explain.explanation import ExplainRequest
-from ringward.insight.explain.text import effect_lines
+from ringward.explain.explain import explain
+from ringward.explain.explanation import ExplainRequest
+from ringward.explain.text import effect_lines
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Context, Question
 from ringward.model.errors import InvalidSchema

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import grpc
 import pytest
 
-from ringward.insight.explain.provenance import TenantHistory, evidence_of
+from ringward.explain.provenance import TenantHistory, evidence_of
 from ringward.model.history import CHANGE_REASON, Author
 from ringward.model.periods import ALWAYS
 from ringward.model.tuples import RelationTuple

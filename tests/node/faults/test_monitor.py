@@ -11,7 +11,7 @@ from ringward.cluster.redis_server import RedisServer
 from ringward.cluster.tenants.follower import Follower
 from ringward.cluster.tenants.heads.head_tracker import HeadTracker
 from ringward.cluster.watch.tails import Tails
-from ringward.insight.decision_log.file import DecisionFile
+from ringward.decision_log.file import DecisionFile
 from ringward.model.errors import Unavailable
 from ringward.node import activity, housekeeping
 from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings, GarbageCollection

@@ -18,8 +18,8 @@ from ringward.bench.workloads.aged import (
     RecentState,
     fill,
 )
-from ringward.insight.facts import FactReader
-from ringward.insight.undo_selection import select
+from ringward.corrections.undo_selection import select
+from ringward.history.facts import FactReader
 from ringward.model.decision_log import DecisionQuery, StoredDecision
 from ringward.model.erasure import Erasure, SubjectMentions
 from ringward.model.history import Author, HistoryFilter, ItemKind

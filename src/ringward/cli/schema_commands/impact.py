@@ -12,7 +12,7 @@ import grpc
 from ringward.cli.node_commands.command import FAILED, read_duration
 from ringward.cli.progress import progress_bar
 from ringward.cli.terminal import give_up, say_line, warn
-from ringward.insight.impact.summary import example_text
+from ringward.explain.impact.summary import example_text
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.tools.client.connection import CallFailed, NodeClient
 

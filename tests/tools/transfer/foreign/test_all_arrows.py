@@ -17,8 +17,8 @@ from ringward.engine.check.check import check
 from ringward.engine.lookup.entities import lookup_entities
 from ringward.engine.lookup.subjects import lookup_subject_list
 from ringward.engine.plan import Plan
-from ringward.insight.explain.explain import explain
-from ringward.insight.explain.explanation import ExplainRequest
+from ringward.explain.explain import explain
+from ringward.explain.explanation import ExplainRequest
 from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
 from ringward.model.snapshot import Snapshot

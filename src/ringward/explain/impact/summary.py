@@ -1,0 +1,70 @@
+"""Describes the impact of a draft on one permission in words, for the command line and the console."""
+
+from __future__ import annotations
+
+from itertools import groupby
+
+from ringward.explain.sentences import plural
+from ringward.proto.ringward.v1 import insight_pb2 as pb
+
+_WORDS = {  # the verdict, and the verb for several subjects and for one
+    pb.ACCESS_CHANGE_KIND_GAIN: ("widens", "gain", "gains"),
+    pb.ACCESS_CHANGE_KIND_LOSS: ("narrows", "lose", "loses"),
+    pb.ACCESS_CHANGE_KIND_POSSIBLE_GAIN: ("unknown", "may gain", "may gain"),
+    pb.ACCESS_CHANGE_KIND_POSSIBLE_LOSS: ("unknown", "may lose", "may lose"),
+    pb.ACCESS_CHANGE_KIND_UNDECIDED: ("unknown", "may gain or lose", "may gain or lose"),
+}
+
+
+def summary_of(impact: pb.PermissionImpact, *, is_new: bool, is_removed: bool) -> list[str]:
+    """Return lines such as ``widens: 3 users gain it on 2 documents, such as eve on document:plan``.
+
+    Usersets and "any subject" get a line only if no plain type of subject changes in the same way.
+    """
+    lines = []
+    for _, of_kind in groupby(impact.changes, lambda change: change.kind):
+        changes = list(of_kind)
+        plain = [change for change in changes if change.subject_type and "#" not in change.subject_type]
+        lines += [_sentence(impact, change) for change in plain or changes]
+    if impact.incomplete:
+        lines.append(f"unknown: not all {plural(impact.entity_type)} were compared, because {impact.incomplete}")
+    if not lines:
+        lines.append("unchanged for the stored data" if impact.affected else "unchanged")
+    if is_new:
+        lines[0] += " (it is new)"
+    elif is_removed:
+        lines[0] += " (it is removed, so its checks fail)"
+    return lines
+
+
+def example_text(entity_type: str, change: pb.AccessChange, example: pb.ChangedCheck) -> str:
+    """Format a changed check like ``user:eve on document:plan``."""
+    kind, hash_sign, relation = change.subject_type.partition("#")
+    subject = f"{kind}:{example.subject_id}{hash_sign}{relation}" if example.subject_id else f"any {_noun(change)}"
+    return f"{subject} on " + (f"{entity_type}:{example.entity_id}" if example.entity_id else f"any {entity_type}")
+
+
+def _sentence(impact: pb.PermissionImpact, change: pb.AccessChange) -> str:
+    verdict, of_several, of_one = _WORDS[change.kind]
+    kind = impact.entity_type
+    example = change.examples[0]
+    at_least = "at least " if impact.incomplete else ""
+    if change.everyone:
+        who = f"every {_noun(change)}{f' but {change.subjects}' if change.subjects else ''} {of_one}"
+    else:
+        who = f"{at_least}{_counted(change.subjects, _noun(change))} {of_one if change.subjects == 1 else of_several}"
+    places = [at_least + _counted(change.entities, kind)] if change.entities else []
+    places += [f"every {kind} without stored data"] if change.unstored_entities else []
+    entity = f"{kind}:{example.entity_id}" if example.entity_id else ""
+    named = " on ".join(filter(None, (example.subject_id, entity)))
+    such_as = f", such as {named}" if named else ""
+    text = f"{verdict}: {who} it on {' and '.join(places)}{such_as}"
+    return f"{text}; these checks need context data, or fail" if verdict == "unknown" else text
+
+
+def _noun(change: pb.AccessChange) -> str:
+    return f"{change.subject_type} userset" if "#" in change.subject_type else change.subject_type or "subject"
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count} {noun if count == 1 else plural(noun)}"

@@ -1,0 +1,45 @@
+"""Runs a comparison over a reader, and verifies its counts."""
+
+from __future__ import annotations
+
+from ringward.engine.decisions import ALLOWED, DENIED, FAILED
+from ringward.explain.impact.affected import AffectedMembers
+from ringward.explain.impact.comparison import SchemaComparison
+from ringward.explain.impact.data import ComparedSchema, TenantSnapshot
+from ringward.explain.impact.name_pairs import NamePairs
+from ringward.explain.replay.draft_rows import DraftRenames
+from ringward.model.renames.log import NO_RENAMES
+from ringward.model.snapshot import Snapshot
+from ringward.proto.ringward.v1 import insight_pb2 as pb
+from tests.support.cases import IDS
+
+KINDS = {
+    (DENIED, ALLOWED): pb.ACCESS_CHANGE_KIND_GAIN,
+    (ALLOWED, DENIED): pb.ACCESS_CHANGE_KIND_LOSS,
+    (DENIED, FAILED): pb.ACCESS_CHANGE_KIND_POSSIBLE_GAIN,
+    (FAILED, ALLOWED): pb.ACCESS_CHANGE_KIND_POSSIBLE_GAIN,
+    (ALLOWED, FAILED): pb.ACCESS_CHANGE_KIND_POSSIBLE_LOSS,
+    (FAILED, DENIED): pb.ACCESS_CHANGE_KIND_POSSIBLE_LOSS,
+    (FAILED, FAILED): pb.ACCESS_CHANGE_KIND_UNDECIDED,
+}
+SUBJECTS = (*IDS, "*", "")
+
+
+async def compared(reader, before, after):
+    """The results by names such as ``doc.view``."""
+    data = TenantSnapshot(reader, "t1", Snapshot.at_commit(1))
+    pairs = NamePairs(before.schema, DraftRenames(after.schema, NO_RENAMES), NO_RENAMES)
+    schemas = ComparedSchema(before, data, pairs.in_stored), ComparedSchema(after, data, pairs.in_draft)
+    comparison = SchemaComparison(*schemas, affected=AffectedMembers(before, after, pairs), examples=5)
+    await comparison.run()
+    return {f"{one.entity_type}.{one.permission}": one for one in comparison.results("it was cancelled")}
+
+
+def assert_counts(change, checks):
+    """Verify a change by its checks: pairs of entity id and subject id, in which an empty id occurs in no row."""
+    entities, subjects = map(set, zip(*checks, strict=True))
+    assert (change.entities, change.unstored_entities) == (len(entities - {""}), "" in entities)
+    assert change.everyone == ("" in subjects)
+    assert change.subjects == len({*IDS} - subjects if change.everyone else subjects)
+    assert {(one.entity_id, one.subject_id) for one in change.examples} <= checks
+    assert change.everyone or sorted(one.subject_id for one in change.examples) == sorted(subjects)
