@@ -11,11 +11,12 @@ import tempfile
 import time
 from pathlib import Path
 
-from ringward.api.auth.authenticator import digest_of
-from ringward.api.auth.key_file import NamedKey, entry_text
-from ringward.api.auth.keys import Keys
 from ringward.api.limits.admission import AdmissionControl
-from ringward.api.settings import KeyFileSettings, LimitSettings
+from ringward.api.settings import LimitSettings
+from ringward.auth.authenticator import digest_of
+from ringward.auth.key_file import NamedKey, entry_text
+from ringward.auth.keys import Keys
+from ringward.auth.settings import KeyFileSettings
 from ringward.model.caller import Role
 
 KEY_COST = "CPU of a scoped key for each check, µs"

@@ -91,4 +91,4 @@ async def client(channel: grpc.aio.Channel) -> Client:
 @pytest.fixture
 def no_half_close(monkeypatch: pytest.MonkeyPatch) -> None:
     """An HTTP client that closes its connection counts as gone at once."""
-    monkeypatch.setattr("ringward.api.rest.connection.CLOSING_TIMEOUT_S", 0.0)
+    monkeypatch.setattr("ringward.transport.http.connection.CLOSING_TIMEOUT_S", 0.0)

@@ -12,10 +12,10 @@ import grpc
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
-from ringward.api.auth.roles import REQUIREMENTS
 from ringward.api.limits.background import BackgroundCalls
 from ringward.api.services import Rpc, Services
 from ringward.api.settings import DecisionLogSettings, RestSettings, WatchSettings
+from ringward.auth.roles import REQUIREMENTS
 from ringward.model import errors
 from ringward.model.caller import Role
 from ringward.model.pacer import Pacer

@@ -17,7 +17,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from ringward.api.settings import InsightSettings, PresharedSettings
+from ringward.auth.settings import InsightSettings, PresharedSettings
 from ringward.node.node import open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.proto.served import SERVICE_FILES

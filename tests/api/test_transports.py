@@ -22,7 +22,6 @@ from google.rpc.status_pb2 import Status
 from grpc_health.v1.health_pb2 import HealthCheckRequest
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest
 
-from ringward.api.auth.roles import REQUIREMENTS, Requirement
 from ringward.api.context import ApiContext
 from ringward.api.errors import message_of, rich_status
 from ringward.api.grpc_host import CALLS_PER_CONNECTION, GrpcHost
@@ -31,6 +30,7 @@ from ringward.api.limits.admission import AdmissionControl
 from ringward.api.services import Rpc, Services, StreamEndpoint, UnaryEndpoint
 from ringward.api.settings import LimitSettings
 from ringward.api.streams import Responses
+from ringward.auth.roles import REQUIREMENTS, Requirement
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, PermissionDenied, Unavailable
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.node.transports import Transports

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from ringward.api.auth.roles import REQUIREMENTS
+from ringward.auth.roles import REQUIREMENTS
 from ringward.cli import api_page
 from tests.support.rest import node_serving_all, own_fields
 

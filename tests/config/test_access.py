@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from ringward.api.settings import OidcSettings, PresharedSettings
+from ringward.auth.settings import OidcSettings, PresharedSettings
 from ringward.config.loading import load_configuration, node_settings
 
 KEY = "a-key-of-some-length"

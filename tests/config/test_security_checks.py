@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from ringward.api.settings import LimitSettings, OidcSettings, PresharedSettings, TlsSettings
+from ringward.api.settings import LimitSettings, TlsSettings
+from ringward.auth.settings import OidcSettings, PresharedSettings
 from ringward.config.loading import Configuration, load_configuration, node_settings
 from ringward.config.security_checks import open_to_all
 

@@ -9,7 +9,8 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import async_playwright, expect
 
-from ringward.api.settings import DecisionLogSettings, KeyFileSettings, PresharedSettings, RestSettings
+from ringward.api.settings import DecisionLogSettings, RestSettings
+from ringward.auth.settings import KeyFileSettings, PresharedSettings
 from ringward.cli.demo_commands.sample import demonstrate, read_sample
 from ringward.cli.demo_commands.sample_history import write_earlier_schema, write_later_changes
 from ringward.node.node import open_node

@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]  # downloads
 
 SERVER_TESTS = {
     "grpc": ("transport/test_grpcio.py", "api/test_transports.py", "api/test_grpc_host.py"),
-    "security": ("api/test_tls.py", "api/test_tls_files.py", "api/auth/test_oidc.py", "api/auth/test_jws.py"),
+    "security": ("api/test_tls.py", "api/test_tls_files.py", "auth/test_oidc.py", "auth/test_jws.py"),
     "telemetry": ("telemetry", "node/test_exporting.py", "node/test_operating.py"),
     "storage": ("conformance/test_writing.py", "conformance/test_change_feed.py", "node/test_stores.py"),
     "cluster": ("cluster/hashring", "cluster/membership/test_dns.py", "cluster/membership/test_redis.py"),

@@ -6,7 +6,8 @@ from datetime import UTC, datetime, timedelta
 import grpc
 import pytest
 
-from ringward.api.settings import DecisionLogSettings, InsightSettings
+from ringward.api.settings import DecisionLogSettings
+from ringward.auth.settings import InsightSettings
 from ringward.node.node import open_node
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb

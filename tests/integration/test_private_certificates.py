@@ -27,8 +27,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from google.oauth2.credentials import Credentials
 
-from ringward.api.auth.issuer import opened_issuer
-from ringward.api.settings import OidcSettings
+from ringward.auth.issuer import opened_issuer
+from ringward.auth.settings import OidcSettings
 from ringward.cli.shadow_commands.shadow import _tls_arguments
 from ringward.cluster.membership.consul import ConsulMembership
 from ringward.cluster.redis_server import RedisServer

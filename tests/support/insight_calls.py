@@ -13,7 +13,8 @@ from typing import Any
 
 import grpc
 
-from ringward.api.settings import InsightSettings, PresharedSettings, RestSettings
+from ringward.api.settings import RestSettings
+from ringward.auth.settings import InsightSettings, PresharedSettings
 from ringward.model.history import CHANGE_REASON, encode_reason
 from ringward.node.settings import NodeSettings
 from ringward.proto.ringward.v1 import insight_pb2

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from ringward.api.settings import InsightSettings, KeyFileSettings, PresharedSettings
+from ringward.auth.settings import InsightSettings, KeyFileSettings, PresharedSettings
 from ringward.node.settings import DatabaseEngine, DatabaseSettings
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.insight_calls import client_of

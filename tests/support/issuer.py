@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from jwt.algorithms import ECAlgorithm, OKPAlgorithm, RSAAlgorithm
 
-from ringward.api.settings import OidcSettings
+from ringward.auth.settings import OidcSettings
 from ringward.model.caller import Role
 
 AUDIENCE = "the-api"

@@ -4,10 +4,10 @@ from contextvars import Context
 
 import pytest
 
-from ringward.api.auth.roles import REQUIREMENTS
 from ringward.api.errors import code_of
 from ringward.api.rest.authzen.routes import PATHS
 from ringward.api.services import Rpc
+from ringward.auth.roles import REQUIREMENTS
 from ringward.model import errors
 from ringward.model.caller import Role
 from ringward.model.current_call import CurrentCall, set_call

@@ -5,7 +5,7 @@ handlers and table of errors. A call is authenticated and admitted before its re
 
     listeners   grpc_host.py and rest/ serve clients, and share context.py; operations/ serves operators;
                 tls.py, health.py, reflection.py
-    admission   auth/ identifies the caller, limits/ admits the call, observation/ reports it
+    admission   limits/ admits the call, once the package auth has identified the caller; observation/ reports it
     requests    services.py makes an endpoint of each RPC; headers.py, validation.py, request_cache.py,
                 ignored_input.py
     handlers    rpc/ for all services, checks/ for the batched path of checks;

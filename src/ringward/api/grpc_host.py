@@ -15,7 +15,6 @@ from functools import partial
 
 from google.protobuf.message import Message
 
-from ringward.api.auth.roles import is_public
 from ringward.api.checks.batched_call import CheckRoute
 from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.checks.grpc_checks import GrpcChecks, note_unread_message
@@ -30,6 +29,7 @@ from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
 from ringward.api.tls import ListenerTls
+from ringward.auth.roles import is_public
 from ringward.transport.addresses import local_address, wanted_address
 from ringward.transport.calls import (
     SMALL_MESSAGE_BYTES,

@@ -19,12 +19,12 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 from ringward.api.acknowledgement import WaitOnError, stream_with_wait, unary_with_wait
-from ringward.api.auth.roles import tenant_field_of
 from ringward.api.limits.background import BackgroundCalls
 from ringward.api.observation.traces import describe
 from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, RequestCache
 from ringward.api.streams import Responses, ResponseStream, StreamStalled, send_all
 from ringward.api.validation import check_fields
+from ringward.auth.roles import tenant_field_of
 from ringward.cluster.tenants import CommitWait
 from ringward.model.current_call import current_call
 from ringward.model.errors import (

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from ringward.api.auth.roles import REQUIREMENTS
+from ringward.auth.roles import REQUIREMENTS
 from ringward.proto.openapi.schemas import ONEOF_PHRASE, Schema
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "api.md"

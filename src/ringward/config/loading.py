@@ -13,21 +13,17 @@ from pathlib import Path
 from typing import cast
 
 from ringward.api.settings import (
-    AuthSettings,
     DecisionLogSettings,
     DecisionSink,
-    InsightSettings,
-    KeyFileSettings,
     LimitSettings,
-    OidcSettings,
     OperationsSettings,
-    PresharedSettings,
     ProfilerSettings,
     RestSettings,
     TlsSettings,
     WatchSettings,
     WhenFull,
 )
+from ringward.auth.settings import AuthSettings, InsightSettings, KeyFileSettings, OidcSettings, PresharedSettings
 from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.cluster.redis_server import RedisServer
 from ringward.config.access import blank_problems, derived_hosts, implied_method, setting_that_asks_for_authentication

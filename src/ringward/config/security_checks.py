@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from urllib.parse import urlsplit
 
-from ringward.api.settings import ASYMMETRIC_METHODS, SHARED_SECRET_METHODS
+from ringward.auth.settings import ASYMMETRIC_METHODS, SHARED_SECRET_METHODS
 from ringward.cluster.redis_server import RedisServer
 from ringward.config.access import open_ports
 from ringward.config.setting import Value, items_of

@@ -10,12 +10,12 @@ from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
 
-from ringward.api.auth.roles import authorize
 from ringward.api.rpc.data import DataService
 from ringward.api.rpc.permission import LookupService, PermissionService, check_request_of, permissions_request_of
 from ringward.api.rpc.reads import ReadHandler
 from ringward.api.rpc.relationships import RelationshipService, snap_token_of
 from ringward.api.validation import check_fields
+from ringward.auth.roles import authorize
 from ringward.cluster.invoker.invoker import Invoker, checks_of_all
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.convert import (

@@ -18,7 +18,7 @@ _TENANT_PATTERN = re.compile(r"[a-zA-Z0-9_\-@.:+]{1,128}\*?|\*", re.ASCII)
 
 
 class Role(StrEnum):
-    """A group of RPCs that a caller may be allowed to use; ``api/auth/roles.py`` assigns them."""
+    """A group of RPCs that a caller may be allowed to use; ``auth/roles.py`` assigns them."""
 
     CHECK = "check"
     READ = "read"

@@ -9,8 +9,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from ringward.api.auth.authenticator import Authenticator
-from ringward.api.auth.keys import is_token_subject
 from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health, NodeStatus
@@ -25,6 +23,8 @@ from ringward.api.rpc.inspect import InspectService
 from ringward.api.rpc.playground import PlaygroundService
 from ringward.api.services import Services, StreamEndpoint
 from ringward.api.tls import ListenerTls
+from ringward.auth.authenticator import Authenticator
+from ringward.auth.keys import is_token_subject
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants.preload import Preloader

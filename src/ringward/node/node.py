@@ -12,12 +12,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from ringward.api.auth.keys import opened_authenticator
 from ringward.api.health import Health
 from ringward.api.limits.cluster_limit import opened_cluster_limit
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.services import Services
 from ringward.api.tls import ListenerTls
+from ringward.auth.keys import opened_authenticator
 from ringward.corrections.erasure import ErasureService
 from ringward.node.assembly import NodeAssembly, NodeResources
 from ringward.node.check_stack import CheckStack

@@ -11,9 +11,7 @@ from enum import Enum
 from pathlib import Path
 
 from ringward.api.settings import (
-    AuthSettings,
     DecisionLogSettings,
-    InsightSettings,
     LimitSettings,
     OperationsSettings,
     ProfilerSettings,
@@ -21,6 +19,7 @@ from ringward.api.settings import (
     TlsSettings,
     WatchSettings,
 )
+from ringward.auth.settings import AuthSettings, InsightSettings
 from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.storage.postgres.settings import PostgresSettings

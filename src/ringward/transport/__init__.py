@@ -1,6 +1,6 @@
-"""Carries gRPC for clients and peers, on our own HTTP/2 thread or on grpcio.
+"""Carries gRPC and HTTP, without knowing what the messages mean.
 
-Both transports implement one port, whose messages are bytes. The native one is faster. grpcio is the fallback where the
+Both gRPC transports implement one port, whose messages are bytes. The native one is faster. grpcio is the fallback where the
 Rust crate in native/ was not built (docs/adr/0012-the-native-transport.md). Start at calls.py.
 
     calls.py         the port: methods, calls, streams, listeners and clients
@@ -12,4 +12,5 @@ Rust crate in native/ was not built (docs/adr/0012-the-native-transport.md). Sta
     fair_limit.py    limits open streams fairly among connections
     addresses.py     the hosts and addresses of listeners
     open_files.py    the process's limit of open files
+    http/            the HTTP/1.1 server
 """

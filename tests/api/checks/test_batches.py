@@ -13,14 +13,14 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from ringward.api.auth.authenticator import Authenticator
-from ringward.api.auth.keys import Keys
 from ringward.api.checks.batched_call import CheckRoute
 from ringward.api.checks.batches import CheckBatches
 from ringward.api.checks.grpc_checks import GrpcChecks
 from ringward.api.limits.admission import AdmissionControl
 from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.settings import LimitSettings
+from ringward.auth.authenticator import Authenticator
+from ringward.auth.keys import Keys
 from ringward.model.caller import ANONYMOUS
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import Unavailable

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from ringward.api.auth.keys import Keys
 from ringward.api.headers import MAX_STALENESS
 from ringward.api.limits.admission import AdmissionControl
 from ringward.api.observation.traces import CallTraces
 from ringward.api.settings import LimitSettings
+from ringward.auth.keys import Keys
 from ringward.telemetry.sampling import BusyLimit, Sampler, Sampling
 from ringward.telemetry.tracing import Tracer
 from tests.api.fake_pipeline import (

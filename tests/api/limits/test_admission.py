@@ -12,10 +12,11 @@ import pytest
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 
-from ringward.api.auth.authenticator import Authenticator
-from ringward.api.auth.keys import Keys
 from ringward.api.limits.admission import AdmissionControl, CallOrigin, ConcurrencyLimit, TokenBucket
-from ringward.api.settings import LimitSettings, PresharedSettings
+from ringward.api.settings import LimitSettings
+from ringward.auth.authenticator import Authenticator
+from ringward.auth.keys import Keys
+from ringward.auth.settings import PresharedSettings
 from ringward.model.caller import ANONYMOUS
 from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.node.node import open_node

@@ -14,7 +14,8 @@ from typing import Any
 import aiohttp
 import trustme
 
-from ringward.api.settings import LimitSettings, PresharedSettings, RestSettings
+from ringward.api.settings import LimitSettings, RestSettings
+from ringward.auth.settings import PresharedSettings
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from tests.support.certificates import Files, issue, shown_by

@@ -11,11 +11,11 @@ import pytest
 from grpc_health.v1.health_pb2 import HealthCheckRequest
 from grpc_health.v1.health_pb2_grpc import HealthStub
 
-from ringward.api.auth.roles import REQUIREMENTS
 from ringward.api.limits import overload
 from ringward.api.limits.admission import flow_of, tenant_in
 from ringward.api.limits.overload import OverloadControl, flow_key
 from ringward.api.settings import RestSettings
+from ringward.auth.roles import REQUIREMENTS
 from ringward.model.caller import ALL_ROLES, Caller, TenantScope
 from ringward.model.current_call import CurrentCall
 from ringward.node.node import open_node

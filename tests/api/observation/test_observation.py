@@ -14,8 +14,6 @@ import pytest
 from google.protobuf.message import Message
 from grpc_health.v1.health_pb2 import HealthCheckRequest
 
-from ringward.api.auth.authenticator import Authenticator
-from ringward.api.auth.roles import REQUIREMENTS, Requirement
 from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health
@@ -24,6 +22,8 @@ from ringward.api.observation.observation import EdgeTransport, Ended, Observati
 from ringward.api.services import Endpoint, Rpc, Services, StreamEndpoint, UnaryEndpoint
 from ringward.api.settings import LimitSettings
 from ringward.api.streams import Responses
+from ringward.auth.authenticator import Authenticator
+from ringward.auth.roles import REQUIREMENTS, Requirement
 from ringward.model.current_call import CallHeaders
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, StorageFailed, Unauthenticated
 from ringward.node.settings import GrpcTransport, NodeSettings

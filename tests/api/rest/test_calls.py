@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 
 from ringward.api.health import Health
 from ringward.api.limits.admission import AdmissionControl, CallOrigin
-from ringward.api.rest import connection, exchange
+from ringward.api.rest import exchange
 from ringward.api.settings import RestSettings
 from ringward.model.errors import (
     AuthzError,
@@ -29,6 +29,7 @@ from ringward.model.errors import (
 )
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.transport.http import connection
 from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
 from tests.support.rest import CAN, CHECK, Rest, Works, check_by, client_of, host_of, served

@@ -11,8 +11,8 @@ import pytest
 from ringward.api.health import Health
 from ringward.api.operations.host import OperationsHost
 from ringward.api.operations.profiler_host import ProfilerHost
-from ringward.api.rest.server import HttpServer
 from ringward.api.settings import OperationsSettings, ProfilerSettings
+from ringward.transport.http.server import HttpServer
 from tests.support.patience import PATIENCE_S
 from tests.support.rest import host_of
 
@@ -70,7 +70,7 @@ async def answer_to(url: str, request: bytes) -> bytes:
 async def test_endless_request_head_closes_the_connection(
     listener: int, request_head: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ringward.api.rest.connection.HEAD_TIMEOUT_S", 2 * PATIENCE_S)
+    monkeypatch.setattr("ringward.transport.http.connection.HEAD_TIMEOUT_S", 2 * PATIENCE_S)
     server = hosts()[listener]
     await server.start()
     try:

@@ -13,13 +13,8 @@ import grpc
 import pytest
 from grpc import StatusCode
 
-from ringward.api.settings import (
-    DecisionLogSettings,
-    DecisionSink,
-    InsightSettings,
-    PresharedSettings,
-    RestSettings,
-)
+from ringward.api.settings import DecisionLogSettings, DecisionSink, RestSettings
+from ringward.auth.settings import InsightSettings, PresharedSettings
 from ringward.model.snapshot import decode_snap_token
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, GrpcTransport, NodeSettings

@@ -10,15 +10,9 @@ import asyncpg
 import grpc
 import pytest
 
-from ringward.api.auth.keys import Keys, is_token_subject
-from ringward.api.settings import (
-    DecisionLogSettings,
-    DecisionSink,
-    KeyFileSettings,
-    OidcSettings,
-    PresharedSettings,
-    WatchSettings,
-)
+from ringward.api.settings import DecisionLogSettings, DecisionSink, WatchSettings
+from ringward.auth.keys import Keys, is_token_subject
+from ringward.auth.settings import KeyFileSettings, OidcSettings, PresharedSettings
 from ringward.cluster.tenants.index.budget import IndexBudget
 from ringward.corrections import erasure
 from ringward.model.errors import Unavailable

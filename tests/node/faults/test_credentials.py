@@ -9,9 +9,9 @@ import pytest
 import trustme
 from aiohttp import web
 
-from ringward.api.auth import key_ring
-from ringward.api.settings import InsightSettings, KeyFileSettings, PresharedSettings
 from ringward.api.tls import ListenerTls
+from ringward.auth import key_ring
+from ringward.auth.settings import InsightSettings, KeyFileSettings, PresharedSettings
 from ringward.node.faults.credentials import certificate_findings
 from tests.support.certificates import Files, issue
 from tests.support.client import Client

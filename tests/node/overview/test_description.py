@@ -11,7 +11,8 @@ import pytest
 
 from ringward.api.limits.overload import OverloadControl
 from ringward.api.rpc.data import DataService
-from ringward.api.settings import KeyFileSettings, PresharedSettings, WatchSettings
+from ringward.api.settings import WatchSettings
+from ringward.auth.settings import KeyFileSettings, PresharedSettings
 from ringward.model.errors import Unavailable
 from ringward.node import activity
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, GrpcTransport

@@ -24,7 +24,6 @@ from functools import partial
 from math import inf
 from time import perf_counter
 
-from ringward.api.auth.roles import authorize
 from ringward.api.checks.batches import Batch
 from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.headers import (
@@ -36,6 +35,7 @@ from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED, Flow, FlowKey
 from ringward.api.limits.time_limits import known_timeout_s
 from ringward.api.observation.observation import GroupRecord, RecordedCall, RpcRecords
 from ringward.api.observation.traces import describe
+from ringward.auth.roles import authorize
 from ringward.cluster.invoker.results import Checked, CheckResults, PeerCall, PendingResult
 from ringward.cluster.invoker.state.state import PeerTerms
 from ringward.model.caller import Caller, Role

@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Any
 from google.protobuf.message import Message
 from grpc import StatusCode
 
-from ringward.api.auth.roles import authorize
 from ringward.api.checks.batched_call import CheckRoute, ClientCheck
 from ringward.api.checks.batches import BatchKey
 from ringward.api.errors import details_of, fail_call
@@ -33,6 +32,7 @@ from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.observation.observation import CallsByTenant, GroupRecord, RecordedCall
 from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, max_cached_requests
 from ringward.api.services import RequestReader
+from ringward.auth.roles import authorize
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import NO_HEADERS, CallHeaders, CurrentCall, StalenessBound, set_call

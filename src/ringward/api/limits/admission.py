@@ -20,13 +20,13 @@ from typing import NamedTuple
 from google.protobuf.message import DecodeError
 from google.protobuf.wrappers_pb2 import StringValue
 
-from ringward.api.auth.authenticator import Authenticator, NoAuthentication
-from ringward.api.auth.roles import REQUIREMENTS, authorize
 from ringward.api.headers import read_headers
 from ringward.api.limits.cluster_limit import ClusterLimit
 from ringward.api.limits.overload import OVERLOADED, Flow, FlowKey, OverloadControl, flow_key
 from ringward.api.limits.request_memory import RequestBudget
 from ringward.api.settings import LimitSettings
+from ringward.auth.authenticator import Authenticator, NoAuthentication
+from ringward.auth.roles import REQUIREMENTS, authorize
 from ringward.model.caller import Caller, Role
 from ringward.model.current_call import (
     EXACT,

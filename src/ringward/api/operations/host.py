@@ -13,10 +13,10 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ringward.api.health import Health
-from ringward.api.rest.asgi import asgi_handler
 from ringward.api.rest.health import health_routes
-from ringward.api.rest.server import HttpServer
 from ringward.api.settings import OperationsSettings
+from ringward.transport.http.asgi import asgi_handler
+from ringward.transport.http.server import HttpServer
 
 ShowMetrics = Callable[[str], Awaitable[tuple[bytes, str]]]
 """Returns the metrics in a format that an Accept header allows, and its media type."""

@@ -25,10 +25,10 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from ringward.api.operations import profiles
-from ringward.api.rest.asgi import asgi_handler
-from ringward.api.rest.server import HttpServer
 from ringward.api.settings import ProfilerSettings
 from ringward.transport.addresses import LOOPBACK
+from ringward.transport.http.asgi import asgi_handler
+from ringward.transport.http.server import HttpServer
 
 MAX_S = 120
 _SECONDS = {str(seconds): seconds for seconds in range(1, MAX_S + 1)}  # int() raises for thousands of digits

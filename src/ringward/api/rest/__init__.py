@@ -1,9 +1,8 @@
 """Serves the API as JSON over HTTP, at the paths of the contract's ``google.api.http`` annotations.
 
-REST calls pass the same admission, validation and handlers as gRPC calls. The HTTP server is our own, on httptools, and
-can answer a check without an asyncio task (docs/adr/0038). Starlette serves only the routes that are not API calls.
+REST calls pass the same admission, validation and handlers as gRPC calls. The HTTP server is in transport/http/.
+Starlette serves only the routes that are not API calls.
 
-    HTTP server    server.py, listener.py, connection.py, parser.py, request.py; asgi.py runs Starlette on it
     API calls      host.py routes them; checks.py serves checks, calls.py the other RPCs, and authzen/ AuthZEN;
                    exchange.py reads a body and writes the response; long_lines.py prints large stream messages
     web pages      origins.py refuses the requests of other sites' pages, and has the CORS headers

@@ -27,9 +27,9 @@ from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.field_policy import FieldPolicy, warn_of_head
 from ringward.api.rest.json_form import from_json, to_json
 from ringward.api.rest.long_lines import LongLines, line_of
-from ringward.api.rest.request import ClientLeft
 from ringward.api.services import Rpc, StreamEndpoint, UnaryEndpoint
 from ringward.transport.calls import Metadata
+from ringward.transport.http.request import ClientLeft
 
 T = TypeVar("T")
 R = TypeVar("R")

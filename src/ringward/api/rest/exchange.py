@@ -18,9 +18,9 @@ from ringward.api.limits.request_memory import Reservation
 from ringward.api.limits.time_limits import parse_timeout
 from ringward.api.observation.observation import RecordedCall
 from ringward.api.rest.json_form import print_json, to_object
-from ringward.api.rest.request import HttpRequest, encode_headers
 from ringward.model.current_call import MAX_CHARACTERS, REQUEST_ID, current_call, usable_id
 from ringward.model.errors import AuthzError, DeadlineExceeded, LimitExceeded, StorageFailed, Unauthenticated
+from ringward.transport.http.request import HttpRequest, encode_headers
 
 RPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc", "Cache-Control": "no-store"}
 BODY_TIMEOUT_S = 30.0

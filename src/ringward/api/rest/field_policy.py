@@ -30,9 +30,9 @@ from ringward.api.rest.field_names import (
     field_in_camel_case,
     fields_by_json_name,
 )
-from ringward.api.rest.request import HttpRequest
 from ringward.model.errors import InvalidRequest
 from ringward.model.suggestions import closest_name
+from ringward.transport.http.request import HttpRequest
 
 _MAX_LOGGED = 10  # per request, so that one cannot use up the log's limit
 _MAX_LISTED = 5  # fields in an error

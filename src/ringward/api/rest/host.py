@@ -16,27 +16,27 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Mount, Route, compile_path
 
-from ringward.api.auth.roles import is_public
 from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.context import ApiContext
 from ringward.api.limits.time_limits import TimeLimits
-from ringward.api.rest.asgi import asgi_handler
 from ringward.api.rest.authzen.discovery import discovery_routes
 from ringward.api.rest.authzen.exchange import DEFAULT_TENANT, AuthzenExchange
 from ringward.api.rest.authzen.routes import authzen_handlers
 from ringward.api.rest.calls import Binding, HttpCallContext, StreamCall, UnaryCall
 from ringward.api.rest.checks import RestChecks
-from ringward.api.rest.connection import KeepAlive
 from ringward.api.rest.console.routes import console_routes
 from ringward.api.rest.description import description_routes
 from ringward.api.rest.exchange import RPC_HEADERS, ErrorResponse, Exchange, PathFields
 from ringward.api.rest.health import health_routes
 from ringward.api.rest.long_lines import LongLines
 from ringward.api.rest.origins import Origins
-from ringward.api.rest.request import HttpRequest
-from ringward.api.rest.server import HttpServer
 from ringward.api.services import StreamEndpoint
 from ringward.api.settings import RestSettings
+from ringward.auth.roles import is_public
+from ringward.transport.http.asgi import asgi_handler
+from ringward.transport.http.connection import KeepAlive
+from ringward.transport.http.request import HttpRequest
+from ringward.transport.http.server import HttpServer
 from ringward.transport.open_files import max_open_files
 
 MAX_CONNECTIONS = 20_000

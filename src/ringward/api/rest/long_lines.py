@@ -14,8 +14,8 @@ from google.protobuf.message import Message
 
 from ringward.api.limits.send_budget import LargeResponse
 from ringward.api.rest.json_form import to_json
-from ringward.api.rest.request import HttpRequest
 from ringward.cluster.invoker.single_flight import SingleFlight
+from ringward.transport.http.request import HttpRequest
 
 _MIN_BYTES = 64 * 2**20  # one slow client holds two lines, and must not lose its connection for that
 

@@ -16,8 +16,8 @@ from starlette.middleware.cors import CORSMiddleware
 from starlette.responses import Response
 from starlette.types import ASGIApp
 
-from ringward.api.rest.request import encode_headers
 from ringward.api.settings import RestSettings
+from ringward.transport.http.request import encode_headers
 
 _METHODS = ("GET", "POST", "HEAD", "PATCH", "DELETE", "PUT")
 _DEFAULT_PORTS = {"http": ":80", "https": ":443"}

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import click
 
-from ringward.api.auth.authenticator import digest_of
-from ringward.api.auth.key_file import NO_KEYS, NamedKey, edited, key_name, parse_keys, read_key_file
+from ringward.auth.authenticator import digest_of
+from ringward.auth.key_file import NO_KEYS, NamedKey, edited, key_name, parse_keys, read_key_file
 from ringward.cli.terminal import TextTable, give_up, require_unix, say
 from ringward.model.caller import Role, tenant_pattern
 from ringward.model.errors import AuthzError, NotFound

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
-from ringward.api.auth.authenticator import Authenticator
-from ringward.api.auth.keys import Keys
 from ringward.api.tls import ListenerTls, Validity
+from ringward.auth.authenticator import Authenticator
+from ringward.auth.keys import Keys
 from ringward.node import activity
 from ringward.node.overview.wording import names_of
 from ringward.proto.ringward.v1.inspect_pb2 import ClusterFinding

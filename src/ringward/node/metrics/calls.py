@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from ringward.api.auth.keys import Keys
 from ringward.api.limits.admission import AdmissionControl
 from ringward.api.limits.cluster_limit import ClusterLimit
+from ringward.auth.keys import Keys
 from ringward.cluster.tenants.index.indexes import Indexes
 from ringward.node.check_stack import CheckStack
 from ringward.node.load import partial_tenants

@@ -13,10 +13,10 @@ from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Protocol, cast
 
-from ringward.api.rest.listener import BACKLOG, HttpListener, OpenConnections
 from ringward.tools.shadow.http1_observer import Http1Observer
 from ringward.tools.shadow.http2_observer import PREFACE, Http2Observer
 from ringward.tools.shadow.observed import ComparisonQueue
+from ringward.transport.http.listener import BACKLOG, HttpListener, OpenConnections
 from ringward.transport.open_files import max_open_files
 
 _log = logging.getLogger(__name__)

@@ -9,10 +9,10 @@ from ringward.api.errors import LimitRefusal, code_of, explanation_of, shorten, 
 from ringward.api.observation.observation import RecordedCall
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.json_form import print_json
-from ringward.api.rest.request import encode_headers
 from ringward.model.caller import is_tenant_pattern
 from ringward.model.current_call import REQUEST_ID, current_call
 from ringward.model.errors import AuthzError, InvalidRequest
+from ringward.transport.http.request import encode_headers
 
 DEFAULT_TENANT = "t1"
 """The tenant of paths that name none."""

@@ -15,11 +15,11 @@ from typing import cast
 
 import structlog
 
-from ringward.api.rest.connection import HttpConnection, KeepAlive
-from ringward.api.rest.listener import BACKLOG, HttpListener, OpenConnections
-from ringward.api.rest.request import HttpHandler, HttpRequest
 from ringward.model.errors import Unavailable
 from ringward.transport.addresses import local_address, wanted_address
+from ringward.transport.http.connection import HttpConnection, KeepAlive
+from ringward.transport.http.listener import BACKLOG, HttpListener, OpenConnections
+from ringward.transport.http.request import HttpHandler, HttpRequest
 from ringward.transport.open_files import max_open_files
 
 LAST_REQUEST_S = 0.5

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.api.auth.issuer import IssuerKeys
+from ringward.auth.issuer import IssuerKeys
 from tests.support.issuer import SigningKey
 
 RSA = SigningKey("rsa-1")

@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.api.auth.authenticator import NoAuthentication, bearer_token
-from ringward.api.auth.keys import Keys
-from ringward.api.settings import PresharedSettings
+from ringward.auth.authenticator import NoAuthentication, bearer_token
+from ringward.auth.keys import Keys
+from ringward.auth.settings import PresharedSettings
 from ringward.model.caller import ANONYMOUS
 from ringward.model.errors import ErrorCode, Misconfigured, Unauthenticated
 from ringward.node.node import open_node

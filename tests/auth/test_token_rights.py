@@ -7,8 +7,8 @@ from dataclasses import replace
 import grpc
 import pytest
 
-from ringward.api.auth.token_rights import TokenRights
-from ringward.api.settings import KeyFileSettings
+from ringward.auth.settings import KeyFileSettings
+from ringward.auth.token_rights import TokenRights
 from ringward.model.caller import ALL_ROLES, Role
 from ringward.model.errors import PermissionDenied
 from ringward.node.node import open_node

@@ -15,12 +15,12 @@ from functools import partial
 import structlog
 from jwt import PyJWS, PyJWTError
 
-from ringward.api.auth.authenticator import bearer_token, digest_of
-from ringward.api.auth.claims import ClaimRules, claims_of
-from ringward.api.auth.issuer import IssuerKeys, opened_issuer
-from ringward.api.auth.key_ring import KeyRing
-from ringward.api.auth.token_rights import TokenRights
-from ringward.api.settings import OidcSettings
+from ringward.auth.authenticator import bearer_token, digest_of
+from ringward.auth.claims import ClaimRules, claims_of
+from ringward.auth.issuer import IssuerKeys, opened_issuer
+from ringward.auth.key_ring import KeyRing
+from ringward.auth.settings import OidcSettings
+from ringward.auth.token_rights import TokenRights
 from ringward.model.caller import Caller
 from ringward.model.errors import ErrorCode, Unauthenticated
 from ringward.text.memory_limit import usable_memory_bytes

@@ -9,7 +9,7 @@ import grpc
 import pytest
 from grpc import StatusCode
 
-from ringward.api.settings import InsightSettings, PresharedSettings
+from ringward.auth.settings import InsightSettings, PresharedSettings
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2

@@ -11,8 +11,8 @@ import pytest
 from aiohttp import ClientSession, web
 from structlog.testing import capture_logs
 
-from ringward.api.auth.issuer import _may_follow, opened_issuer
-from ringward.api.auth.keys import opened_authenticator
+from ringward.auth.issuer import _may_follow, opened_issuer
+from ringward.auth.keys import opened_authenticator
 from ringward.model.errors import Misconfigured, Unavailable
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings

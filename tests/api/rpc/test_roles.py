@@ -11,8 +11,6 @@ import grpc
 import pytest
 from grpc import StatusCode
 
-from ringward.api.auth import roles
-from ringward.api.auth.roles import REQUIREMENTS
 from ringward.api.rest.authzen.discovery import discovery_routes
 from ringward.api.rest.authzen.routes import PATHS as AUTHZEN_PATHS
 from ringward.api.rest.calls import Binding
@@ -21,14 +19,17 @@ from ringward.api.rest.description import description_routes
 from ringward.api.rest.health import health_routes
 from ringward.api.rest.json_form import to_json
 from ringward.api.services import Rpc
-from ringward.api.settings import KeyFileSettings, PresharedSettings, RestSettings, WatchSettings
+from ringward.api.settings import RestSettings, WatchSettings
+from ringward.auth import roles
+from ringward.auth.roles import REQUIREMENTS
+from ringward.auth.settings import KeyFileSettings, PresharedSettings
 from ringward.model.caller import Role
 from ringward.node.node import open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2
 from ringward.proto.served import SERVICE_FILES
-from tests.api.auth.valid_requests import valid_request
+from tests.api.rpc.valid_requests import valid_request
 from tests.support.api import ON_BOTH, SCHEMA
 from tests.support.client import Client, check_request
 from tests.support.eventually import eventually

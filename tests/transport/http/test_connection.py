@@ -15,10 +15,10 @@ import pytest
 import trustme
 import uvloop
 
-from ringward.api.rest import connection, server
-from ringward.api.rest.connection import KeepAlive
-from ringward.api.rest.request import ClientLeft, HttpRequest
-from ringward.api.rest.server import HttpServer
+from ringward.transport.http import connection, server
+from ringward.transport.http.connection import KeepAlive
+from ringward.transport.http.request import ClientLeft, HttpRequest
+from ringward.transport.http.server import HttpServer
 from tests.support.certificates import issue
 from tests.support.eventually import eventually
 from tests.support.patience import NEVER_S, PATIENCE_S

@@ -10,8 +10,8 @@ from collections import deque
 
 import httptools
 
-from ringward.api.rest.request import HttpRequest, RequestConnection, encode_headers
 from ringward.model.errors import AuthzError
+from ringward.transport.http.request import HttpRequest, RequestConnection, encode_headers
 
 MAX_HEAD_BYTES = 64 * 1024
 """The limit on consecutive bytes outside of a body: a request's head, its trailers, or the heads of chunks.

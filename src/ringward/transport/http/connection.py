@@ -19,13 +19,15 @@ from collections.abc import Callable
 from contextvars import Context
 from typing import NamedTuple, cast
 
-from ringward.api.rest.listener import OpenConnections
-from ringward.api.rest.parser import InvalidHttp, RequestParser
-from ringward.api.rest.request import PLAIN_TEXT, HttpRequest
-from ringward.api.settings import HTTP_IDLE_TIMEOUT_S
+from ringward.transport.http.listener import OpenConnections
+from ringward.transport.http.parser import InvalidHttp, RequestParser
+from ringward.transport.http.request import PLAIN_TEXT, HttpRequest
 
 HEAD_TIMEOUT_S = 5.0
 """How long the head of a request may take, from its first byte or from connecting; Permify's value."""
+
+HTTP_IDLE_TIMEOUT_S = 620.0
+"""Longer than balancers keep an idle connection to a backend: 60 s at AWS and in nginx, 600 s at Google."""
 
 CLOSING_TIMEOUT_S = 2.0
 """How long a connection that one side has ended may be silent before it is closed."""

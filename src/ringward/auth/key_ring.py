@@ -14,8 +14,8 @@ from typing import Protocol
 
 import structlog
 
-from ringward.api.auth.issuer import IssuerKeys
-from ringward.api.settings import OidcSettings
+from ringward.auth.issuer import IssuerKeys
+from ringward.auth.settings import OidcSettings
 from ringward.model.errors import AuthzError, LimitExceeded, Unavailable
 
 log = structlog.get_logger(__name__)

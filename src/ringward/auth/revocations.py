@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
-from ringward.api.auth.key_file import NamedKey
+from ringward.auth.key_file import NamedKey
 from ringward.model.caller import TenantScope, granted_roles
 
 MAX_REVOCATION_AGE_S = 3_600.0

@@ -10,10 +10,10 @@ from hashlib import pbkdf2_hmac
 
 import structlog
 
-from ringward.api.auth.authenticator import Authenticator, NoAuthentication, bearer_token, digest_of
-from ringward.api.auth.key_file import NamedKey, parse_keys, read_key_file
-from ringward.api.auth.revocations import Revocations
-from ringward.api.settings import AuthSettings, InsightSettings, KeyFileSettings, OidcSettings
+from ringward.auth.authenticator import Authenticator, NoAuthentication, bearer_token, digest_of
+from ringward.auth.key_file import NamedKey, parse_keys, read_key_file
+from ringward.auth.revocations import Revocations
+from ringward.auth.settings import AuthSettings, InsightSettings, KeyFileSettings, OidcSettings
 from ringward.model.caller import ALL_ROLES, UNSCOPED_ROLES, Caller, TenantScope, granted_roles
 from ringward.model.errors import ErrorCode, Misconfigured, Unauthenticated
 
@@ -197,7 +197,7 @@ async def opened_authenticator(
     if settings is None:
         yield NoAuthentication()
     elif isinstance(settings, OidcSettings):
-        from ringward.api.auth.oidc import opened_tokens  # noqa: PLC0415 - takes a fifth of a node's startup time
+        from ringward.auth.oidc import opened_tokens  # noqa: PLC0415 - takes a fifth of a node's startup time
 
         async with opened_tokens(settings, insight_scope=insight.scope) as tokens:
             has_keys = insight.keys or settings.key_file

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from google.protobuf.descriptor import FieldDescriptor
 
-from ringward.api.auth.roles import REQUIREMENTS
+from ringward.auth.roles import REQUIREMENTS
 
 _TEXTS = {
     "type": "doc",

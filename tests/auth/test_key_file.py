@@ -11,9 +11,9 @@ import pytest
 from click.testing import CliRunner
 from structlog.testing import capture_logs
 
-from ringward.api.auth.key_file import parse_keys
-from ringward.api.auth.keys import Keys
-from ringward.api.settings import KeyFileSettings
+from ringward.auth.key_file import parse_keys
+from ringward.auth.keys import Keys
+from ringward.auth.settings import KeyFileSettings
 from ringward.cli.main import main
 from ringward.config.loading import load_configuration
 from ringward.model.caller import ALL_ROLES, Role
@@ -144,7 +144,7 @@ async def test_an_invalid_file_is_parsed_once_and_reported_each_time_it_returns(
     path.write_text(FILE)
     file = KeyFileSettings(path)
     keys, broken = Keys(file=file), FILE.replace("check", "chek")
-    with patch("ringward.api.auth.keys.parse_keys", wraps=parse_keys) as parse:
+    with patch("ringward.auth.keys.parse_keys", wraps=parse_keys) as parse:
         for text in (broken, broken, FILE, broken):
             path.write_text(text)
             await keys._reload(file)

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.api.auth.claims import ClaimRules
+from ringward.auth.claims import ClaimRules
 from ringward.model.errors import ErrorCode, Unauthenticated
 
 RULES = ClaimRules("https://issuer", "api", clock_skew_s=30.0)

@@ -9,6 +9,7 @@ An RPC that the table of roles does not list is denied. No error, log line or re
     key_ring.py, issuer.py       keep the issuer's keys current, and fetch them
     claims.py, token_rights.py   check a token's claims, and derive its roles and tenants
     roles.py                     the table of the role that each RPC requires
+    settings.py                  the settings of keys and issuers
 
 Start at authenticator.py, then keys.py.
 """

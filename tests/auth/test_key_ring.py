@@ -15,10 +15,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from ringward.api.auth import key_ring
-from ringward.api.auth.issuer import IssuerKeys
-from ringward.api.auth.key_ring import FetchAllowance, KeyRing
-from ringward.api.settings import OidcSettings
+from ringward.auth import key_ring
+from ringward.auth.issuer import IssuerKeys
+from ringward.auth.key_ring import FetchAllowance, KeyRing
+from ringward.auth.settings import OidcSettings
 from ringward.cluster.task_group import kept_running
 from ringward.model.errors import LimitExceeded, Unavailable
 from tests.support.patience import PATIENCE_S

@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from jwt.algorithms import get_default_algorithms
 
-from ringward.api.auth.issuer import IssuerKeys
-from ringward.api.auth.oidc import signer_of, verified_payload
+from ringward.auth.issuer import IssuerKeys
+from ringward.auth.oidc import signer_of, verified_payload
 from ringward.model.errors import Unauthenticated
 from tests.support.issuer import SigningKey
 

@@ -18,7 +18,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from ringward.api.auth.authenticator import digest_of
+from ringward.auth.authenticator import digest_of
 from ringward.model.caller import Role, is_tenant_pattern
 from ringward.model.errors import InvalidRequest, Misconfigured
 from ringward.model.suggestions import suggestion

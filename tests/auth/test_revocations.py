@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from ringward.api.auth.key_file import NamedKey
-from ringward.api.auth.revocations import MAX_REVOCATION_AGE_S, Revocations
+from ringward.auth.key_file import NamedKey
+from ringward.auth.revocations import MAX_REVOCATION_AGE_S, Revocations
 from ringward.model.caller import Role
 
 KEY = NamedKey("app", b"digest", (Role.CHECK,), ("acme-*",))

@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from jwt import PyJWK, PyJWTError
 from jwt.algorithms import AllowedPublicKeys
 
-from ringward.api.settings import ASYMMETRIC_METHODS, OidcSettings
+from ringward.auth.settings import ASYMMETRIC_METHODS, OidcSettings
 from ringward.model.backoff import Backoff
 from ringward.model.client_tls import client_context
 from ringward.model.errors import Misconfigured, Unavailable

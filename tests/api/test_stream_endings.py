@@ -7,8 +7,8 @@ from functools import partial
 import grpc
 import pytest
 
-from ringward.api.auth import oidc as oidc_module
 from ringward.api.settings import WatchSettings
+from ringward.auth import oidc as oidc_module
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import service_pb2 as pb

@@ -13,7 +13,7 @@ import pytest
 from aiohttp import web
 from structlog.testing import capture_logs
 
-from ringward.api.auth.oidc import GoodTokens
+from ringward.auth.oidc import GoodTokens
 from ringward.model.caller import ANONYMOUS, Caller, TenantScope
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
@@ -275,7 +275,7 @@ def test_token_cache_is_bounded_and_cleared_when_keys_change() -> None:
 
 @pytest.mark.parametrize(("memory_bytes", "tokens"), [(2**28, 10_000), (4 * 10**9, 40_000), (2**40, 100_000)])
 def test_token_cache_grows_with_memory(monkeypatch: pytest.MonkeyPatch, memory_bytes: int, tokens: int) -> None:
-    monkeypatch.setattr("ringward.api.auth.oidc.usable_memory_bytes", lambda: memory_bytes)
+    monkeypatch.setattr("ringward.auth.oidc.usable_memory_bytes", lambda: memory_bytes)
     assert repr(GoodTokens()) == f"<GoodTokens 0 of {tokens}>"
 
 

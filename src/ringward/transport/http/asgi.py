@@ -9,7 +9,7 @@ from functools import partial
 from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Message
 
-from ringward.api.rest.request import ClientLeft, HttpHandler, HttpRequest, encode_headers
+from ringward.transport.http.request import ClientLeft, HttpHandler, HttpRequest, encode_headers
 
 
 def asgi_handler(app: ASGIApp) -> HttpHandler:

@@ -14,8 +14,8 @@ import pytest
 import trustme
 from starlette.types import Receive, Scope, Send
 
-from ringward.api.rest.asgi import asgi_handler
-from ringward.api.rest.server import HttpServer
+from ringward.transport.http.asgi import asgi_handler
+from ringward.transport.http.server import HttpServer
 from tests.support.certificates import issue
 from tests.support.patience import PATIENCE_S
 
