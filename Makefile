@@ -131,8 +131,8 @@ check-python: $(LIBRARIES)
 	$(BIN)/lint-imports
 	$(BIN)/python -m ringward.proto.generate --check
 	$(BIN)/python -m ringward.proto.generate_client --check
-	$(BIN)/python -m ringward.cli.settings_page --check
-	$(BIN)/python -m ringward.cli.api_page --check
+	$(BIN)/python -m docs.generators.settings_page --check
+	$(BIN)/python -m docs.generators.api_page --check
 	$(BIN)/python -m helm.dashboards.generate --check
 	$(BIN)/python -m helm.generate --check
 
@@ -173,7 +173,7 @@ fmt: setup ## format the code and mend what ruff can mend
 proto: setup ## generate Python, Go, openapi.json and the API reference from the .proto files; needs Go
 	$(BIN)/python -m ringward.proto.generate
 	$(BIN)/python -m ringward.proto.generate_client
-	$(BIN)/python -m ringward.cli.api_page
+	$(BIN)/python -m docs.generators.api_page
 	$(BIN)/python -m ringward.proto.generate_go
 
 console: ## format, build and check the console; needs Node.js

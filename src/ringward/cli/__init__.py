@@ -13,7 +13,7 @@ shadow_commands/      shadow
 bench_commands/       bench
 demo_commands/        quickstart, local-cluster
 
-completion.py and version.py are one command each. api_page.py and settings_page.py generate pages of the manual.
+completion.py and version.py are one command each.
 The other modules are shared: arguments.py, addresses.py, leading_options.py and ignored_options.py handle input;
 terminal.py, progress.py and import_report.py print; running.py and exit_codes.py handle signals and the process's end.
 """

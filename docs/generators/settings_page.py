@@ -1,4 +1,4 @@
-"""``python -m ringward.cli.settings_page``: writes docs/reference/configuration.md from the table of settings.
+"""``python -m docs.generators.settings_page``: writes docs/reference/configuration.md from the table of settings.
 
 With ``--check`` nothing is written, and the exit code tells whether the page is up to date.
 """
@@ -14,12 +14,12 @@ from ringward.config.setting import Setting
 from ringward.config.settings_table import SETTINGS, UNUSED_KEYS
 from ringward.config.sources import COMPATIBLE_ENV_PREFIX, ENV_PREFIX
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "configuration.md"
+PAGE = Path(__file__).resolve().parents[1] / "reference" / "configuration.md"
 
 _INTRODUCTION = f"""\
 # Configuration
 
-<!-- made by python -m ringward.cli.settings_page from config/settings_table.py -->
+<!-- made by python -m docs.generators.settings_page from config/settings_table.py -->
 
 Every setting has a key in the configuration file, a flag and an environment variable. A flag overrides a variable, and
 a variable overrides the file. To see each resulting value and its source, run `ringward config` with the options that
@@ -93,7 +93,7 @@ def main() -> None:
     if PAGE.exists() and PAGE.read_text(encoding="utf-8") == text:
         return
     if sys.argv[1:] == ["--check"]:
-        sys.exit(f"{PAGE}: not up to date; run `python -m ringward.cli.settings_page`")
+        sys.exit(f"{PAGE}: not up to date; run `python -m docs.generators.settings_page`")
     PAGE.write_text(text, encoding="utf-8")
 
 

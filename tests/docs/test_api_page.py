@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from docs.generators import api_page
 from ringward.auth.roles import REQUIREMENTS
-from ringward.cli import api_page
 from tests.support.rest import node_serving_all, own_fields
 
 TEXT = api_page.api_page(json.loads(api_page.DOCUMENT.read_bytes()))

@@ -1,4 +1,4 @@
-"""``python -m ringward.cli.api_page``: writes docs/reference/api.md from proto/openapi.json and the table of roles.
+"""``python -m docs.generators.api_page``: writes docs/reference/api.md from proto/openapi.json and the table of roles.
 
 With ``--check`` nothing is written, and the exit code tells whether the page is up to date.
 """
@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from ringward.auth.roles import REQUIREMENTS
 from ringward.proto.openapi.schemas import ONEOF_PHRASE, Schema
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "api.md"
+PAGE = Path(__file__).resolve().parents[1] / "reference" / "api.md"
 DOCUMENT = PAGE.parents[2] / "proto" / "openapi.json"
 
 _JSON = "application/json"
@@ -40,7 +40,7 @@ _COMMON_FIELDS = {
 _INTRODUCTION = """\
 # API reference
 
-<!-- made by `make proto` from proto/openapi.json; edit the .proto files or src/ringward/cli/api_page.py -->
+<!-- made by `make proto` from proto/openapi.json; edit the .proto files or docs/generators/api_page.py -->
 
 A node serves REST on port 3476 and gRPC on 3478, with the same fields. The package `base.v1` is Permify's API, and
 `ringward.v1` has Ringward's additions. To begin, see [a first write and check](../guides/languages.md) and the
