@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING
 
 from ringward.api.health import Health
 from ringward.api.limits.cluster_limit import opened_cluster_limit
@@ -32,9 +31,6 @@ from ringward.node.services import services_of, tails_of
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import opened_storage, storage_place
 from ringward.telemetry.logs import LogTap
-
-if TYPE_CHECKING:
-    pass
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from ringward.api.limits.background import BackgroundCalls
 from ringward.api.limits.send_budget import SendBudget
@@ -39,9 +38,6 @@ from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog
 from ringward.node.settings import NodeSettings
 from ringward.storage.base import Storage
 from ringward.telemetry.call_metrics import BulkCounts
-
-if TYPE_CHECKING:
-    pass
 
 
 def tails_of(settings: NodeSettings, storage: Storage, invoker: Invoker) -> Tails[CommitMessages]:

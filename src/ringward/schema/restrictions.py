@@ -4,7 +4,7 @@ With ``permission view = viewer not blocked``, the rows of ``blocked`` restrict;
 lead to one: the members of a group, if groups can be blocked, and a ``parent`` under ``not parent.blocked``. An
 attribute that a rule reads counts too, since the rule may negate it.
 
-No data is read, so most answers say what a row *may* be. ``corrections/bans.py`` narrows them down with the stored links.
+No data is read, so most answers say what a row *may* be. ``corrections/bans.py`` narrows them down with stored links.
 """
 
 from __future__ import annotations

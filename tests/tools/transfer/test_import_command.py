@@ -132,7 +132,7 @@ def test_an_import_that_release_0_5_left_unfinished_is_resumed(run: Run, address
     at = ("--address", address, "--tenant", "left-unfinished")
     assert run("schema", "write", "-", *at, stdin=SCHEMA).exit_code == 0
     # The release keeps its progress, as if it were interrupted after the last row.
-    interrupt = "from ringward.tools.transfer.import_log import ImportLog; ImportLog.finish = ImportLog.save"
+    interrupt = "from ringward.transfer.import_log import ImportLog; ImportLog.finish = ImportLog.save"
     release = f"{program_of('0.5.0').removesuffix('main()')}{interrupt}; main()"
     with started("import", str(table), *at, home=Path.home(), code=release) as process:
         _, errors = process.communicate(timeout=PATIENCE_S)

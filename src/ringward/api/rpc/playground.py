@@ -1,7 +1,8 @@
 """Handles the Playground service: passes validation files to a child process, one at a time.
 
 Parsing YAML and evaluating rules cannot be interrupted. In a process of its own they don't hold up checks, and its time
-and memory can be limited. The process (``tools/validation/playground.py``) starts with the first call and ends when idle.
+and memory can be limited. The process (``tools/validation/playground.py``) starts with the first call, and ends when
+idle.
 """
 
 from __future__ import annotations
