@@ -1,7 +1,7 @@
 """Carries gRPC and HTTP, without knowing what the messages mean.
 
-Both gRPC transports implement one port, whose messages are bytes. The native one is faster. grpcio is the fallback where
-the Rust crate in native/ was not built (docs/adr/0012-the-native-transport.md). Start at calls.py.
+Both gRPC transports implement one port, whose messages are bytes. The native one is faster. grpcio is the fallback
+where the Rust crate in native/ was not built (docs/adr/0012-the-native-transport.md). Start at calls.py.
 
     calls.py         the port: methods, calls, streams, listeners and clients
     native.py        the native transport, which dispatches its thread's events on the event loop
