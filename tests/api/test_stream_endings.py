@@ -15,9 +15,15 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.api import SCHEMA
 from tests.support.client import Client, explanation
 from tests.support.eventually import eventually
-from tests.support.issuer import EC, RSA, SigningKey, oidc
+from tests.support.issuer import EC, RSA, SigningKey, oidc, running_issuer
 
 WATCHES = ["/base.v1.Watch/Watch", "/ringward.v1.Feed/Watch"]
+
+
+@pytest.fixture
+async def issuer():
+    async with running_issuer(RSA, EC) as issuer:
+        yield issuer
 
 
 @pytest.fixture

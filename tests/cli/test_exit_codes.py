@@ -57,7 +57,7 @@ def test_broken_pipe_exits_141_silently(words: tuple[str, ...]) -> None:
 @pytest.mark.slow
 def test_ctrl_c_exits_130(tmp_path: Path) -> None:
     interrupted = (
-        "import signal; from ringward.text import documents; "
+        "import signal; from ringward.tools.documents import documents; "
         "documents._read_standard_input = lambda: signal.raise_signal(signal.SIGINT); "
     )
     with started("ast", "-", home=tmp_path, code=interrupted + RINGWARD) as process:

@@ -745,8 +745,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "distributed.forward",
-        "Which checks a node forwards to the node responsible for them. costly: only expensive checks, and those "
-        "of tenants for which it has no room. all: every check. auto: like all, but fewer while the node is busy.",
+        "Which checks a node forwards to the node responsible for them. costly: only expensive checks. all: every "
+        "check. auto: like all, but fewer while the node is busy.",
         default="costly",
         choices=("costly", "auto", "all"),
     ),

@@ -201,8 +201,5 @@ def _describe(node: NodeClient) -> pb.DescribeClusterResponse:
     if not found.distributed:
         warn(f"the node at {node.address} is in no cluster: its distributed.enabled is off")
     elif not called.HasField("details"):
-        warn(
-            f"{called.address} (release {called.release}) has not sent the nodes' weights, counters and peers;"
-            " an up-to-date node sends them if the key is valid for all tenants"
-        )
+        warn(f"{called.address} has not sent the nodes' weights, counters and peers; use a key for all tenants")
     return found
