@@ -98,7 +98,8 @@ status 400, and names the field and its place. Write names as this page does: `s
 
 A call of `base.v1` ignores unknown fields, as Permify does, unless that could do harm:
 
-- **Writes refuse unknown fields**, except for some [harmless ones](compatibility.md#rest).
+- **Writes refuse unknown fields**, except for some [harmless ones](compatibility.md#rest). They also refuse a
+  query string.
 - **Reads refuse any unknown key inside `filter`.** A restriction that you put outside `filter` is ignored, and the
   read returns unfiltered rows.
 - **Checks and lookups refuse any unknown key inside `context`**, such as `tupels` for `tuples`, since a ban could be

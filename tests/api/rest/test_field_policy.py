@@ -82,6 +82,12 @@ def test_ringward_v1_refuses_a_query_string(query, name):
         parse("Changes/Delete", {}, query)
 
 
+@pytest.mark.parametrize("call", ["Data/Delete", "Data/Write", "Schema/Write", "Tenancy/Delete"])
+def test_a_write_of_base_v1_refuses_a_query_string(call):
+    with pytest.raises(InvalidRequest, match="the query string has 'dry_run'"):
+        parse(call, {}, "dry_run=true")
+
+
 @pytest.mark.parametrize(
     ("call", "body", "extra", "query"),
     [

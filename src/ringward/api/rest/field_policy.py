@@ -5,7 +5,7 @@ A call of ``ringward.v1`` refuses every unknown field, enum value and query para
 Permify drops unknown fields, and its clients rely on that. So ``base.v1`` drops and logs them, unless that may do harm:
 
 1. A write refuses every unknown field that is not known to be harmless: ``"value": 900`` in place of ``"data": 900``
-   would store 0. A delete also refuses a filter in camel case.
+   would store 0. It refuses a query string, such as ``?dry_run``, and a delete also a filter in camel case.
 2. A context refuses every unknown value: without a ban in ``context.tuple``, a check would allow too much. The rest of
    a request that can have a context refuses those that could be a misplaced or misnamed part of it.
 3. A read of tuples or attributes refuses every unknown value inside ``filter``.
@@ -85,7 +85,7 @@ class FieldPolicy:
 
     def check_request(self, request: Message, query: bytes) -> None:
         """Judge the query string and the filters of a request that was read, and log its dropped fields."""
-        if query and self._is_own_call:
+        if query and (self._is_own_call or self._writes):
             name = query.decode("latin-1").partition("&")[0].partition("=")[0][:_MAX_PATH_LENGTH]
             raise InvalidRequest(f"the query string has {name!r}, but this call reads only its JSON body")
         if self.dropped:
