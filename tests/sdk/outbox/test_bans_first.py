@@ -6,11 +6,13 @@ from functools import partial
 import pytest
 import sqlalchemy as sa
 
+from ringward_client.outbox import reconciliation, worker
 from ringward_client.outbox.commands import add_arguments, run
 from ringward_client.rows import StoredRows
 from ringward_client.sqlalchemy import Outbox
 from tests.sdk.drive import SCHEMA, stored
 from tests.sdk.drive.tables import Base, engine_for
+from tests.sdk.outboxes import command
 
 
 @pytest.fixture
@@ -49,6 +51,28 @@ def test_a_ban_on_a_later_entity_comes_first(application_uri, ringward_client, m
         ["missing document:1#parent@folder:1", "missing folder:1#owner@user:zoe"],
         ["missing document:1#owner@user:zoe"],
     ]
+
+
+def test_the_worker_writes_missed_bans_although_it_may_not_delete(application_uri, ringward_client, monkeypatch):
+    engine = engine_for(application_uri)
+    outbox = Outbox(ringward_client, engine, Base)
+    Base.metadata.create_all(engine)
+    monkeypatch.setattr(worker, "reconcile", partial(reconciliation.reconcile, max_deletions=0))
+    try:
+        with engine.begin() as connection:
+            connection.execute(sa.text("INSERT INTO users VALUES ('zoe'), ('old')"))
+            connection.execute(sa.text("INSERT INTO folders VALUES (1, 'old')"))
+        outbox.deliver()
+        command(outbox, "uninstall")
+        with engine.begin() as connection:
+            connection.execute(sa.text("UPDATE folders SET owner = 'zoe'"))
+        command(outbox, "install")
+        code, output = command(outbox, "deliver", once=True)
+    finally:
+        outbox.close()
+        engine.dispose()
+    assert (code, "would delete 1" in output) == (1, True)
+    assert stored(ringward_client) == {"folder:1#owner@user:old", "folder:1#owner@user:zoe"}
 
 
 @pytest.fixture

@@ -19,6 +19,7 @@ from tests.sdk.outboxes import (
     command,
     engine,
     folders,
+    on_postgres,
     on_sqlite,
     ringward_schema,
     run,
@@ -101,9 +102,27 @@ def test_rows_that_were_deleted_without_triggers_fail_the_health_until_a_repair(
     run(engine, deletion)
     command(outbox, "install")
     code, output = command(outbox, "deliver", once=True)
-    assert (code, "run reconcile --repair" in output) == (1, True)
+    assert (code, "run reconcile --repair" in output, command(outbox, "status")[0]) == (1, True, 1)
     command(outbox, "reconcile", repair=True, allow_mass_deletion=True)
     assert (command(outbox, "status", max_age=0)[0], outbox.reconcile().differences) == (0, 0)
+
+
+@on_postgres
+def test_a_table_that_was_restored_with_its_triggers_counts_as_unrecorded(engine, start, ringward_client):
+    outbox = start(folders())
+    run(engine, TWO_FOLDERS)
+    run(engine, "CLUSTER folders USING folders_pkey")  # rewrites the table, and changes no row
+    assert command(outbox, "verify")[0] == 0
+    with engine.connect() as connection:
+        query = "SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgrelid = 'folders'::regclass"
+        triggers = connection.scalars(sa.text(query)).all()
+    # As pg_restore --clean does: the triggers come after the rows.
+    copy = "CREATE TABLE restored AS SELECT * FROM folders WHERE id = 1 UNION SELECT 2, NULL, NULL"
+    run(engine, copy, "DROP TABLE folders", "ALTER TABLE restored RENAME TO folders", *triggers)
+    assert [command(outbox, each)[0] for each in ("verify", "status")] == [1, 1]
+    assert "missing or outdated" in command(outbox, "reconcile")[1]
+    command(outbox, "install")
+    assert (command(outbox, "deliver", once=True)[0], stored(ringward_client)) == (0, {ANN})
 
 
 @on_sqlite

@@ -20,6 +20,7 @@ from .drift import compare_next_page
 from .reconciliation import MAX_DELETIONS, TooManyDeletions, reconcile
 from .tables import status_of
 from .triggers.installation import audit, install, uninstall, verify_triggers
+from .watches import ALL, parts_of
 from .worker import deliver_due
 
 log = logging.getLogger("ringward_client")
@@ -133,7 +134,9 @@ def _status(delivery: Delivery, options: Namespace, out: Print) -> int:
     findings = {"drift": status.drift, "compared_at": status.compared_at, "unrecorded": status.unrecorded}
     out(json.dumps(status._asdict() | findings))
     is_late = options.max_age is not None and status.oldest_age > options.max_age
-    return int(bool(is_late or status.unrecorded or (status.drift and options.fail_on_drift)))
+    # Such a refusal stands for changes that no trigger has recorded.
+    needs_repair = any(parts_of(each)[1] == ALL for each in status.refused)
+    return int(bool(is_late or status.unrecorded or needs_repair or (status.drift and options.fail_on_drift)))
 
 
 def _triggers(delivery: Delivery, command: str, out: Print) -> int:
@@ -169,6 +172,8 @@ def _reconcile(delivery: Delivery, options: Namespace, *, out: Print, err: Print
     )
     counts = f"{report.missing} missing, {report.extra} extra, {report.differing} differing"
     out(f"compared {report.compared}, {'repaired' if options.repair else 'found'} {counts}")
+    for reason in delivery.status().unrecorded.values():
+        err(reason)
     if report.skipped:
         out(f"not compared, since their rows are in another database: {', '.join(report.skipped)}")
     if report.held_back:

@@ -10,6 +10,7 @@ If a ban is refused, it makes only those that take access away.
 from __future__ import annotations
 
 import time
+from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
@@ -30,7 +31,7 @@ _MAX_UNSEEN = 100_000
 
 
 class TooManyDeletions(Exception):
-    """A repair would exceed a limit on deletions, so nothing was changed."""
+    """A repair would exceed a limit on deletions, so it was not made."""
 
 
 @dataclass(slots=True)
@@ -86,6 +87,7 @@ def reconcile(  # noqa: PLR0913 - one argument for each option
     allow_rejected_bans: bool = False,
     shard: bool = False,
     only: str = "",
+    writes_bans_anyway: bool = False,
     on_difference: Callable[[Difference], object] = lambda _: None,
 ) -> Reconciliation:
     """Compare all declared rows with Ringward, and with ``repair`` write the differences.
@@ -97,6 +99,7 @@ def reconcile(  # noqa: PLR0913 - one argument for each option
         allow_rejected_bans: Write grants and lift bans even if a refused row may be a ban.
         shard: Compare only the entities with a row in this database, since others deliver to the tenant too.
         only: Compare only this type.
+        writes_bans_anyway: Write the missing bans before raising TooManyDeletions.
     """
     delivery.verify()
     database = delivery.database
@@ -120,10 +123,12 @@ def reconcile(  # noqa: PLR0913 - one argument for each option
             _exceeded_limit, candidates, max_deletions=max_deletions, allow_mass_deletion=allow_mass_deletion
         )
         # Try the cheap count first: finding the application's own deletions reads every candidate again.
-        if repair and excess(exempt=()):
-            reason = excess(exempt=_changed_meanwhile(delivery, candidates))
-            if reason:
-                raise TooManyDeletions(reason)
+        may_exceed = repair and excess(exempt=())
+        reason = excess(exempt=_changed_meanwhile(delivery, candidates)) if may_exceed else ""
+        if reason:
+            if writes_bans_anyway:
+                _write_bans(delivery, candidates)
+            raise TooManyDeletions(reason)
         report.compared = candidates.wanted
         if repair:
             results = _repair(delivery, candidates, report, allow_rejected_bans=allow_rejected_bans)
@@ -178,6 +183,16 @@ def _repair(
             yield BatchResult(busy, refused={each.entity: why for each, why in rejected.items()})
             return
     yield from _deliver(delivery, candidates)
+
+
+def _write_bans(delivery: Delivery, candidates: Comparison) -> None:
+    """Write the missing rows that can only deny access."""
+    bans, _ = delivery.stored.bans()
+
+    def is_ban(difference: Difference) -> bool:
+        return difference.sets(bans)
+
+    deque(_deliver(delivery, filter(is_ban, candidates), only=is_ban), maxlen=0)
 
 
 def _deliver(

@@ -95,7 +95,7 @@ def _compare(delivery: Delivery, kind: str, entity: str) -> None:
     # Unless the repair completes, the mark is due again at once.
     rest = [left._replace(due_at=0.0)]
     try:
-        report = reconcile(delivery, repair=True, shard=True, only=kind)
+        report = reconcile(delivery, repair=True, shard=True, only=kind, writes_bans_anyway=True)
         if report.held_back:
             rest = [_refusal_mark(left, f"a refused row may be a ban: {report.rejected_bans[0]}")]
         elif not report.undelivered:

@@ -200,6 +200,8 @@ def _plan(database: Database, transaction: Transaction) -> tuple[list[str], Coll
             wanted.add(watch.name)
             statements = triggers.renewal(watch.restricted(columns))
             renewals += statements
+            if isinstance(triggers, PostgresTriggers):
+                renewals += triggers.stamping(watch)
             if statements and watch.sources:
                 kinds.add(watch.type)
     # The table is empty for a function whose table was dropped.

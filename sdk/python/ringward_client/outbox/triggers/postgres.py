@@ -2,7 +2,8 @@
 
 Only the function's body names columns, so no migration is refused. If a column was renamed, dropped or given another
 type, the function reads the row as JSON instead. It runs as its owner, so writers need no privilege on the outbox.
-A sequence of the same name only serves to restore ``lastval()``, which the id of a mark would replace.
+A sequence of the same name serves to restore ``lastval()``, which the id of a mark would replace. Its
+comment is the id of the table for which the triggers were last renewed.
 """
 # ruff: noqa: S608 - names and texts are quoted
 
@@ -149,6 +150,10 @@ JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid AND refobji
 JOIN pg_attribute base ON (base.attrelid, base.attnum) = (adrelid, refobjsubid)
 JOIN to_regclass(?) AS root ON root IN (adrelid, pg_partition_root(adrelid)) WHERE a.attgenerated = 'v'
 """  # each virtual column and its expression, with itself and each column that it reads
+_STAMP = """
+SELECT obj_description(oid, 'pg_class'), to_regclass(?)::oid::text, pg_has_role(relowner, 'USAGE')
+FROM (SELECT to_regclass(?)::oid) AS sequence (oid) LEFT JOIN pg_class USING (oid)
+"""  # the id of the table at the last renewal, its id now, and whether the role may change the former
 _LABELS = """
 WITH RECURSIVE types (name, id) AS (
   SELECT attname, atttypid FROM pg_attribute WHERE attrelid = to_regclass(?)
@@ -232,8 +237,11 @@ class PostgresTriggers:
         # A new partition inherits only the row trigger, so the one for TRUNCATE is required only on the root.
         needed = {(truncate, tables[0].name), *((row, each.name) for each in tables)}
         body = next((each.body for each in self._triggers if each.watch == watch.name), "")
+        renewed_for, table_id, _ = self._stamp(watch)
         return (
-            needed <= {(each.name, each.qualified_table) for each in self._triggers if each.is_enabled}
+            # A restore creates the table anew, and its triggers only after its rows.
+            renewed_for in (None, table_id)
+            and needed <= {(each.name, each.qualified_table) for each in self._triggers if each.is_enabled}
             and all(f"OLD.{quoted(each)}" in body for each in watch.columns)
             # A column may have become virtual since the function was made.
             and ("virtual_names text[]" in body or not self._of_columns(_VIRTUAL, watch))
@@ -283,6 +291,16 @@ class PostgresTriggers:
             *statements,
             *(f"DROP FUNCTION {name} CASCADE" for (name,) in self._execute(_ORPHANS, [f"ringward_{watch.name}"])),
         ]
+
+    def stamping(self, watch: Watch) -> list[str]:
+        """Return the statement that notes, after ``renewal``, which table was renewed; none if that is noted."""
+        renewed_for, table_id, is_owned = self._stamp(watch)
+        if renewed_for == table_id or is_owned is False or not all(one.may_get_triggers for one in self._tables(watch)):
+            return []
+        return [f"COMMENT ON SEQUENCE {self._function(watch.name)} IS '{table_id}'"]
+
+    def _stamp(self, watch: Watch) -> Sequence[object]:
+        return self._execute(_STAMP, [quoted(*watch.key[:2]), self._function(watch.name)])[0]
 
     def _trigger_statements(
         self, watch: Watch, tables: Sequence[_WatchedTable], present: Sequence[_Trigger]
