@@ -229,7 +229,7 @@ def test_a_key_without_the_roles_is_rejected_without_output(
 
 def test_a_key_for_some_tenants_gets_no_details(shared: Nodes) -> None:
     result = shared.ask("status", "--json", key=TENANT_ADMIN)
-    assert "the key is valid for all tenants" in result.stderr
+    assert "use a key for all tenants" in result.stderr
     assert json.loads(shared.ask("status", "--json", key=AUDITOR).stdout)[0]["cache"]
     nodes = json.loads(result.stdout)
     assert [node["health"] for node in nodes] == ["serving"] * 3
