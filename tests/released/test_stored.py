@@ -5,6 +5,7 @@ saved context, and every node reads the release's key file. Only the newest rele
 rollback. The outbox's tables and triggers are in ``tests/sdk``.
 """
 
+import asyncio
 import json
 import sqlite3
 from contextlib import closing, contextmanager
@@ -17,6 +18,7 @@ import pytest
 from click.testing import CliRunner
 
 from ringward.cli.main import main
+from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.programs import RINGWARD, read_until, started
@@ -345,3 +347,36 @@ def test_a_cascade_of_a_release_can_be_undone(old, release):
     with serving():
         ringward(f"undo --request-id {last_request_id()} --yes")
         assert sorted(ringward("data read").splitlines()) == rows
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["0.1.0-2", "0.1.0-3"])
+def test_the_first_decision_logs_and_key_files_open(release, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    port = free_port()
+    at = f"--address 127.0.0.1:{port}"
+    settings = {
+        "server": {"host": "127.0.0.1", "grpc": {"port": port}, "http": {"enabled": False}},
+        "logger": {"level": "error"},
+        "database": {"engine": "sqlite", "uri": "store.db"},
+        "decisions": {"enabled": True, "sample_allowed": 1, "sink": "file", "path": "decisions.jsonl"},
+    }
+    if release == "0.1.0-3":
+        settings["authn"] = {"enabled": True, "method": "preshared", "keys_file": "keys.yaml"}
+        at += f" --token={released(release, 'key create deploy --role admin --tenant * --file keys.yaml')}"
+    Path("node.yaml").write_text(json.dumps(settings))
+    for name, view in (("schema", "guest or keeper"), ("draft", "guest")):
+        room = f"entity room {{ relation guest @user relation keeper @user permission enter = {view} }}"
+        Path(f"{name}.perm").write_text(f"entity user {{}}\n{room}")
+    with serving(release):
+        for command in (
+            "schema write schema.perm",
+            "data write room:lab#keeper@user:kim",
+            "check room:lab#enter@user:kim",
+        ):
+            released(release, f"{command} {at}")
+        log = Path("decisions.jsonl")
+        asyncio.run(wait_until(lambda: log.exists() and "kim" in log.read_text()))
+    with serving():
+        assert "user:kim" in ringward(f"decisions {at}")
+        assert "1 check loses access" in ringward(f"replay decisions.jsonl --schema draft.perm {at}", code=1)
