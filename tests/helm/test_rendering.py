@@ -73,7 +73,7 @@ def test_notes_say_that_extra_containers_miss_the_migration(tmp_path: Path) -> N
 @pytest.mark.parametrize(("version", "warns"), [("1.30.4-gke.1", True), ("1.31.0-gke.1", False)])
 def test_notes_say_when_a_rollout_needs_a_spare_machine(version: str, warns: bool, tmp_path: Path) -> None:
     notes = notes_of("aurora", tmp_path, f"--kube-version={version}", spread__hosts="required")
-    assert ("need a machine without a node" in notes) == warns
+    assert ("needs a machine without a node" in notes) == warns
 
 
 @pytest.mark.parametrize("file", VALUE_FILES)
