@@ -55,6 +55,3 @@ DATABASE_CONNECTIONS = SettingScope(
     check_database,
 )
 """The settings for connections to the writer, for commands that work on the database without a node."""
-
-PEER_PORT = SettingScope(_keys("distributed.port"), lambda _values, _places: ((), ()))
-"""The setting that tells the nodes of one machine apart."""

@@ -246,16 +246,6 @@ def test_a_peer_port_is_answered_with_the_port_that_is_meant(shared: Nodes) -> N
         assert "not a peer port" in result.stderr
 
 
-def test_a_peer_port_in_the_settings_requires_an_address(shared: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ringward.cli.node_commands.command.NodeClient.call", None)  # nothing may be called
-    variables = {"RINGWARD_DISTRIBUTED_PORT": "5002", "RINGWARD_TOKEN": ADMIN}
-    result = CliRunner().invoke(main, ["cluster", "zones"], env=variables, catch_exceptions=False)
-    assert (result.exit_code, "distributed.port 5002" in result.stderr) == (1, True)
-    monkeypatch.undo()
-    variables["RINGWARD_ADDRESS"] = shared.running[2].grpc
-    assert "west" in CliRunner().invoke(main, ["cluster", "zones"], env=variables).stdout
-
-
 async def test_the_peer_port_stops_no_node_in_place_of_another(shared: Nodes) -> None:
     called, meant, _ = shared.running
     async with calling("test:1", ClusterKey(KEY)) as client:

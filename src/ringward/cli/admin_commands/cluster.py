@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import os
 from datetime import UTC, datetime
 from typing import Any
 
 import click
 import grpc
-from click.core import ParameterSource
 
 from ringward.cli.admin_commands.cluster_report import (
     members_json,
@@ -54,29 +52,12 @@ class ClusterCommand(ClientCommand):
 
     def _run_connected(self, *, node: NodeClient, **given: Any) -> None:
         assert self._run is not None
-        if click.get_current_context().get_parameter_source("address") is ParameterSource.DEFAULT:
-            _refuse_other_local_node(node.address)
         try:
             self._run(node=node, **given)
         except CallFailed as error:
             if error.code is grpc.StatusCode.UNIMPLEMENTED:
                 give_up(f"{error}. Check that this is a gRPC port (3478 by default), not a peer port (5000)")
             give_up(str(error))
-
-
-def _refuse_other_local_node(default_address: str) -> None:
-    """Exit if the settings in this environment have a peer port of their own, and so may mean another node."""
-    # Loading the settings takes a while, and only a command without an address needs them.
-    from ringward.config.loading import load_configuration  # noqa: PLC0415
-    from ringward.config.scopes import PEER_PORT  # noqa: PLC0415
-    from ringward.config.settings_table import SETTINGS_BY_KEY  # noqa: PLC0415
-
-    port = load_configuration(flags={}, file=None, environment=os.environ, scope=PEER_PORT).integer("distributed.port")
-    if port != int(SETTINGS_BY_KEY["distributed.port"].default):
-        give_up(
-            f"the settings here have distributed.port {port}, and the node at {default_address} may be another one;"
-            " give the node's gRPC port with --address"
-        )
 
 
 @click.group(epilog=_EPILOG, short_help="Inspect a cluster, and drain nodes.")
