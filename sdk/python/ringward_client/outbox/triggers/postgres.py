@@ -300,7 +300,7 @@ class PostgresTriggers:
         return [f"COMMENT ON SEQUENCE {self._function(watch.name)} IS '{table_id}'"]
 
     def _stamp(self, watch: Watch) -> Sequence[object]:
-        return self._execute(_STAMP, [quoted(*watch.key[:2]), self._function(watch.name)])[0]
+        return tuple(self._execute(_STAMP, [quoted(*watch.key[:2]), self._function(watch.name)])[0])
 
     def _trigger_statements(
         self, watch: Watch, tables: Sequence[_WatchedTable], present: Sequence[_Trigger]
