@@ -123,7 +123,9 @@ def test_the_commands_deliver_after_an_outage_and_repair_a_lost_change(app, ring
     code, output = manage("ringward", "reconcile")
     assert (code, output.splitlines()[:2]) == (1, ["extra document:1#owner@user:1", "missing document:1#owner@user:2"])
     assert manage("ringward", "reconcile", "--repair", "--max-deletions=0")[0] == 2
-    assert manage("ringward", "reconcile", "--repair") == (0, "compared 2, repaired 1 missing, 1 extra, 0 differing\n")
+    code, output = manage("ringward", "reconcile", "--repair")
+    assert (code, output.splitlines()[0]) == (0, "compared 2, repaired 1 missing, 1 extra, 0 differing")
+    assert "the outbox triggers of document" in output
     assert stored(ringward_client) == {"document:1#owner@user:2"}
     assert manage("makemigrations", "ringward_client", "--check", "--dry-run")[0] == 0
 
