@@ -34,9 +34,6 @@ SNAP_TOKEN = "ringward-snap-token"  # noqa: S105 - a header
 AT_SNAPSHOT = "ringward-at-snapshot"
 """``true`` from a client whose question is about the data of its snap token, whatever ``service.snap_tokens`` is."""
 
-WRITE_LOCKS = "ringward-write-locks"
-"""``stripes`` in the answer to a large write, if writes of different stripes run side by side. Imports read it."""
-
 BACKGROUND = "ringward-background"
 """``true`` from a client whose call may wait, so that checks don't."""
 

@@ -52,9 +52,6 @@ class Store:
         self.items |= {item.key: item for item in items}
         return BatchOutcome({item: "no" for item in items if int(item.key.entity_id) in self.refused})
 
-    def takes_bands(self) -> bool:
-        return True
-
     def stop(self) -> None:
         pass
 

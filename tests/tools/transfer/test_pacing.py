@@ -9,7 +9,7 @@ import pytest
 from ringward.model.periods import Period
 from ringward.tools.client.pace import JobPace
 from ringward.tools.transfer.backup.catalog import write_version
-from ringward.tools.transfer.batch_queue import BatchQueue, RowChunk
+from ringward.tools.transfer.batches import BatchQueue, RowChunk
 from ringward.tools.transfer.source import Row, plain_relationship
 from tests.support.commands import SCHEMA
 from tests.support.filled_nodes import command, serving
@@ -29,7 +29,7 @@ def table(tmp_path):
 
 
 def cut_sizes(items_by_row, max_items):
-    queue = BatchQueue(1000)
+    queue = BatchQueue()
     rows = [Row(position, items, ()) for position, items in enumerate(items_by_row)]
     queue.add(RowChunk(rows=rows, size=sum(map(len, items_by_row))))
     sizes = []

@@ -20,7 +20,6 @@ from ringward.api.atomic_change import (
     precondition_from_proto,
 )
 from ringward.api.bundle_changes import changes_of, count_changes, delete_templates, deletes_in, mistyped_results
-from ringward.api.headers import WRITE_LOCKS
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.bundle import find_bundle, report_skipped, warn_of_lists
 from ringward.api.rpc.pages import copying, fill_page, page_request
@@ -41,7 +40,6 @@ from ringward.convert import (
     tuple_from_proto,
 )
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.current_call import current_call
 from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.snapshot import Snapshot, encode_snap_token
@@ -74,7 +72,6 @@ M = TypeVar("M")
 T = TypeVar("T")
 
 _ITEMS_PER_SLICE = 100
-_MAX_SMALL_WRITE = 100
 
 
 class DataService:
@@ -287,10 +284,6 @@ class DataService:
             snapshot, deleted = await self._storage.apply(
                 schemas.tenant, change, schema=schemas.required, author=author, not_after=not_after
             )
-        # Small writes are spared the cost of the header.
-        written = sum(len(each.tuples_written) + len(each.attributes_written) for each in change.writes)
-        if self._storage.locks_stripes and written > _MAX_SMALL_WRITE:
-            current_call().set_header(WRITE_LOCKS, "stripes")
         return ApplyResponse(snap_token=encode_snap_token(snapshot, self._storage.mark), deleted=deleted)
 
     async def _timed_changeset(self, request: ApplyRequest | AddRequest) -> tuple[Changeset, Sequence[Relationship]]:

@@ -125,7 +125,6 @@ class NodeClient(_WaitingConnection):
     Attributes:
         tenant: The tenant that requests are for.
         deviations: How answers have differed from what was asked. Each kind is logged once.
-        locks_stripes: Whether an answer has said that writes of different stripes run side by side.
         on_write: Called after each write or deletion of data that was or may have been applied, on the thread that made
             it. It gets the client, the call and the response, which is None if the outcome is unknown.
     """
@@ -135,7 +134,6 @@ class NodeClient(_WaitingConnection):
         self.tenant = access.tenant
         self.address = access.address
         self.deviations = Deviations()
-        self.locks_stripes = False
         self.on_write: Callable[[NodeClient, Call, Any], None] | None = None
         self._pace = JobPace()
         self._is_at_snapshot = False
@@ -267,8 +265,6 @@ class NodeClient(_WaitingConnection):
                 f"{self.address} did not use the snap token, and answered at the newest state: the token's state is"
                 " gone or of another database, or a temporary relationship has started or ended since"
             )
-        if headers.get("ringward-write-locks") == "stripes":
-            self.locks_stripes = True
         age_s = headers.get("ringward-staleness")
         if age_s and not self.deviations.is_stale:
             self.deviations.is_stale = True

@@ -2,7 +2,7 @@
 
 Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request or with a warning.
 Batches may be written in any order, since a write either adds, or replaces a relationship that no other row names. The
-exception is attributes: the last value counts, so batches that set the same one are written one after another.
+exceptions are attributes and periods: batches that set the same one are written one after another.
 
 The calling thread reads chunks of rows into a ``BatchQueue``, and records them in order once they are written. Writer
 threads take batches from that queue, also while the source blocks.
@@ -14,16 +14,14 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from itertools import chain, groupby
-from operator import attrgetter
+from itertools import groupby
 from threading import Condition
 from typing import Protocol, cast
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
-from ringward.storage.stripes import BANDS
 from ringward.tools.client.pace import JobPace
-from ringward.tools.transfer.batch_queue import MIN_BACKLOG, BatchQueue, ImportBatch, RowChunk
+from ringward.tools.transfer.batches import BatchQueue, ImportBatch, RowChunk
 from ringward.tools.transfer.import_log import ImportProgress
 from ringward.tools.transfer.journal import BatchJournal, EarlierRows
 from ringward.tools.transfer.source import (
@@ -40,21 +38,12 @@ from ringward.tools.transfer.writing import BatchOutcome
 BATCH_SIZE = 1000
 """The most items in one write, which is the default limit of nodes."""
 
-# The limits of the chunks that are held to fill bands. It takes one chunk for each band to fill them all, and they fill
-# at about the same time. So there is room for a second set, which is read while the first is written.
-MAX_BACKLOG = 2 * BANDS
-MAX_BACKLOG_CHARACTERS = 32 << 20
-
 
 class Writer(Protocol):
     """A thread-safe sink for the items of an import."""
 
     def write(self, items: Sequence[Writable]) -> BatchOutcome:
         """Write the items, except for those that are refused."""
-        ...
-
-    def takes_bands(self) -> bool:
-        """Return whether batches of different bands are known to run side by side."""
         ...
 
     def stop(self) -> None:
@@ -167,27 +156,20 @@ class _ImportRun:
         self._part = part
         self._writer = writer
         self._calls = calls
-        # The chunks that are not yet recorded, with their characters. Only the reading thread uses these two.
-        self._chunks: deque[tuple[RowChunk, int]] = deque()
-        self._characters = 0
+        self._chunks: deque[RowChunk] = deque()  # those that are not yet recorded; only the reading thread uses it
         self._changed = Condition()  # guards the fields below, and the chunks that have been added
         self._pace = pace
-        self._queue = BatchQueue(BATCH_SIZE)
+        self._queue = BatchQueue()
         self._running: list[ImportBatch] = []
         self._failure: BaseException | None = None
         self._is_closed = False
 
     def add(self, chunk: RowChunk) -> None:
         """Queue a chunk, or raise the error of a failed write."""
-        if self._uses_bands() and len(self._queue) >= MIN_BACKLOG:
-            chunk.divide()
-        rows = chain(chunk.rows, (row for row, _ in chunk.rejected))
-        characters = sum(map(len, chain.from_iterable(map(attrgetter("cells"), rows))))
         with self._changed:
             if self._failure:
                 raise self._failure
-            self._chunks.append((chunk, characters))
-            self._characters += characters
+            self._chunks.append(chunk)
             self._queue.add(chunk)
             self._changed.notify_all()
 
@@ -197,12 +179,11 @@ class _ImportRun:
 
     def is_full(self) -> bool:
         """Return whether the reading must pause, to bound the memory and the lag of the recorded position."""
-        may_fill_bands = self._uses_bands() and self._characters <= MAX_BACKLOG_CHARACTERS
-        return len(self._chunks) > 2 * self._calls + (MAX_BACKLOG if may_fill_bands else 0)
+        return len(self._chunks) > 2 * self._calls
 
     def wait_for_oldest(self) -> None:
         """Wait until the oldest chunk is written, or raise the error of a failed write."""
-        oldest, _ = self._chunks[0]
+        oldest = self._chunks[0]
         with self._changed:
             self._changed.wait_for(lambda: self._failure or not oldest.unwritten)
             if self._failure:
@@ -210,13 +191,12 @@ class _ImportRun:
 
     def oldest_if_written(self) -> RowChunk | None:
         """Return the oldest chunk, if there is one and all its rows are written."""
-        oldest = self._chunks[0][0] if self._chunks else None
+        oldest = self._chunks[0] if self._chunks else None
         return oldest if oldest and not oldest.unwritten else None
 
     def drop_oldest(self) -> None:
         """Forget the oldest chunk, which has been recorded."""
-        _, characters = self._chunks.popleft()
-        self._characters -= characters
+        self._chunks.popleft()
 
     def close(self) -> None:
         """Let the writers end after the writes that they have begun."""
@@ -230,20 +210,12 @@ class _ImportRun:
             while batch := self._next_batch():
                 refused, tokens = _write_batch(self._writer, batch)
                 if self._journal:
-                    rows = [row for _, part in batch.parts for row in part.rows]
-                    self._journal.record(rows, tokens, refused, part=self._part)
+                    self._journal.record(batch.rows, tokens, refused, part=self._part)
                 self._finish(batch, refused)
         except BaseException as error:  # the reading thread raises it
             with self._changed:
                 self._failure = self._failure or error
             self.close()
-
-    def _uses_bands(self) -> bool:
-        # A paced import gains nothing from bands, and their backlog would hold its position back for minutes.
-        if (self._pace.max_items() or BATCH_SIZE) < BATCH_SIZE:
-            return False
-        # Where they don't run side by side, bands only scatter the rows of a sorted file, which slows SQLite down.
-        return self._calls > 1 and self._writer.takes_bands()
 
     def _next_batch(self) -> ImportBatch | None:
         with self._changed:
@@ -254,31 +226,26 @@ class _ImportRun:
             earlier = set(filter(batch.must_follow, self._running))
             self._running.append(batch)
             self._changed.wait_for(lambda: self._is_closed or earlier.isdisjoint(self._running))
-            rows = sum(len(part.rows) for _, part in batch.parts)
-            if pause_s := self._pace.reserve(rows, now_s=time.monotonic()):
+            if pause_s := self._pace.reserve(len(batch.rows), now_s=time.monotonic()):
                 self._changed.wait_for(lambda: self._is_closed, pause_s)
             return None if self._is_closed else batch
 
     def _finish(self, batch: ImportBatch, refused: Mapping[Writable, str]) -> None:
         with self._changed:
-            for chunk, part in batch.parts:
-                if refused:
-                    pairs = ((row, cast("Writable", item)) for row in part.rows for item in row.items)
-                    failed = [(row, refused[item]) for row, item in pairs if item in refused]
-                    chunk.rejected += failed
-                    chunk.refused += len(failed)
-                # This comes last, since ``oldest_if_written`` reads it without the lock.
-                chunk.unwritten -= len(part.items)
+            chunk = batch.chunk
+            if refused:
+                pairs = ((row, cast("Writable", item)) for row in batch.rows for item in row.items)
+                failed = [(row, refused[item]) for row, item in pairs if item in refused]
+                chunk.rejected += failed
+                chunk.refused += len(failed)
+            # This comes last, since ``oldest_if_written`` reads it without the lock.
+            chunk.unwritten -= len(batch.items)
             self._running.remove(batch)
             self._changed.notify_all()
 
 
 def _write_batch(writer: Writer, batch: ImportBatch) -> BatchOutcome:
     items = batch.items
-    if batch.band is not None:
-        # The source's order is lost anyway, and the database inserts neighbouring keys faster.
-        items = sorted(items, key=attrgetter("key.entity_id"))
-        items.sort(key=attrgetter("key.entity_type"))
     if are_permanent(items):
         return writer.write(list(dict.fromkeys(items)))
     # A relationship has only one period, so of two periods with a gap between them the node refuses the second that

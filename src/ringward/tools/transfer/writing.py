@@ -93,10 +93,6 @@ class BatchWriter:
             outcome = outcome.merged(self._write(changes[start : start + _CHANGES_PER_CALL], self._apply))
         return outcome
 
-    def takes_bands(self) -> bool:
-        """Return whether the node has said that batches of different bands run side by side."""
-        return self._node.locks_stripes
-
     def _apply(self, changes: Sequence[PatternChange]) -> str:
         delete = [pattern for change in changes for pattern in change.delete]
         write = [item for change in changes for item in change.write]
@@ -177,10 +173,6 @@ class NoWriter:
     def write(self, items: Sequence[Writable]) -> BatchOutcome:  # noqa: ARG002 - as the protocol has it
         """Return no refusals."""
         return BatchOutcome()
-
-    def takes_bands(self) -> bool:
-        """Return False."""
-        return False
 
     def stop(self) -> None:
         """Do nothing."""

@@ -442,10 +442,6 @@ class _NewlyAdmittedWriter:
         """See ``Writer``."""
         return self._writer.write([item for item in items if self._former.fault_of(item)])
 
-    def takes_bands(self) -> bool:
-        """See ``Writer``."""
-        return self._writer.takes_bands()
-
     def stop(self) -> None:
         """See ``Writer``."""
         self._writer.stop()

@@ -1,4 +1,4 @@
-"""Batches of one band each give the same result as writing the rows one by one."""
+"""Concurrent batches give the same result as writing the rows one by one."""
 
 from __future__ import annotations
 
@@ -18,13 +18,12 @@ from hypothesis import strategies as st
 
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Period, Relationship
-from ringward.storage.stripes import BANDS, MAX_STRIPES, band_of, stripe_of
 from ringward.tools.client.change_request import PatternChange
 from ringward.tools.client.data_text import parse_item
 from ringward.tools.client.pace import JobPace
 from ringward.tools.documents.documents import UnusableFile
-from ringward.tools.transfer import batch_queue, import_log, importing
-from ringward.tools.transfer.batch_queue import BatchQueue, RowChunk
+from ringward.tools.transfer import import_log, importing
+from ringward.tools.transfer.batches import BatchQueue, RowChunk
 from ringward.tools.transfer.import_log import ImportLog
 from ringward.tools.transfer.importing import import_rows
 from ringward.tools.transfer.journal import BatchJournal
@@ -83,9 +82,6 @@ class ModelNode:
                 self.stored[item.key] = item.period.union(self.stored.get(item.key, item.period))
         return BatchOutcome(refused)
 
-    def takes_bands(self):
-        return True
-
     def stop(self):
         pass
 
@@ -141,11 +137,8 @@ class SlowNode(ModelNode):
 
 
 @contextmanager
-def small_batches(*, batch_size, bands):
-    with ExitStack() as stack:
-        stack.enter_context(patch.multiple(importing, BATCH_SIZE=batch_size, MAX_BACKLOG=2 * bands, MIN_BACKLOG=1))
-        stack.enter_context(patch.object(batch_queue, "band_of", lambda key: band_of(key) % bands))
-        stack.enter_context(patch.object(import_log, "_SAVE_EVERY_S", -1))
+def small_batches(batch_size):
+    with patch.object(importing, "BATCH_SIZE", batch_size), patch.object(import_log, "_SAVE_EVERY_S", -1):
         yield
 
 
@@ -179,7 +172,7 @@ def rejected_lines(folder):
 
 
 def random_rows(choose, count):
-    """Return rows in runs of a few kinds each, since one row can keep a whole chunk from being divided."""
+    """Return rows in runs of a few kinds each."""
     items_by_row = []
 
     def timed():
@@ -214,13 +207,12 @@ def random_rows(choose, count):
 @given(
     seed=st.integers(0, 2**32),
     batch_size=st.integers(2, 9),
-    bands=st.integers(2, 4),
     calls=st.integers(1, 5),
     killed_at=st.integers(0, 60),
     max_items=st.none() | st.integers(1, 5),
 )
-def test_a_killed_and_resumed_import_equals_writing_row_by_row(seed, batch_size, bands, calls, killed_at, max_items):
-    # Checks come and go, so banded batches are cut too.
+def test_a_killed_and_resumed_import_equals_writing_row_by_row(seed, batch_size, calls, killed_at, max_items):
+    # Checks come and go, so only some batches are cut.
     pace = JobPace()
     pace.max_items = partial(random.Random(seed).choice, [None, None, None, max_items])
     rows = random_rows(random.Random(seed), 300)
@@ -237,7 +229,7 @@ def test_a_killed_and_resumed_import_equals_writing_row_by_row(seed, batch_size,
             written += sum(item not in refused for item in row.items)
             rejected += [row.position] if refused else []
 
-    with TemporaryDirectory() as scratch, small_batches(batch_size=batch_size, bands=bands):
+    with TemporaryDirectory() as scratch, small_batches(batch_size):
         first = Path(scratch, "first")
         left = Path(scratch, "left")
         first.mkdir()
@@ -266,7 +258,7 @@ def test_a_killed_and_resumed_import_equals_writing_row_by_row(seed, batch_size,
 def test_a_resumed_import_sends_no_acknowledged_row_again(tmp_path):
     rows = rows_of([owner(number)] for number in range(600))
     node = SlowNode()
-    with small_batches(batch_size=8, bands=4):
+    with small_batches(8):
         with pytest.raises(KeyboardInterrupt):
             run(ListedRows(rows, then=Mock(side_effect=KeyboardInterrupt)), node, tmp_path)
         progress = run(ListedRows(rows), node, tmp_path)
@@ -274,50 +266,22 @@ def test_a_resumed_import_sends_no_acknowledged_row_again(tmp_path):
     assert rejected_lines(tmp_path) == list(range(1, 601, 13))
 
 
-def test_a_backlog_is_written_in_sorted_batches_that_lock_few_stripes(tmp_path):
-    node = SlowNode()
-    with patch.object(importing, "BATCH_SIZE", 64):
-        run(ListedRows(rows_of([owner(number)] for number in range(4_000))), node, tmp_path)
-    banded = [batch for batch in node.batches if len(batch) > 50 and len({band_of(item.key) for item in batch}) == 1]
-    assert len(banded) >= BANDS
-    assert sum(map(len, node.batches)) == 4_000
-    for batch in banded:
-        assert len(batch) <= 64
-        assert len({stripe_of(item.key) for item in batch}) <= MAX_STRIPES
-        assert batch == sorted(batch)
-
-
-def test_bands_do_not_run_out_while_the_reading_keeps_up():
-    queue = BatchQueue(64)
-    chunks = (chunk_of(*([owner(number)] for number in range(start, start + 64))) for start in range(0, 10**6, 64))
-    for _ in range(100):
-        while len(queue) < importing.MAX_BACKLOG:
-            queue.add(next(chunks))
-        batch = queue.take()
-        assert batch.band is not None
-        assert 50 < len(batch.items) <= 64
-
-
-@pytest.mark.parametrize(("count", "calls", "takes_bands"), [(160, 4, True), (2_000, 1, True), (2_000, 4, False)])
-def test_without_a_use_for_bands_batches_have_consecutive_rows(tmp_path, count, calls, takes_bands):
+@pytest.mark.parametrize(("count", "calls"), [(160, 4), (2_000, 1), (2_000, 4)])
+def test_batches_have_consecutive_rows(tmp_path, count, calls):
     items = [owner(number) for number in range(count)]
     node = SlowNode()
-    node.takes_bands = lambda: takes_bands
     with patch.object(importing, "BATCH_SIZE", 20):
         run(ListedRows(rows_of([item] for item in items)), node, tmp_path, calls=calls)
     batches = node.batches if calls == 1 else sorted(node.batches, key=lambda batch: int(batch[0].key.entity_id))
     assert batches == [items[start : start + 20] for start in range(0, count, 20)]
 
 
-@pytest.mark.parametrize(("cell", "chunks"), [("", 2 * BANDS + 9), ("x" * 1000, 11)], ids=["narrow", "wide"])
-def test_the_position_lags_by_a_bounded_number_of_rows_behind_a_rare_band(tmp_path, cell, chunks):
-    items = [owner(number) for number in range(4_000)]
-    items = [item for number, item in enumerate(items) if band_of(item.key) or number < 500]
-    source = ListedRows([row._replace(cells=[cell]) for row in rows_of([item] for item in items)])
+def test_the_position_lags_by_a_bounded_number_of_rows(tmp_path):
+    source = ListedRows(rows_of([owner(number)] for number in range(1_000)))
     lags = []
-    with patch.multiple(importing, BATCH_SIZE=10, MAX_BACKLOG_CHARACTERS=100_000):
+    with patch.object(importing, "BATCH_SIZE", 10):
         run(source, SlowNode(), tmp_path, on_progress=lambda progress: lags.append(source.read - progress.position))
-    assert 10 * (chunks - 2) < max(lags) <= 10 * chunks
+    assert max(lags) == 80
 
 
 def test_a_backlog_is_written_while_the_source_blocks(tmp_path):
@@ -326,7 +290,7 @@ def test_a_backlog_is_written_while_the_source_blocks(tmp_path):
     class CountingNode(SlowNode):
         def write(self, items):
             refused = super().write(items)
-            if sum(map(len, self.batches)) == 400:
+            if sum(map(len, self.batches)) == 80:
                 is_complete.set()
             return refused
 
@@ -336,8 +300,8 @@ def test_a_backlog_is_written_while_the_source_blocks(tmp_path):
 
     node = CountingNode()
     with patch.object(importing, "BATCH_SIZE", 10):
-        progress = run(ListedRows(rows_of([owner(number)] for number in range(405)), then=block), node, tmp_path)
-    assert progress.read == 405
+        progress = run(ListedRows(rows_of([owner(number)] for number in range(85)), then=block), node, tmp_path)
+    assert progress.read == 85
 
 
 def test_the_backlog_before_an_unreadable_line_is_written(tmp_path):
@@ -350,26 +314,18 @@ def test_the_backlog_before_an_unreadable_line_is_written(tmp_path):
     assert sum(map(len, node.batches)) == 400
 
 
-def chunk_of(*items_by_row):
-    chunk = RowChunk(rows=rows_of(items_by_row), size=sum(map(len, items_by_row)))
-    chunk.divide()
-    return chunk
+def batch_of(*items_by_row):
+    queue = BatchQueue()
+    queue.add(RowChunk(rows=rows_of(items_by_row), size=sum(map(len, items_by_row))))
+    return queue.take()
 
 
-def test_a_band_does_not_overtake_a_row_of_several_items_with_its_attribute():
-    queue = BatchQueue(2)
-    for chunk in (chunk_of([size(1, 1)]), chunk_of([owner(1), size(1, 2)]), chunk_of([size(1, 3)])):
-        queue.add(chunk)
-    first, second, third = (queue.take() for _ in range(3))
-    assert [first.items, second.items, third.items] == [[size(1, 1)], [owner(1), size(1, 2)], [size(1, 3)]]
-    assert third.must_follow(second)
-
-
-def test_periods_of_neighbouring_rows_stay_in_one_batch_where_they_are_merged():
+def test_a_batch_waits_only_for_one_with_the_same_attribute_or_timed_relationship():
     early, late = (Relationship(owner(1).key, Period(start, start + 1)) for start in (FUTURE, FUTURE + 5))
-    queue = BatchQueue(2)
-    queue.add(chunk_of([late, owner(2)], [early]))
-    assert queue.take().items == [late, owner(2), early]
+    first = batch_of([owner(2), size(1, 1)], [early])
+    assert batch_of([size(1, 2)]).must_follow(first)
+    assert batch_of([late]).must_follow(first)
+    assert not batch_of([owner(2)], [size(2, 1)], [late._replace(key=owner(3).key)]).must_follow(first)
 
 
 def test_the_position_does_not_pass_a_rejected_row_that_could_not_be_listed(tmp_path):
@@ -383,11 +339,3 @@ def test_the_position_does_not_pass_a_rejected_row_that_could_not_be_listed(tmp_
             run(ListedRows(rows), node, tmp_path)
         run(ListedRows(rows), ModelNode(), tmp_path)
     assert rejected_lines(tmp_path) == [2]
-
-
-def test_batches_of_different_attributes_do_not_wait_for_each_other():
-    queue = BatchQueue(1)
-    for number in (1, 2):
-        queue.add(RowChunk(rows=rows_of([[size(number, 1)]]), size=1))
-    first, second = (queue.take() for _ in range(2))
-    assert not second.must_follow(first)
