@@ -101,6 +101,8 @@ async def measure(folder: Path, *, rows: int, baseline: Path | None = None) -> A
         server.execute("CREATE DATABASE application")
         engine = create_async_engine(server.uri("application").replace("postgresql:", "postgresql+asyncpg:"))
         stack.push_async_callback(engine.dispose)
+        # As in a rolling upgrade, the baseline goes first: it may not start on the tables of this build.
+        other = await stack.enter_async_context(_node(baseline, server.uri(), folder)) if baseline else None
         node = await stack.enter_async_context(_node(Path(sys.executable).with_name("ringward"), server.uri(), folder))
         outbox = AsyncOutbox(node.client, engine, _ApplicationBase)
         stack.callback(outbox.close)
@@ -108,8 +110,7 @@ async def measure(folder: Path, *, rows: int, baseline: Path | None = None) -> A
             yield figure
         for database in ("postgres", "application"):
             server.execute("VACUUM ANALYZE", database)
-        other = await stack.enter_async_context(_node(baseline, server.uri(), folder)) if baseline else node
-        async for figure in _listing(engine, node, other, rows // 100):
+        async for figure in _listing(engine, node, other or node, rows // 100):
             yield figure
         async for figure in _writing(stack, server, node, baseline, members=rows * 3 // 20):
             yield figure

@@ -13,7 +13,6 @@ import os
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
-from itertools import product
 from pathlib import Path
 from statistics import median
 
@@ -88,7 +87,7 @@ class JobsRunner:
             for system in self._systems:
                 # Jobs change the data, so each system gets a database of its own.
                 progress.describe(f"filling the database of {system.name}")
-                database = await stack.enter_async_context(self._database())
+                database = await stack.enter_async_context(self._database(system))
                 nodes[system] = await stack.enter_async_context(system.start_on(database.server, folder))
                 jobs_on[system] = Jobs(system, nodes[system], database, folder)
             rate_per_s = 0.0
@@ -108,21 +107,23 @@ class JobsRunner:
                         rate_per_s = options.rate or await rate_for_half_a_core(callers[self._systems[0]].cores_at)
                         results.conditions["checks"] = self._checks_text(rate_per_s)
                         progress.print(f"checks: {results.conditions['checks']}")
-                    for job, system in product(jobs, self._systems):
-                        progress.describe(f"{job} on {system.name}")
-                        async with JOBS[job](jobs_on[system]) as work:
-                            figures = await callers[system].beside(work, rate_per_s)
-                        samples.add(_title(system, job), figures)
-                        progress.print(_run_text(run, title=_title(system, job), figures=figures))
-                        progress.advance()
+                    for job in jobs:
+                        measured = {}
+                        for system in self._systems:
+                            progress.describe(f"{job} on {system.name}")
+                            async with JOBS[job](jobs_on[system]) as work:
+                                measured[system] = await callers[system].beside(work, rate_per_s)
+                            progress.print(_run_text(run, title=_title(system, job), figures=measured[system]))
+                            progress.advance()
+                        samples.add_turn(job, measured)
 
     async def _rates(self, samples: JobSamples, *, progress: RunProgress, folder: Path) -> None:
         """Measure the rates of import, export and load without checks, in turns on each single node."""
         progress.describe("import, export and load without checks")
         async with AsyncExitStack() as stack:
-            database = await stack.enter_async_context(self._database())
             jobs_on = {}
             for system in (each for each in self._systems if not each.cluster_size):
+                database = await stack.enter_async_context(self._database(system))
                 running = await stack.enter_async_context(system.start_on(database.server, folder))
                 jobs_on[system] = Jobs(system, running, database, folder)
             baseline = next((each for each in jobs_on if each.baseline), None)
@@ -145,9 +146,9 @@ class JobsRunner:
         return text if self._options.rate else f"{text}; chosen to take half of a core of {self._systems[0].name}"
 
     @asynccontextmanager
-    async def _database(self) -> AsyncIterator[LargeDatabase]:
+    async def _database(self, system: RingwardSystem) -> AsyncIterator[LargeDatabase]:
         with server_folder() as parent:
-            async with large_database(parent, self._data) as database:
+            async with large_database(parent, self._data, baseline=system.baseline) as database:
                 yield database
 
 
@@ -172,6 +173,14 @@ class JobSamples:
             self._measures[name] = median(values)
             self._measures[f"{name} (lowest)"] = min(values)
             self._measures[f"{name} (highest)"] = max(values)
+
+    def add_turn(self, job: str, measured: Mapping[RingwardSystem, Mapping[str, float]]) -> None:
+        """Add the figures of each system beside one run of a job, with its p99 relative to that of its baseline."""
+        baselines = {replace(system, baseline=None): each for system, each in measured.items() if system.baseline}
+        for system, figures in measured.items():
+            self.add(_title(system, job), figures)
+            if baseline := baselines.get(system):
+                self.add(_title(system, job), {"p99, relative to the baseline": figures[P99] / baseline[P99]})
 
     def summary(self) -> Iterator[str]:
         """Yield a line for each figure, with its median and its range."""

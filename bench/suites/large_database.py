@@ -13,11 +13,12 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import run_program
 from ringward.bench.workloads.large import UUID_SQL, LargeData
 from ringward.model.tuples import RelationTuple
 from ringward.tools.local.ports import free_port
-from ringward.tools.local.postgres_server import PostgresServer, migrate, programs_folder
+from ringward.tools.local.postgres_server import PostgresServer, programs_folder
 from ringward.tools.local.processes import resident_bytes
 from ringward.tools.local.programs import NotStarted, give_to_plain_user
 
@@ -188,28 +189,35 @@ class LargeDatabase:
 
 
 @asynccontextmanager
-async def large_database(parent: Path, data: LargeData) -> AsyncIterator[LargeDatabase]:
-    """Run the server in the subfolder of ``parent`` for this size.
+async def large_database(
+    parent: Path, data: LargeData, *, baseline: Path | None = None
+) -> AsyncIterator[LargeDatabase]:
+    """Run the server in the subfolder of ``parent`` for this size and build.
 
     A new database is filled. In one that was kept, the changes of earlier runs are undone. Raises NotStarted,
     PostgresMissing and OSError.
+
+    Args:
+        baseline: The program of another build. It gets its own tables, since it may not start on those of this build.
     """
-    server = PostgresServer(parent.absolute() / str(data.size), free_port())  # noqa: ASYNC240 - no I/O
+    build = RingwardSystem(baseline=baseline)
+    name = f"{data.size}-baseline" if baseline else str(data.size)
+    server = PostgresServer(parent.absolute() / name, free_port())  # noqa: ASYNC240 - no I/O
     # A killed server leaves its pid file behind, so check that the process still exists.
     if server.is_running and resident_bytes([server.pid]):
         raise NotStarted(f"the database in {server.folder} is in use by process {server.pid}; stop it first")
     if not server.folder.exists():
-        await _fill(server, data)
+        await _fill(server, data, build=build)
     if not (server.folder / "filled").exists():
         raise NotStarted(f"{server.folder} holds no completely filled database; delete it, or use another folder")
     with server.running(shared_buffers="1GB", max_wal_size="2GB"):
-        migrate(server.uri())
+        await build.migrate(server.uri(), server.folder)
         await _run(server, _RESTORE)
         yield LargeDatabase(server, data)
         await _run(server, "CHECKPOINT")  # saves the next start a long recovery
 
 
-async def _fill(server: PostgresServer, data: LargeData) -> None:
+async def _fill(server: PostgresServer, data: LargeData, *, build: RingwardSystem) -> None:
     server.folder.mkdir(parents=True)
     give_to_plain_user(server.folder)
     try:
@@ -220,7 +228,7 @@ async def _fill(server: PostgresServer, data: LargeData) -> None:
     _write_csv(server.folder / "drive.csv", rows)
     sizes = {"rows": len(rows), "copies": data.copies, "batch": _ROWS_PER_TRANSACTION}
     with server.running(**_FILL_SETTINGS):
-        migrate(server.uri())
+        await build.migrate(server.uri(), server.folder)
         await _run(
             server, _FILL.format(tenant=TENANT, schema=data.drive.schema, columns=_COLUMNS, values=_VALUES, **sizes)
         )

@@ -7,7 +7,7 @@ a certain memory budget for their index. ``bench/README.md`` lists the parts and
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, ExitStack, aclosing, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -95,7 +95,8 @@ class LargeTenantRunner:
                 for group in groups:
                     try:
                         async with (
-                            large_database(parent, LargeData(size)) as database,  # undoes the changes of other parts
+                            # This undoes the changes of other parts.
+                            large_database(parent, LargeData(size), baseline=self._systems[0].baseline) as database,
                             aclosing(
                                 _LargeSuite(self._options, self._systems, database, folder).measure(group)
                             ) as measured,
@@ -133,6 +134,7 @@ class _LargeSuite:
 
     Attributes:
         systems: The measured system, followed by its baseline if there is one.
+        database: That of the measured system; the baseline gets its own.
     """
 
     options: BenchOptions
@@ -222,8 +224,16 @@ class _LargeSuite:
         """Return the option for an index of ``bytes_each`` for each relationship, counting ``added`` new ones too."""
         return _index_size(bytes_each * (self.database.data.relationships + added))
 
-    def _start(self, system: RingwardSystem, options: Sequence[str]) -> AbstractAsyncContextManager[MeasuredNode]:
-        return MeasuredNode.start(system, self.database, options=options, folder=self.folder)
+    @asynccontextmanager
+    async def _start(self, system: RingwardSystem, options: Sequence[str]) -> AsyncIterator[MeasuredNode]:
+        database = self.database
+        async with AsyncExitStack() as stack:
+            if system is not self.systems[0]:
+                own = large_database(database.server.folder.parent, database.data, baseline=system.baseline)
+                database = await stack.enter_async_context(own)
+            yield await stack.enter_async_context(
+                MeasuredNode.start(system, database, options=options, folder=self.folder)
+            )
 
     @asynccontextmanager
     async def _loaded(self, system: RingwardSystem, options: Sequence[str]) -> AsyncIterator[MeasuredNode]:
@@ -236,7 +246,7 @@ class _LargeSuite:
         """Run a node that holds the whole tenant of the smallest size."""
         data = LargeData(min(self.options.tuples))
         async with (
-            large_database(self.database.server.folder.parent, data) as database,
+            large_database(self.database.server.folder.parent, data, baseline=self.systems[0].baseline) as database,
             MeasuredNode.start(self.systems[0], database, options=_ample_budget(data), folder=self.folder) as node,
         ):
             await node.load()

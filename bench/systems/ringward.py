@@ -102,14 +102,17 @@ class RingwardSystem:
             if self.has_postgres:
                 server = start_postgres()
                 database = stack.enter_context(new_database(server, "-".join(map(str, (self.name, self.cluster_size)))))
-                command = (self._program, "migrate", "up", f"--database-uri={database.uri}")
-                await run_program(command, log=folder / "migrate.log")
+                await self.migrate(database.uri, folder)
                 if self.database_delay_ms:
                     delayed = delayed_server(server, self.database_delay_ms, folder=folder)
                     server, _ = await stack.enter_async_context(delayed)
                 store = f"--database-uri={server.uri(database.name)}"
                 processes["database"] = server.pid
             yield await stack.enter_async_context(self._nodes(folder, store, database, processes))
+
+    async def migrate(self, uri: str, folder: Path) -> None:
+        """Give a database the tables of this build, with a log in the folder; raise NotStarted."""
+        await run_program((self._program, "migrate", "up", f"--database-uri={uri}"), log=folder / "migrate.log")
 
     def start_on(self, server: PostgresServer, folder: Path) -> AbstractAsyncContextManager[RunningSystem]:
         """Run the nodes over the existing tables of a server, or raise NotStarted."""

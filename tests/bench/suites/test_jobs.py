@@ -1,7 +1,9 @@
 """``--jobs`` measures what its targets name, beside each job, and draws it."""
 
 import asyncio
+import sys
 from collections import Counter
+from pathlib import Path
 
 import asyncpg
 import pytest
@@ -13,10 +15,13 @@ from ringward.bench.results import BenchRun, from_json
 from ringward.bench.suites.beside_jobs import JobSamples
 from ringward.bench.suites.job_callers import rate_for_half_a_core
 from ringward.bench.suites.jobs import JOBS
-from ringward.bench.suites.large_database import large_database
+from ringward.bench.suites.large_database import TENANT, large_database
+from ringward.bench.systems.permify import PermifyEndpoint
+from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.workloads.large import LargeData
 from ringward.cli.bench_commands.bench import bench
 from ringward.tools.local.postgres_server import server_folder
+from tests.support.releases import NEWEST, program_of
 
 MEASURES = {"ringward-postgres: export: p99, ms": 12.0, "ringward-postgres: import: p99, ms": 31.0}
 
@@ -69,6 +74,32 @@ def test_latency_is_judged_by_the_median_run_and_failures_by_the_worst():
     }
 
 
+def test_latency_is_compared_with_the_baseline_of_the_same_shape():
+    measures = {}
+    node, cluster = (RingwardSystem(has_postgres=True, cluster_size=size) for size in (0, 3))
+    baseline = RingwardSystem(has_postgres=True, baseline=Path("ringward"))
+    JobSamples(measures).add_turn("import", {node: {"p99, ms": 30}, baseline: {"p99, ms": 20}, cluster: {"p99, ms": 9}})
+    ratios = {name: value for name, value in measures.items() if name.endswith("relative to the baseline")}
+    assert ratios == {"ringward-postgres: import: p99, relative to the baseline": 1.5}
+
+
+@pytest.mark.extended
+async def test_a_baseline_gets_its_own_tables(tmp_path):
+    baseline = tmp_path / "ringward"
+    baseline.write_text(f"#!{sys.executable}\n{program_of(NEWEST)}")
+    baseline.chmod(0o755)
+    data = LargeData(1_000)
+    check = next(check for check in data.checks() if check.expected)
+    with server_folder() as parent:
+        async with (
+            large_database(parent, data),
+            large_database(parent, data, baseline=baseline) as database,
+            RingwardSystem(has_postgres=True, baseline=baseline).start_on(database.server, tmp_path) as node,
+            (endpoint := PermifyEndpoint(node.addresses, TENANT)).connect(1) as connection,
+        ):
+            assert endpoint.answer(check, await connection.call(endpoint.request(check))) is True
+
+
 @pytest.mark.extended
 def test_prepared_rows_have_the_size_asked_for_and_reach_each_type():
     data = LargeData(5_000)
@@ -103,7 +134,7 @@ def test_a_run_measures_each_job(tmp_path):
     assert set(JOBS) - with_rate == {"nothing", "busy-loops"}
     compared = compare_with_targets(run, read_targets().of_benchmark("jobs"))
     missing = [each.figure for each in compared if each.outcome is Outcome.NOT_MEASURED]
-    assert missing == ["* alone: time, relative to the baseline"]
+    assert missing == ["import: p99, relative to the baseline", "* alone: time, relative to the baseline"]
     assert (tmp_path / "overview.svg").exists()
 
 
