@@ -1,4 +1,4 @@
-"""Records how a PostgreSQL database grows during an import: the rate, the WAL and the checkpoints of each tenth.
+"""Records how a PostgreSQL database grows during an import: its size, and the rate, WAL and checkpoints of each tenth.
 
 Progress is read from the size of the tables without their indexes. Rows of one shape fill them evenly, so this works
 for any product. Counting the rows would slow the import down, and PostgreSQL's statistics lag by seconds.
@@ -20,18 +20,25 @@ TENTHS = range(1, 11)
 
 _POLL_S = 0.25
 _READ = """
-SELECT (SELECT sum(pg_relation_size(oid)) FROM pg_class WHERE relkind = 'r' AND oid >= 16384)::float8,  -- no catalogs
+SELECT sum(pg_relation_size(oid))::float8,
+       sum(pg_total_relation_size(oid))::float8,
        (pg_current_wal_insert_lsn() - '0/0')::float8,
-       (SELECT {checkpoints})::float8"""
+       (SELECT {checkpoints})::float8
+FROM pg_class WHERE relkind = 'r' AND oid >= 16384  -- no catalogs"""
 _CHECKPOINTS = "num_timed + num_requested FROM pg_stat_checkpointer"
 _CHECKPOINTS_BEFORE_17 = "checkpoints_timed + checkpoints_req FROM pg_stat_bgwriter"
 
 
 class GrowthReading(NamedTuple):
-    """The state of a database at one moment; the WAL and the checkpoints are totals of its server."""
+    """The state of a database at one moment; the WAL and the checkpoints are totals of its server.
+
+    Attributes:
+        disk_bytes: The size of all tables with their indexes.
+    """
 
     at_s: float
     table_bytes: float
+    disk_bytes: float
     wal_bytes: float
     checkpoints: float
 
@@ -68,10 +75,10 @@ async def record_growth(uri: str) -> AsyncIterator[Sequence[GrowthReading]]:
 
 
 def growth_figures(readings: Sequence[GrowthReading], rows: int) -> Mapping[str, float]:
-    """Return ``wal_mb`` and ``checkpoints`` of an import, and these with the rate for each tenth of its rows."""
+    """Return ``row_bytes``, ``wal_mb`` and ``checkpoints`` of an import, and the last two and the rate by tenth."""
     first = readings[0]
     last = readings[-1]
-    figures = _used_between(first, last)
+    figures = {"row_bytes": (last.disk_bytes - first.disk_bytes) / rows, **_used_between(first, last)}
     grown_bytes = last.table_bytes - first.table_bytes
     # A few rows may fit into the pages that exist already.
     if grown_bytes <= 0:
@@ -96,9 +103,8 @@ def _reading_at(readings: Sequence[GrowthReading], table_bytes: float) -> Growth
     """Estimate the reading of the moment at which the tables reached a size, from the two readings around it."""
     before, after = next(pair for pair in pairwise(readings) if pair[1].table_bytes >= table_bytes)
     share = (table_bytes - before.table_bytes) / (after.table_bytes - before.table_bytes)
-    return GrowthReading(
+    return before._replace(
         at_s=before.at_s + share * (after.at_s - before.at_s),
         table_bytes=table_bytes,
         wal_bytes=before.wal_bytes + share * (after.wal_bytes - before.wal_bytes),
-        checkpoints=before.checkpoints,
     )

@@ -42,7 +42,7 @@ from ringward.bench.tenant_index import (
 )
 from ringward.bench.workloads.answers import compare_answers, styled_endpoint
 from ringward.bench.workloads.workload import Workload
-from ringward.bench.write_loads import ImportLoad, NeighbourLoad
+from ringward.bench.write_loads import ImportLoad, NeighbourLoad, count_round_trips
 from ringward.cluster.task_group import all_results
 from ringward.tools.local.postgres_server import PostgresMissing
 from ringward.tools.local.programs import NotStarted
@@ -311,8 +311,14 @@ class Runner:
         # An overload is relative to the capacity. Measure that anew for each sample: the speed of a machine drifts.
         if workload.offered:
             schedule = replace(schedule, duration_s=min(options.duration, CAPACITY_S))
+        counts = {}
+        # Unlike a time, a count needs only one turn. A local database has no proxy.
+        if workload.counts_round_trips and not turn and self._overhead and self._running[system].database:
+            assert isinstance(generator, LoadGenerator)
+            counts["write_round_trips"] = await count_round_trips(generator, self._overhead["proxy"])
         await generator.warm_up(schedule, options.warm_up)
         sample, _ = await self._send_load(self._running[system], generator, self._overhead)
+        sample = replace(sample, figures={**sample.figures, **counts})
         if options.p99 and workload.has_rate_search and sample.completed:
             assert isinstance(generator, LoadGenerator)
             trial = Schedule(options.duration, arrivals=options.arrivals, seed=turn, min_requests=options.min_requests)

@@ -1,12 +1,14 @@
-"""Generates the loads of ``--writes`` that need a new tenant for each sample: a busy neighbour, and an import.
+"""Generates the special loads of ``--writes``: a count of round trips, a busy neighbour, and an import.
 
-As with ``LoadGenerator``, only ``measure`` is timed.
+The last two need a new tenant for each sample. As with ``LoadGenerator``, only their ``measure`` is timed.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 import resource
+import signal
 import time
 from array import array
 from contextlib import nullcontext
@@ -16,8 +18,9 @@ from pathlib import Path
 
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
 from ringward.bench.growth import growth_figures, record_growth
-from ringward.bench.load.load import WRONG, LoadResult, Schedule, generate_load
+from ringward.bench.load.load import WRONG, LoadResult, Schedule, generate_load, percentile_ms
 from ringward.bench.operations import BenchEndpoint, RequestFailed, Write
+from ringward.bench.systems.delay_proxy import LONG_DELAY_S
 from ringward.bench.systems.system import BulkImport, RunningSystem
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.drive_operations import DriveWrites
@@ -28,6 +31,25 @@ MAX_S = 1_800.0  # the time limit for a delete, or for each million rows of an i
 
 _FLOOD_CALLERS = 32
 _NEW_TENANT = DriveData(100)
+# Enough for the median to leave out the first write on each connection, which also prepares its statements.
+_COUNTED_WRITES = Schedule(MAX_S, callers=1, requests=15)
+
+
+async def count_round_trips(generator: LoadGenerator, proxy_pid: int) -> int:
+    """Return how many round trips to the database a lone write waits for; raise RequestFailed or GeneratorFailed.
+
+    The proxy's delay is made far longer than all other work of a write, so the latency holds it once for each round
+    trip. Counting messages would include those that no caller waits for, such as a NOTIFY after the reply.
+    """
+    await generator.warm_up(_COUNTED_WRITES, 0.0)
+    os.kill(proxy_pid, signal.SIGUSR1)
+    try:
+        result = await generator.measure()
+    finally:
+        os.kill(proxy_pid, signal.SIGUSR2)
+    if result.errors:
+        raise RequestFailed(", ".join(result.errors), "writes failed while their round trips were counted")
+    return int(percentile_ms(result.latencies_s, 50) / 1e3 / LONG_DELAY_S)
 
 
 class NeighbourLoad:

@@ -55,7 +55,9 @@ FIGURES: Mapping[str, Figure] = {
     "hit_ratio": Figure("share of checks answered from a cache", 3, more_is_better=True),
     "server_mb": Figure("memory of server, MB", 0),
     "database_mb": Figure("memory of database, MB", 0),
+    "write_round_trips": Figure("round trips to the database a write", 0),
     "client_cpu_us": Figure("CPU of importing client, µs", 1),
+    "row_bytes": Figure("disk for a row, bytes", 0),
     "wal_mb": Figure("WAL, MB", 0),
     "checkpoints": Figure("checkpoints", 0),
     "cpu_used": Figure("share of the CPU limit used", 2),
@@ -79,8 +81,25 @@ by all systems. ``hit_ratio`` comes from each system's own counters, which for a
 ``round_trips`` exists only for Ringward, and leaves out head reads, since many checks share one.
 """
 
-_MOST_IMPORTANT = ("goodput", "p50_ms", "p99_ms", "per_s", "within_p99_per_s", "items_per_s", "cpu_us")
-_OF_AN_IMPORT = ("items_per_s", "client_cpu_us", "server_cpu_us", "database_cpu_us", "wal_mb", "checkpoints")
+_MOST_IMPORTANT = (
+    "goodput",
+    "p50_ms",
+    "p99_ms",
+    "per_s",
+    "within_p99_per_s",
+    "items_per_s",
+    "cpu_us",
+    "write_round_trips",
+)
+_OF_AN_IMPORT = (
+    "items_per_s",
+    "client_cpu_us",
+    "server_cpu_us",
+    "database_cpu_us",
+    "row_bytes",
+    "wal_mb",
+    "checkpoints",
+)
 _PERCENTILES = {"p50_ms": 50.0, "p90_ms": 90.0, "p99_ms": 99.0, "p99_9_ms": 99.9, "max_ms": 100.0}
 
 

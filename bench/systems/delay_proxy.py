@@ -2,7 +2,7 @@
 
 With it, a server on this machine responds like one with a longer round trip. Only requests are delayed, by the whole
 round trip; neither side can tell that from a delay in both directions. As on a network, consecutive requests are in
-flight at the same time, so their delays don't add up.
+flight at the same time, so their delays don't add up. After SIGUSR1 the delay is ``LONG_DELAY_S``, until SIGUSR2.
 
 The proxy takes CPU time away from the measured system, most of all from one with many round trips. To keep that small,
 it uses asyncio's protocols instead of streams, and one timer for all connections.
@@ -11,6 +11,7 @@ it uses asyncio's protocols instead of streams, and one timer for all connection
 from __future__ import annotations
 
 import asyncio
+import signal
 import sys
 import time
 from collections.abc import AsyncIterator, Callable
@@ -22,18 +23,26 @@ import uvloop
 
 from ringward.bench.load.timer import PreciseTimer
 
+LONG_DELAY_S = 0.05
+
 _HOST = "127.0.0.1"
 
 
 @asynccontextmanager
-async def run_proxy(port: int, target: int, delay_s: float) -> AsyncIterator[asyncio.Server]:
-    """Forward connections from one port of the loopback interface to another while the context lasts."""
+async def run_proxy(
+    port: int, target: int, delay_s: float, *, is_far: Callable[[], bool] = lambda: False
+) -> AsyncIterator[asyncio.Server]:
+    """Forward connections from one port of the loopback interface to another while the context lasts.
+
+    Args:
+        is_far: While it returns True, ``LONG_DELAY_S`` replaces the delay.
+    """
     loop = asyncio.get_running_loop()
     delayed: asyncio.Queue[tuple[float, _Side, bytes | None]] = asyncio.Queue()
     servers: dict[_Side, _Side] = {}  # by client
 
     def delay(client: _Side, data: bytes | None) -> None:
-        delayed.put_nowait((time.monotonic() + delay_s, client, data))
+        delayed.put_nowait((time.monotonic() + (LONG_DELAY_S if is_far() else delay_s), client, data))
 
     def reply(client: _Side, _: _Side, data: bytes | None) -> None:
         client.send(data)
@@ -93,7 +102,11 @@ class _Side(asyncio.Protocol):
 
 
 async def _run(port: int, target: int, delay_s: float) -> None:
-    async with run_proxy(port, target, delay_s) as server:
+    far = asyncio.Event()
+    loop = asyncio.get_running_loop()
+    loop.add_signal_handler(signal.SIGUSR1, far.set)
+    loop.add_signal_handler(signal.SIGUSR2, far.clear)
+    async with run_proxy(port, target, delay_s, is_far=far.is_set) as server:
         await server.serve_forever()
 
 

@@ -31,6 +31,7 @@ from ringward.bench.workloads.drive_operations import (
     DriveCreations,
     DriveDeletes,
     DriveLookups,
+    DriveRevokedGrants,
     DriveWrites,
 )
 from ringward.bench.workloads.expiring import ExpiringData
@@ -177,11 +178,15 @@ def _write_workloads(size: int) -> Iterator[Workload]:
     data = DriveData(size)
     tuples = {"tuples": size}
     yield Workload("single-write", tuples, data, DriveWrites(data, 1))
-    yield Workload("single-write-one-caller", tuples, data, DriveWrites(data, 1, "alone"), callers=1)
+    yield Workload(
+        "single-write-one-caller", tuples, data, DriveWrites(data, 1, "alone"), callers=1, counts_round_trips=True
+    )
+    yield Workload("grant-and-revocation", tuples, data, DriveRevokedGrants(data), callers=1)
     yield Workload("conditional-write", tuples, data, DriveCreations(data), has_preconditions=True)
     for name, relation, callers in (("single-delete", "owner", 32), ("single-delete-one-caller", "parent", 1)):
+        deletes = DriveDeletes(data, relation=relation)
         yield Workload(
-            name, tuples, data, DriveDeletes(data, relation=relation), callers=callers, supply=data.documents
+            name, tuples, data, deletes, callers=callers, supply=data.documents, counts_round_trips=callers == 1
         )
     yield Workload("bulk-write", {**tuples, "batch": 50}, data, DriveWrites(data, 50), items=50)
     other = Workload("other-tenant", tuples, data, DriveWrites(data, 1), rate_per_s=20.0, alternates=True)

@@ -167,6 +167,20 @@ class DriveCreations(DriveWrites):
 
 
 @dataclass(frozen=True, slots=True)
+class DriveRevokedGrants(DriveWrites):
+    """Writes of one new tuple each, which the next operation deletes again. They need a single caller."""
+
+    batch: int = 1
+    prefix: str = "revoked"
+
+    def operations(self, process: int, processes: int) -> Iterator[Operation]:
+        """Yield a grant and then its revocation, without end."""
+        for row in self._rows(process, processes):
+            yield Write((row,))
+            yield Write((), deletes=row)
+
+
+@dataclass(frozen=True, slots=True)
 class DriveDeletes(DriveWrites):
     """Deletes of one stored tuple each.
 

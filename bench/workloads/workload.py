@@ -60,6 +60,7 @@ class Workload:
         is_import: Whether the system's own import writes the first ``items`` tuples, instead of a load generator.
             Each sample then starts the system anew, over a new database server.
         has_preconditions: Whether its writes are conditional.
+        counts_round_trips: Whether to count also how many round trips to a distant database a write waits for.
     """
 
     name: str
@@ -84,6 +85,7 @@ class Workload:
     neighbour: Literal["quiet", "flood", "delete"] | None = None
     is_import: bool = False
     has_preconditions: bool = False
+    counts_round_trips: bool = False
 
     @property
     def offered(self) -> float:

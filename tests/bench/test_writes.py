@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import signal
+from array import array
+from collections import Counter
 from itertools import islice
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, call
 from uuid import UUID
 
 import pytest
 from click.testing import CliRunner
 
+from ringward.bench.load.load import LoadResult
 from ringward.bench.operations import Check, RequestFailed, Write
 from ringward.bench.options import BenchOptions
 from ringward.bench.report.figures import figures_of
@@ -21,7 +25,7 @@ from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import durable_server
 from ringward.bench.workloads.catalogue import choose_workloads
 from ringward.bench.workloads.drive import DriveData
-from ringward.bench.write_loads import ImportLoad
+from ringward.bench.write_loads import ImportLoad, count_round_trips
 from ringward.cli.bench_commands.bench import bench
 from ringward.model.check import Question
 from ringward.model.tuples import RelationTuple
@@ -54,6 +58,31 @@ async def test_an_import_that_loses_a_row_fails() -> None:
     load = ImportLoad(WORKLOADS[-1], running=Mock(), bulk_import=bulk_import)
     with pytest.raises(RequestFailed, match="2000 rows were imported, but 1999 are stored"):
         await load.verify()
+
+
+@pytest.fixture
+def kill(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    monkeypatch.setattr("os.kill", kill := Mock())
+    return kill
+
+
+@pytest.mark.parametrize(("latencies_s", "trips"), [((0.16, 0.054, 0.09), 1), ((0.31, 0.156, 0.158), 3)])
+async def test_round_trips_are_the_whole_delays_in_the_median_write(
+    kill: Mock, latencies_s: tuple[float, ...], trips: int
+) -> None:
+    async def measure() -> LoadResult:
+        assert kill.mock_calls == [call(7, signal.SIGUSR1)]
+        return LoadResult(0, 1, latencies_s=array("d", latencies_s))
+
+    assert await count_round_trips(AsyncMock(measure=measure), 7) == trips
+    assert kill.mock_calls[1:] == [call(7, signal.SIGUSR2)]
+
+
+@pytest.mark.usefixtures("kill")
+async def test_failed_writes_give_no_count_of_round_trips() -> None:
+    result = LoadResult(0, 1, errors=Counter({"UNAVAILABLE": 1}), latencies_s=array("d", [0.06]))
+    with pytest.raises(RequestFailed, match="UNAVAILABLE"):
+        await count_round_trips(AsyncMock(measure=AsyncMock(return_value=result)), 7)
 
 
 def test_a_local_database_has_its_own_targets() -> None:
@@ -104,7 +133,9 @@ def test_imports_run_on_a_local_server_with_the_given_settings(tmp_path: Path) -
     assert "on the same machine" in run.conditions["database"]
     assert "max_wal_size=32MB" in run.conditions["database settings"]
     postgres, sqlite = map(figures_of, run.rows)
-    assert min(*postgres["client_cpu_us"], *sqlite["client_cpu_us"], *postgres["checkpoints"]) > 0
+    assert (
+        min(*postgres["client_cpu_us"], *sqlite["client_cpu_us"], *postgres["checkpoints"], *postgres["row_bytes"]) > 0
+    )
     assert "wal_mb" not in sqlite
     assert "Import as the database grows" in result.output
 
@@ -148,3 +179,6 @@ def test_a_run_measures_every_workload(tmp_path: Path) -> None:
     rows = from_json((tmp_path / "results.json").read_text(encoding="utf-8")).rows
     assert [row.workload for row in rows] == [each.name for each in WORKLOADS]
     assert all(sample.completed and not sample.errors for row in rows for sample in row.samples)
+    trips = {row.workload: counts[0] for row in rows if (counts := figures_of(row).get("write_round_trips"))}
+    assert trips.keys() == {"single-write-one-caller", "single-delete-one-caller"}
+    assert min(trips.values()) >= 1
