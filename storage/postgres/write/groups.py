@@ -34,6 +34,7 @@ from ringward.storage.base import AppliedChange, AppliedUndo, AtomicChange, Chan
 from ringward.storage.history.undo import changeset_of, parts_of
 from ringward.storage.postgres.read.key_scans import read_live_ids
 from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.write.authors import authors_setting
 from ringward.storage.postgres.write.changes import (
     FIND_BY_KEY,
     ChangeStatement,
@@ -43,7 +44,7 @@ from ringward.storage.postgres.write.changes import (
     planner_settings,
 )
 from ringward.storage.postgres.write.filters import have_matches, read_matches
-from ringward.storage.postgres.write.history import authors_setting, decide_undo
+from ringward.storage.postgres.write.history import decide_undo
 from ringward.storage.postgres.write.locks import locks_on_stripes, locks_on_tenant
 from ringward.storage.postgres.write.permits import TransactionKind
 from ringward.storage.postgres.write.renames import read_rename_log
@@ -116,7 +117,7 @@ class GroupCommitter:
     async def apply_due(self, tenant: str) -> None:
         """See VersionReader."""
         applied = TRANSITIONS_PER_COMMIT
-        authors = authors_setting([(SCHEDULE_AUTHOR, ())])
+        authors = authors_setting([SCHEDULE_AUTHOR])
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
             nonlocal applied
@@ -134,7 +135,7 @@ class GroupCommitter:
     async def undo(self, tenant: str, undo: Undo, *, schema: RequiredSchema, author: Author) -> AppliedUndo:
         """See Storage."""
         parts = await parts_of(undo)
-        authors = authors_setting([(author, ())])
+        authors = authors_setting([author])
         rows: list[RowUndo] = []
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
@@ -149,7 +150,7 @@ class GroupCommitter:
 
     async def delete_found(self, tenant: str, find: FindKeys, *, schema: RequiredSchema, author: Author) -> Snapshot:
         """See Storage."""
-        authors = authors_setting([(author, ())])
+        authors = authors_setting([author])
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
             keys = await find(partial(read_live_ids, connection, tenant))
@@ -255,7 +256,7 @@ async def _apply_together(
 def _changes_alone(write: QueuedWrite) -> _Changes:
     change = write.change
     deletions = list(deletions_of(change.deletes, change.tuples_written))
-    return _Changes(change.writes, authors_setting([(write.author, ())]), deletions, write.schema, write.renames)
+    return _Changes(change.writes, authors_setting([write.author]), deletions, write.schema, write.renames)
 
 
 def _changes_together(writes: Sequence[QueuedWrite], deletions: Mapping[QueuedWrite, Changeset]) -> _Changes:
@@ -267,7 +268,7 @@ def _changes_together(writes: Sequence[QueuedWrite], deletions: Mapping[QueuedWr
     # of all are merged, then the second, and so on: each write keeps its order, and they share statements.
     steps = [(deletions.get(write, _NO_CHANGES), *write.change.writes) for write in writes]
     changesets = [*map(_merged, zip_longest(*steps, fillvalue=_NO_CHANGES))]
-    authors = authors_setting([(write.author, own) for write, own in zip(writes, steps, strict=True)])
+    authors = authors_setting([w.author for w in writes], [[k for c in own for k in c.keys] for own in steps])
     schema = next((write.schema for write in writes if write.schema), None)
     return _Changes(changesets, authors, schema=schema, renames=writes[0].renames)
 

@@ -1,8 +1,7 @@
-"""Names the author of a transaction for the history's triggers, and reads and removes rows of the history."""
+"""Reads and removes rows of the history."""
 
 from __future__ import annotations
 
-import json
 from collections.abc import AsyncIterator, Sequence
 from datetime import datetime
 from typing import Any, cast
@@ -10,14 +9,13 @@ from typing import Any, cast
 import asyncpg
 
 from ringward.model.erasure import PastErasure
-from ringward.model.errors import Conflict
-from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
+from ringward.model.history import HistoryEntry, HistoryFilter
 from ringward.model.renames.log import RenameLog, rename_log_of
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.model.undo import RowUndo, Undo, plan_lost
-from ringward.storage.base import Changeset, RetentionReport
-from ringward.storage.history.entries import COLUMNS, HIDE, microseconds_of, stored_author, time_of
+from ringward.storage.base import RetentionReport
+from ringward.storage.history.entries import COLUMNS, HIDE, microseconds_of, time_of
 from ringward.storage.history.erasure import MARKS, add_mark, read_erasures, read_unfinished, remove_mark
 from ringward.storage.history.pages import read_history
 from ringward.storage.history.retention import (
@@ -38,7 +36,6 @@ from ringward.storage.postgres.read.head_query import CLOCK
 from ringward.storage.postgres.rename_fence import READ_RENAME_LOG
 from ringward.storage.postgres.write.changes import FIND_BY_KEY
 from ringward.storage.reads import Page, PageRequest
-from ringward.storage.tables import TUPLES
 
 # Steps from each tenant's oldest row to the next tenant's, so that no index by time alone is needed.
 _TENANTS_WITH_OLD_ROWS = """
@@ -85,35 +82,6 @@ _LAST_RESET = f"""
 SELECT max(changed_at) FROM ringward.history WHERE tenant = '{WATERMARK_TENANT}' AND reason = ''
     AND value >= lpad((extract(epoch FROM changed_at) * 1e6)::bigint::text, 20, '0')
 """  # noqa: S608 - a constant
-
-
-def author_statement(author: Author) -> str:
-    """Return SQL that names the author until the transaction ends.
-
-    It has no parameters, so that it can be sent together with BEGIN. Hexadecimal digits need no quoting.
-    """
-    if author == UNKNOWN_AUTHOR:
-        return ""
-    text = json.dumps(stored_author(author), ensure_ascii=False)
-    return f"SET LOCAL ringward.author = '{text.encode(errors='replace').hex()}';"
-
-
-def authors_setting(writes: Sequence[tuple[Author, Sequence[Changeset]]]) -> str:
-    """Return the setting that names the author of each changed key (migration 8).
-
-    A single author needs no keys. Raises Conflict, which splits the group, if keys with spaces make the setting
-    ambiguous.
-    """
-    places: dict[str, int] = {}
-    for place, (_, changesets) in enumerate(writes):
-        for changes in changesets:
-            for key in changes.keys:
-                # The trigger joins six columns with spaces, so an attribute's shorter key is padded to match.
-                if places.setdefault(" ".join(key) + " " * (len(TUPLES.columns) - len(key)), place) != place:
-                    raise Conflict(f"{key} cannot be told from the key of another write")
-    authors = [stored_author(author) for author, _ in writes]
-    text = json.dumps([authors, places] if len(authors) > 1 else [authors], ensure_ascii=False)
-    return text.encode(errors="replace").decode()
 
 
 async def decide_undo(

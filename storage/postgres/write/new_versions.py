@@ -16,9 +16,9 @@ from ringward.model.history import Author
 from ringward.model.renames.log import RenameStep
 from ringward.storage.base import NewVersion
 from ringward.storage.postgres.sequences import sequence_behind
+from ringward.storage.postgres.write.authors import author_statement, authors_setting
 from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
 from ringward.storage.postgres.write.filters import read_groups
-from ringward.storage.postgres.write.history import author_statement, authors_setting
 from ringward.storage.postgres.write.locks import locks_on_schemas, locks_on_tenant_and_schemas
 from ringward.storage.postgres.write.permits import TransactionKind
 from ringward.storage.postgres.write.renames import apply_step, read_rename_log
@@ -81,7 +81,7 @@ class _Appender:
     async def with_rows(self, new: NewVersion, connection: asyncpg.Connection) -> TransactionRecord:
         """Store a version that has a guard, or was a step before the locks were released and most likely still is."""
         version = new.record.version
-        authors = authors_setting([(author_of_rows(self._author, version), ())])
+        authors = authors_setting([author_of_rows(self._author, version)])
         record = await record_transaction(connection, self._tenant, authors=authors)
         if not await self._is_needed(connection, new):
             return record

@@ -34,7 +34,7 @@ from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.connection import CONNECTION_LOST, outcome_unknown
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
-from ringward.storage.postgres.write.history import author_statement
+from ringward.storage.postgres.write.authors import author_statement
 from ringward.storage.postgres.write.locks import (
     NO_LOCKS,
     Locks,

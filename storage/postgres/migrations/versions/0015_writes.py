@@ -1,0 +1,217 @@
+"""Makes a write one call of a function, and an added relationship its own entry of the history (docs/adr/0019).
+
+A transaction that only adds relationships stores its time and authors in their rows, and skips the history's trigger.
+Such a row has a ``written_at``. When it expires, the trigger ``entries`` moves its entry to ``history``, under the same
+id. The view ``entries`` shows the entries of both tables. No row is rewritten.
+
+The fences of steps 5, 6, 12 and 14 go, since no earlier release starts on these tables. A node of 0.9.0 that is running
+goes on writing, and the triggers record its changes. Its reads of the history would miss the entries in ``tuples``.
+They fail instead, as do its undos and erasures, since the column ``is_deletion`` gets another name.
+"""
+
+from __future__ import annotations
+
+import re
+from importlib import import_module
+
+from alembic import op
+
+from ringward.storage.postgres.horizon import SNAPSHOT_COLUMN
+from ringward.storage.postgres.migrations.write_function import LOCK, RELEASE_ENTRY, WRITE
+from ringward.storage.postgres.truncation import RETRY_WHILE_LOCKED
+
+revision = "0015"
+down_revision = "0014"
+
+_history = import_module("ringward.storage.postgres.migrations.versions.0004_history")
+_replication = import_module("ringward.storage.postgres.migrations.versions.0006_replication")
+_resets = import_module("ringward.storage.postgres.migrations.versions.0010_resets")
+_schema_writes = import_module("ringward.storage.postgres.migrations.versions.0011_schema_writes")
+_lease = import_module("ringward.storage.postgres.migrations.versions.0012_read_lease")
+_renames = import_module("ringward.storage.postgres.migrations.versions.0014_renames")
+
+
+def _alone(table: str, statements: str) -> str:
+    """Return SQL that changes one table, for which it has to wait for all readers.
+
+    The first lock waits until autovacuum has given way. Head reads queue behind the second, so that wait is short.
+    """
+    return RETRY_WHILE_LOCKED.format(f"""
+        LOCK TABLE ringward.{table} IN SHARE UPDATE EXCLUSIVE MODE;
+        SET LOCAL lock_timeout = '200ms';
+        LOCK TABLE ringward.{table} IN ACCESS EXCLUSIVE MODE;
+        {statements}
+    """)
+
+
+_HISTORY_TRIGGER = """
+DROP TRIGGER IF EXISTS history ON ringward.transactions;
+CREATE CONSTRAINT TRIGGER history AFTER INSERT ON ringward.transactions INITIALLY DEFERRED
+    FOR EACH ROW {} EXECUTE FUNCTION ringward.record_transactions()
+"""
+_COLUMNS = (
+    _alone(
+        "tuples",
+        """ALTER TABLE ringward.tuples ADD IF NOT EXISTS written_at timestamptz,
+        ADD IF NOT EXISTS caller text COLLATE "C", ADD IF NOT EXISTS request_id text COLLATE "C",
+        ADD IF NOT EXISTS reason text""",
+    ),
+    _alone(
+        "transactions",
+        f"""ALTER TABLE ringward.transactions ADD IF NOT EXISTS attempt bigint,
+        ADD IF NOT EXISTS only_adds boolean NOT NULL DEFAULT false, ADD IF NOT EXISTS deleted_items integer[];
+        {_HISTORY_TRIGGER.format("WHEN (NOT NEW.only_adds)")}""",
+    ),
+)
+# The rows of a transaction have the same key in the first index, which stores it only once.
+_INDEXES = (
+    "CREATE INDEX IF NOT EXISTS tuples_by_time ON ringward.tuples (tenant, written_at) WHERE written_at IS NOT NULL",
+    "CREATE UNIQUE INDEX IF NOT EXISTS transactions_by_attempt ON ringward.transactions (attempt)"
+    " WHERE attempt IS NOT NULL",
+)
+_FENCES = tuple(
+    _alone(table, ";".join(f"DROP TRIGGER IF EXISTS {name} ON ringward.{table}" for name in names))
+    for table, names in {
+        "transactions": ("lease_fence", "rename_fence"),
+        "tenants": ("lease_fence",),
+        "schemas": ("lease_fence", "rename_fence"),
+        "bundles": ("lease_fence",),
+        "schedule": ("fence",),
+    }.items()
+)
+
+# No write may run a trigger while its function and the table are changed. Writers lock ``transactions`` first.
+_STOP_WRITES = RETRY_WHILE_LOCKED.format(f"""
+LOCK TABLE {", ".join(f"ringward.{table}" for table in (*_history.TRIGGERS, "tuples"))} IN SHARE ROW EXCLUSIVE MODE;
+LOCK TABLE ringward.history IN ACCESS EXCLUSIVE MODE
+""")
+
+_ITEM = "tenant, entity_type, entity_id, relation, subject_type, subject_id, subject_relation"
+_AUTHOR = "caller, request_id, reason"
+_COPY_ENTRIES = f"""
+INSERT INTO ringward.history (changed_at, id, kind, was_deleted, {_ITEM}, {_AUTHOR}) OVERRIDING SYSTEM VALUE
+SELECT written_at, id, 1, false, {_ITEM}, {_AUTHOR} FROM {{}} WHERE written_at IS NOT NULL
+"""
+# A statement may expire a row without clearing its entry. The second statement does that, and fires the trigger again.
+_MOVE_ENTRIES = f"""
+CREATE OR REPLACE FUNCTION ringward.move_entries() RETURNS trigger LANGUAGE plpgsql
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+BEGIN
+    {_COPY_ENTRIES.format("old_rows")} AND id NOT IN (SELECT id FROM new_rows WHERE written_at IS NOT NULL);
+    IF EXISTS (SELECT FROM new_rows WHERE written_at IS NOT NULL AND expired < '{_history._LIVE}') THEN
+        INSERT INTO ringward.tuples OVERRIDING SYSTEM VALUE
+        SELECT * FROM new_rows WHERE written_at IS NOT NULL AND expired < '{_history._LIVE}'
+        ON CONFLICT (tenant, id) DO UPDATE SET {RELEASE_ENTRY};
+    END IF;
+    RETURN NULL;
+END $$
+"""
+_MOVE_TRIGGER = """
+CREATE TRIGGER entries AFTER UPDATE ON ringward.tuples REFERENCING OLD TABLE AS old_rows NEW TABLE AS new_rows
+    EXECUTE FUNCTION ringward.move_entries()
+"""
+# The view names no column with transaction ids, since a repair could then no longer rewrite it.
+_VIEW = f"""
+CREATE VIEW ringward.entries AS
+SELECT changed_at, id, kind, was_deleted AS is_deletion, {_ITEM}, value_kind, value, {_AUTHOR}, false AS is_in_row
+FROM ringward.history
+UNION ALL SELECT written_at, id, 1::smallint, false, {_ITEM}, NULL::smallint, NULL::text, {_AUTHOR}, true
+FROM ringward.tuples WHERE written_at IS NOT NULL
+"""
+# Two transactions may have the same time, so the history's own ids go on above those that moved entries bring along.
+_RAISE_IDS = """
+DO $$ BEGIN
+    EXECUTE format('ALTER TABLE ringward.history ALTER id SET START WITH %s RESTART WITH %s',
+        1e15::bigint, greatest(1e15::bigint, nextval(pg_get_serial_sequence('ringward.history', 'id'))));
+END $$
+"""
+# Roles that may read the history may read the view. The functions can do only what their caller may.
+_GRANT = """
+DO $$ DECLARE name text; BEGIN
+    FOR name IN
+        SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+        FROM pg_class, aclexplode(coalesce(relacl, acldefault('r', relowner)))
+        WHERE oid = 'ringward.history'::regclass AND privilege_type = 'SELECT'
+    LOOP
+        EXECUTE 'GRANT SELECT ON ringward.entries TO ' || name;
+    END LOOP;
+    GRANT EXECUTE ON FUNCTION ringward.lock, ringward.write TO PUBLIC;
+    REVOKE EXECUTE ON FUNCTION ringward.move_entries FROM PUBLIC;
+END $$
+"""
+
+_BODIES_OF_STEP_14 = {
+    "transactions": _resets._BODY,
+    "tenants": _lease._FENCE_OR_RECORD,
+    "schemas": _schema_writes._STAMP_OR_RECORD,
+    "bundles": _renames._FENCE_OR_RECORD,
+    "deletions_of_tenants": _resets._RECORD_DELETION_OR_ADMIT_RESET,
+}
+# The name of the horizon's column no longer tells whether the database has had times.
+_BODIES = {
+    **_BODIES_OF_STEP_14,
+    "transactions": _resets._BODY.replace(f"({SNAPSHOT_COLUMN}) <> 'snapshot'", "true").replace(
+        "'temporary relationships", "'any temporary relationships"
+    ),
+    "tenants": _lease._RECORD,
+    "bundles": _renames._RECORD,
+}
+_IN_COLUMN_LIST = re.compile(r"(INSERT INTO ringward\.history \([^)]*)is_deletion")
+
+
+def upgrade() -> None:
+    """Add the columns, the indexes, the view and the functions, and remove the fences."""
+    for statement in (*_COLUMNS, *_INDEXES, *_FENCES, _STOP_WRITES):
+        op.execute(statement)
+    for table, body in _BODIES.items():
+        _replace_body(table, _IN_COLUMN_LIST.sub(r"\1was_deleted", body))
+    for statement in (
+        "DROP FUNCTION ringward.fence_schedule, ringward.fence, ringward.force_fence",
+        "ALTER TABLE ringward.history RENAME is_deletion TO was_deleted",
+        _RAISE_IDS,
+        _MOVE_ENTRIES,
+        _MOVE_TRIGGER,
+        _VIEW,
+        LOCK,
+        WRITE,
+        _GRANT,
+    ):
+        op.execute(statement)
+
+
+def downgrade() -> None:
+    """Copy the entries of the live rows to the history, and restore the state after step 14.
+
+    Writes wait while the entries are copied.
+    """
+    for statement in (
+        _STOP_WRITES,
+        _COPY_ENTRIES.format("ringward.tuples"),
+        "DROP VIEW ringward.entries",
+        "ALTER TABLE ringward.history RENAME was_deleted TO is_deletion",
+        _replication._FORCE_FENCE,
+        _replication._FENCE,
+        _replication._TRIGGER_FUNCTION,
+        "CREATE TRIGGER fence BEFORE INSERT ON ringward.schedule EXECUTE FUNCTION ringward.fence_schedule()",
+        "REVOKE EXECUTE ON FUNCTION ringward.force_fence, ringward.fence_schedule FROM PUBLIC",
+        RETRY_WHILE_LOCKED.format(f"{_lease.ADD_FENCE}; {_renames.ADD_RENAME_FENCE}"),
+        _alone(
+            "tuples",
+            """DROP FUNCTION ringward.move_entries, ringward.write, ringward.lock CASCADE;
+            ALTER TABLE ringward.tuples DROP written_at, DROP caller, DROP request_id, DROP reason""",
+        ),
+        _alone(
+            "transactions",
+            f"""{_HISTORY_TRIGGER.format("")};
+            ALTER TABLE ringward.transactions DROP attempt, DROP only_adds, DROP deleted_items""",
+        ),
+    ):
+        op.execute(statement)
+    for table, body in _BODIES_OF_STEP_14.items():
+        _replace_body(table, body)
+
+
+def _replace_body(table: str, body: str) -> None:
+    settings = _history.FIXED_PLAN if table == "transactions" else ""
+    function = _history.FUNCTION.format(name=f"record_{table}", settings=settings, body=body)
+    op.execute(function.replace("CREATE FUNCTION", "CREATE OR REPLACE FUNCTION"))
