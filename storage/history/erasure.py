@@ -27,7 +27,7 @@ from ringward.model.history import RENAME_CALLER, Author, ItemKind
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.storage.history.entries import HIDE, IS_HIDDEN, KIND, time_in
-from ringward.storage.history.retention import IS_MARK, IS_REMOVABLE
+from ringward.storage.history.retention import IS_MARK, removable_rows
 from ringward.storage.history.scans import Sql, SqlRunner, windows
 from ringward.storage.tables import TUPLES
 
@@ -45,7 +45,7 @@ WHERE tenant = $1 AND entity_type = '' AND entity_id = '' AND {KIND} = {ItemKind
 """
 
 _SAME_ROW = " AND ".join(f"newer.{column} = history.{column}" for column in ("tenant", *TUPLES.columns))
-_IS_NEWEST_OF_STORED = f"""CASE WHEN kind = {ItemKind.RELATIONSHIP:d} AND NOT ({IS_REMOVABLE}) THEN NOT EXISTS (
+_IS_NEWEST_OF_STORED = f"""CASE WHEN kind = {ItemKind.RELATIONSHIP:d} AND NOT ({{}}) THEN NOT EXISTS (
     SELECT 1 FROM ringward.history AS newer
     WHERE {_SAME_ROW} AND (newer.changed_at, newer.id) > (history.changed_at, history.id)
 ) ELSE false END"""
@@ -64,7 +64,7 @@ async def add_mark(runner: SqlRunner, tenant: str, subject: EntityRef) -> None:
     A node's role may lack the right to insert entries. So this changes the one that a placeholder's trigger writes.
     """
     update = f"""UPDATE ringward.history SET tenant = $1, entity_type = $2, entity_id = $3, relation = $2,
-        subject_type = '(erasure)', is_deletion = false, {HIDE} {_OF_PLACEHOLDER}"""
+        subject_type = '(erasure)', {runner.deletion_column} = false, {HIDE} {_OF_PLACEHOLDER}"""
     await runner.execute(_ADD_PLACEHOLDER, _REMOVE_PLACEHOLDER, Sql(update, (tenant, *subject)), locking=tenant)
 
 
@@ -163,8 +163,8 @@ class SubjectEraser:
             _ADD_PLACEHOLDER,
             Sql(horizon, (self._tenant, self._deletion)) if self._report.rows else _REMOVE_PLACEHOLDER,
             Sql(  # see ``entries.KIND``
-                f"""UPDATE ringward.history SET tenant = $1, relation = $2, is_deletion = false, value = $3
-                {_OF_PLACEHOLDER}""",
+                f"""UPDATE ringward.history SET tenant = $1, relation = $2, value = $3,
+                {self._runner.deletion_column} = false {_OF_PLACEHOLDER}""",
                 (self._tenant, self._mentions.subject.type, self._trace.to_json(self._horizon, self._erasure.rows)),
             ),
         )
@@ -173,7 +173,7 @@ class SubjectEraser:
         """Count and trace the subject's entries, and redact the authors and attribute values of the others."""
         texts = ("caller", "request_id", "reason", "value")
         columns = ", ".join(("id", *TUPLES.columns, "kind", *texts, "changed_at", "is_deletion", IS_HIDDEN))
-        async for window, rows in self._candidates("history", columns, [*texts, "entity_id", "subject_id"]):
+        async for window, rows in self._candidates("entries", columns, [*texts, "entity_id", "subject_id"]):
             # Entries with the same author and value are redacted by one statement.
             alike: dict[tuple[Any, ...], list[int]] = defaultdict(list)
             for id_, *row, changed_at, is_deletion, is_hidden in rows:
@@ -257,7 +257,8 @@ class SubjectEraser:
                 "the subject was written again during the erasure; stop what writes it, and erase again."
                 " A failover that lost the deletion has the same effect"
             )
-        remove = f"DELETE FROM ringward.history WHERE NOT {_IS_NEWEST_OF_STORED} AND"
+        is_newest_of_stored = _IS_NEWEST_OF_STORED.format(removable_rows(self._runner))
+        remove = f"DELETE FROM ringward.history WHERE NOT {is_newest_of_stored} AND"
         hide = f"UPDATE ringward.history SET {HIDE} WHERE"
         entries = [self._rows_of(side).after(statement) for statement in (remove, hide) for side in _BOTH]
         # Rows are removed only together with a new horizon, which ``_horizon_and_entry`` sets if rows were counted.

@@ -44,27 +44,18 @@ _IS_WRITTEN_AGAIN = f"""EXISTS (
     WHERE history.tenant = later.tenant AND history.entity_type = later.entity_type
         AND (history.entity_id, history.changed_at, history.id) < (later.entity_id, later.changed_at, later.id)
         AND history.entity_id >= later.entity_id AND history.relation = later.relation
-        AND later.kind = {ItemKind.ATTRIBUTE:d} AND NOT later.is_deletion
+        AND later.kind = {ItemKind.ATTRIBUTE:d} AND NOT later.{{is_deletion}}
     ORDER BY later.entity_id, later.changed_at, later.id LIMIT 1 OFFSET 0
 )"""
 
-IS_REMOVABLE = f"""CASE
+_IS_REMOVABLE = f"""CASE
     WHEN kind = {ItemKind.RELATIONSHIP:d}
         THEN NOT {_IS_STORED.format("tuples", _SAME_TUPLE)} AND NOT {_IS_STORED.format("schedule", _SAME_TUPLE)}
     WHEN {IS_MARK} THEN false
-    WHEN is_deletion THEN kind <> {ItemKind.TENANT:d}
+    WHEN {{is_deletion}} THEN kind <> {ItemKind.TENANT:d}
     WHEN kind = {ItemKind.ATTRIBUTE:d} THEN NOT {_IS_STORED.format("attributes", _SAME_VALUE)} OR {_IS_WRITTEN_AGAIN}
     ELSE kind <> {ItemKind.SCHEMA:d}
 END"""
-"""SQL for the rows that the retention applies to.
-
-Entries of a relationship or value that is still stored are kept, since they say who granted it. That includes the
-relationship's earlier deletions, which tell its earlier grants from the present one. Of an attribute, only the last
-write is kept, or a nightly job that writes the same value would fill the history. The deletion of a tenant is kept
-because it must outlast the tenant's records in the decision log. The entry of a schema version is hidden instead
-of removed, since only it says when a restore has stored the version. The mark of an unfinished erasure is kept,
-since it is older than the deletions that it protects from an undo.
-"""
 
 OLD_SCHEMA_ENTRIES = f"""tenant = $1 AND entity_type = '' AND entity_id = '' AND changed_at < $2
     AND kind = {ItemKind.SCHEMA:d} AND NOT {IS_HIDDEN}"""
@@ -158,7 +149,7 @@ class Retention:
         entries = self._entries
         report.entries_removed += await entries.hide_schema_entries(current.tenant, current.end_us)
         start, end = ((entries.stored_time(each), 0) for each in (current.start_us, current.end_us))  # ids begin at 1
-        is_removable = _removable_after(await entries.read_renames(current.tenant))
+        is_removable = _removable_after(removable_rows(self._runner), await entries.read_renames(current.tenant))
         async for window, last in windows(
             self._runner, "history", current.tenant, after=current.after or start, until=end
         ):
@@ -171,12 +162,25 @@ class Retention:
         return True
 
 
-def _removable_after(renames: RenameLog) -> str:
-    """Return ``IS_REMOVABLE``, except for the entries of a row that is still stored under its new name."""
+def removable_rows(runner: SqlRunner) -> str:
+    """Return SQL for the rows of the table that the retention applies to.
+
+    Entries of a relationship or value that is still stored are kept, since they say who granted it. That includes the
+    relationship's earlier deletions, which tell its earlier grants from the present one. Of an attribute, only the last
+    write is kept, or a nightly job that writes the same value would fill the history. The deletion of a tenant is kept
+    because it must outlast the tenant's records in the decision log. The entry of a schema version is hidden instead of
+    removed, since only it says when a restore has stored the version. The mark of an unfinished erasure is kept, since
+    it is older than the deletions that it protects from an undo.
+    """
+    return _IS_REMOVABLE.format(is_deletion=runner.deletion_column)
+
+
+def _removable_after(is_removable: str, renames: RenameLog) -> str:
+    """Return ``is_removable``, except for the entries of a row that is still stored under its new name."""
     successors = renames.successors()
     if not successors:
-        return IS_REMOVABLE
-    under_new_names = IS_REMOVABLE
+        return is_removable
+    under_new_names = is_removable
     for type_column, name_column in (("entity_type", "relation"), ("subject_type", "subject_relation")):
         # These names come from compiled schemas, and have only letters, digits and underscores.
         cases = " ".join(
@@ -185,7 +189,7 @@ def _removable_after(renames: RenameLog) -> str:
         )
         column = f"history.{name_column}"
         under_new_names = under_new_names.replace(f"= {column}", f"= CASE {cases} ELSE {column} END")
-    return f"({IS_REMOVABLE} AND {under_new_names})"
+    return f"({is_removable} AND {under_new_names})"
 
 
 async def raise_watermark(runner: SqlRunner, end_us: int) -> None:
@@ -209,7 +213,7 @@ async def read_watermark(runner: SqlRunner) -> datetime | None:
 
 async def read_oldest_time(runner: SqlRunner, tenant: str) -> datetime | None:
     """See ``HistoryStore.oldest_time``."""
-    ((time,),) = await runner.fetch(Sql("SELECT min(changed_at) FROM ringward.history WHERE tenant = $1", (tenant,)))
+    ((time,),) = await runner.fetch(Sql("SELECT min(changed_at) FROM ringward.entries WHERE tenant = $1", (tenant,)))
     return None if time is None else time_in(time)
 
 

@@ -15,6 +15,7 @@ _KEYS: Mapping[str, Sequence[str]] = {  # what follows the tenant in a unique in
     "schedule": ("id",),
     "attributes": ("id",),
     "history": ("changed_at", "id"),
+    "entries": ("changed_at", "id"),
     "decisions": ("decided_at", "id"),
     "schemas": ("version",),
     "bundles": ("name",),
@@ -48,9 +49,11 @@ class SqlRunner(Protocol):
 
     Attributes:
         window_rows: How many rows one statement may scan.
+        deletion_column: The name that the table ``history`` has for the column ``is_deletion`` of ``entries``.
     """
 
     window_rows: int
+    deletion_column: str
 
     def contains(self, column: str) -> str:
         """Return the condition that a column contains the lower-case ASCII text ``{0}``, in any case."""

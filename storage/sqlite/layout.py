@@ -295,4 +295,5 @@ def microseconds(seconds: float) -> int:
 
 def for_sqlite(statement: Sql) -> Sql:
     """Return a statement with the table names and parameters of SQLite."""
-    return Sql(statement.text.replace("ringward.", "").replace("$", "?"), statement.arguments)
+    text = statement.text.replace("ringward.entries", "history").replace("ringward.", "")
+    return Sql(text.replace("$", "?"), statement.arguments)

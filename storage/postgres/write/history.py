@@ -67,7 +67,7 @@ FROM unnest($2::text[], $3::text[], $4::timestamptz[], $5::bigint[], $6::int[])
     WITH ORDINALITY AS wanted (wanted_type, wanted_id, before_time, before_id, size, place)
 CROSS JOIN LATERAL (
     SELECT *, row_number() OVER (ROWS UNBOUNDED PRECEDING) AS number FROM (
-        SELECT * FROM ringward.history
+        SELECT * FROM ringward.entries
         WHERE tenant = $1 AND {{side}}_type = wanted_type AND {{side}}_id >= wanted_id
             AND ({{side}}_id, changed_at, id) < (wanted_id, before_time, before_id)
         ORDER BY {{side}}_id DESC, changed_at DESC, id DESC LIMIT size
@@ -131,7 +131,7 @@ class PostgresHistory:
 
     def source(self, index: str) -> str:  # noqa: ARG002 - the planner chooses
         """See HistoryTable."""
-        return "ringward.history"
+        return "ringward.entries"
 
     async def fetch(self, statement: str, arguments: Sequence[object]) -> Sequence[Sequence[Any]]:
         """See HistoryTable."""

@@ -23,6 +23,7 @@ class PostgresRunner:
     """
 
     window_rows = 5000
+    deletion_column = "was_deleted"
 
     def __init__(self, pool: Pool, writer: PostgresWriter) -> None:
         self._pool = pool
