@@ -127,6 +127,7 @@ EXAMPLES: Mapping[str, Any] = {
     "ringward.v1.Changes.Add": {
         "relationships": [{"tuple": _tuple("document:draft#owner@user:max"), "ends_at": "2099-01-01T00:00:00Z"}],
     },
+    "ringward.v1.Changes.ImportRelationships": {"relationships": ["document:draft#owner@user:ana"]},
     "ringward.v1.Changes.Delete": {"filters": [{"tuple_filter": {"entity": {"type": "document", "ids": ["draft"]}}}]},
     "ringward.v1.Checks.Decide": {
         "metadata": _METADATA,

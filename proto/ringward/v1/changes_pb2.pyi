@@ -40,6 +40,16 @@ class AddRequest(_message.Message):
     attributes: _containers.RepeatedCompositeFieldContainer[_base_pb2.Attribute]
     def __init__(self, tenant_id: _Optional[str] = ..., schema_version: _Optional[str] = ..., relationships: _Optional[_Iterable[_Union[RelationshipWrite, _Mapping[str, object]]]] = ..., attributes: _Optional[_Iterable[_Union[_base_pb2.Attribute, _Mapping[str, object]]]] = ...) -> None: ...
 
+class ImportRelationshipsRequest(_message.Message):
+    __slots__ = ("tenant_id", "schema_version", "relationships")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    RELATIONSHIPS_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    schema_version: str
+    relationships: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, tenant_id: _Optional[str] = ..., schema_version: _Optional[str] = ..., relationships: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class DeleteRequest(_message.Message):
     __slots__ = ("tenant_id", "filters")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]

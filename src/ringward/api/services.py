@@ -41,7 +41,7 @@ from ringward.proto.served import SERVICE_FILES
 from ringward.telemetry.spans import current_span
 
 MAX_INLINE_PARSE_BYTES = 16 * 1024  # parsed on the event loop, in five milliseconds at most
-_VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply", "Add", "Erase")
+_VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply", "Add", "Import", "Erase")
 _QUESTION_SERVICES = ("Permission", "Checks", "Lookup")
 _NO_WAIT = nullcontext()
 

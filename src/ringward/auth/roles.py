@@ -69,6 +69,7 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/base.v1.Tenancy/Delete": Requirement(Role.ADMIN, "id"),
     "/ringward.v1.Changes/Apply": _WRITE_DATA,
     "/ringward.v1.Changes/Add": _WRITE_DATA,
+    "/ringward.v1.Changes/ImportRelationships": _WRITE_DATA,
     "/ringward.v1.Changes/Delete": _WRITE_DATA,
     "/ringward.v1.Feed/Watch": _READ,
     "/ringward.v1.Checks/Decide": _CHECK,

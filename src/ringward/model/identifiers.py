@@ -32,12 +32,20 @@ _REFUSED = "".join(
 _refused_in = re.compile(f"[{_REFUSED}]").search
 _MAX_QUOTED = 100
 
+_ASCII_CHARACTER = f"[a-zA-Z0-9{re.escape(_ID_SIGNS)}]"
+
+ASCII_ID = f"{_ASCII_CHARACTER}{{1,{MAX_ID_BYTES}}}+"
+"""The pattern of a valid id in ASCII, other than ``*``."""
+
+NAME = f"[a-zA-Z_][a-zA-Z0-9_]{{0,{MAX_NAME_LENGTH - 1}}}+"
+"""The pattern of a valid name of a type, relation or permission."""
+
 # The first alternative is a subset of the second, which tests each character against all its ranges in turn.
-has_id_characters = re.compile(rf"[a-zA-Z0-9{re.escape(_ID_SIGNS)}]++|[^{_REFUSED}]+|\*").fullmatch
+has_id_characters = re.compile(rf"{_ASCII_CHARACTER}++|[^{_REFUSED}]+|\*").fullmatch
 """Matches a text that is a valid id, if it is not too long."""
 
-is_name = re.compile(rf"[a-zA-Z_][a-zA-Z0-9_]{{0,{MAX_NAME_LENGTH - 1}}}").fullmatch
-"""Matches a valid name of a type, relation or permission."""
+is_name = re.compile(NAME).fullmatch
+"""Matches a valid name."""
 
 
 def id_fault(text: str) -> str:

@@ -10,9 +10,11 @@ relation tuple is, as it stands, the parameter row of the stores' statements.
 
 from __future__ import annotations
 
+import re
 from typing import NamedTuple
 
 from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.identifiers import ASCII_ID, NAME
 
 ELLIPSIS_RELATION = "..."
 
@@ -20,6 +22,7 @@ WILDCARD = "*"
 """The id that stands for every subject of a type, in a relation that declares ``@type:*``. Elsewhere a plain id."""
 
 _SEPARATORS = frozenset(":#@")
+_plain_text = re.compile(rf"({NAME}):({ASCII_ID})#({NAME})@({NAME}):({ASCII_ID}|\*)(?:#({NAME}))?").fullmatch
 
 
 class EntityRef(NamedTuple):
@@ -143,3 +146,12 @@ class RelationTuple(NamedTuple):
     def __str__(self) -> str:
         """Return the text form."""
         return f"{self.entity}#{self.relation}@{self.subject}"
+
+
+def plain_tuple(text: str) -> RelationTuple | None:
+    """Parse the usual text form, whose names and ids are valid and in ASCII; return None for any other text.
+
+    It is several times as fast as ``RelationTuple.parse``, which gives the same result.
+    """
+    found = _plain_text(text)
+    return found and tuple.__new__(RelationTuple, found.groups(""))

@@ -73,6 +73,7 @@ _WRITE_RPCS = frozenset(
         "ringward.v1.Changes/Add",
         "ringward.v1.Changes/Apply",
         "ringward.v1.Changes/Delete",
+        "ringward.v1.Changes/ImportRelationships",
         "ringward.v1.Erasure/Erase",
         "ringward.v1.Undo/Apply",
     }

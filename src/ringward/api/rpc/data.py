@@ -27,6 +27,7 @@ from ringward.api.rpc.reads import read_rows
 from ringward.api.rpc.writes.grant_deletes import GrantDeletes
 from ringward.api.rpc.writes.unmatched_deletes import UnmatchedDeletes
 from ringward.api.rpc.writes.write_schemas import WriteSchemas, under_schemas
+from ringward.api.validation import check_fields
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.state import TokenUse
 from ringward.convert import (
@@ -38,12 +39,13 @@ from ringward.convert import (
     time_from_proto,
     tuple_filter_from_proto,
     tuple_from_proto,
+    tuple_to_proto,
 )
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.snapshot import Snapshot, encode_snap_token
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import RelationTuple, plain_tuple
 from ringward.model.turns import in_slices
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.proto.base.v1.service_pb2 import (
@@ -62,7 +64,13 @@ from ringward.proto.base.v1.service_pb2 import (
     RelationshipWriteRequest,
     RelationshipWriteResponse,
 )
-from ringward.proto.ringward.v1.changes_pb2 import AddRequest, ApplyRequest, ApplyResponse, DeleteRequest
+from ringward.proto.ringward.v1.changes_pb2 import (
+    AddRequest,
+    ApplyRequest,
+    ApplyResponse,
+    DeleteRequest,
+    ImportRelationshipsRequest,
+)
 from ringward.storage.atomic import size_of
 from ringward.storage.base import AtomicChange, Bundle, Changeset, Storage
 from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
@@ -221,6 +229,13 @@ class DataService:
         commit = partial(self._apply, change=AtomicChange(writes=[changes]))
         return await under_schemas(self._invoker, request.tenant_id, commit, version=request.schema_version)
 
+    async def import_relationships(self, request: ImportRelationshipsRequest) -> ApplyResponse:
+        """Write tuples that are given in their text form, otherwise as ``write``."""
+        self._ensure_within_limit(len(request.relationships), "relationships")
+        changes = await self._changeset(await _converted(request.relationships, _tuple_from_text), ())
+        commit = partial(self._apply, change=AtomicChange(writes=[changes]))
+        return await under_schemas(self._invoker, request.tenant_id, commit, version=request.schema_version)
+
     async def delete_matching(self, request: DeleteRequest) -> ApplyResponse:
         """Delete by filters of any breadth, in one transaction. Raises as ``delete``."""
         return await self._delete(request.tenant_id, filters_to_delete(request))
@@ -351,6 +366,18 @@ def deletion_of(request: DataDeleteRequest | RelationshipDeleteRequest) -> Atomi
     return AtomicChange(deletes=deletes)
 
 
+def _tuple_from_text(text: str) -> RelationTuple:
+    """Parse a tuple, and raise InvalidRequest for names and ids that its message could not have."""
+    if row := plain_tuple(text):
+        return row
+    row = RelationTuple.parse(text)
+    try:
+        check_fields(tuple_to_proto(row))
+    except InvalidRequest as error:
+        raise InvalidRequest(f"{text!r}: {error}", error.code) from error
+    return row
+
+
 async def _converted(messages: Sequence[M], convert: Callable[[M], T]) -> Sequence[T]:
     items: list[T] = []
     async for some in in_slices(messages, _ITEMS_PER_SLICE):
@@ -364,4 +391,5 @@ class ChangesService:
     def __init__(self, data: DataService) -> None:
         self.apply = data.apply
         self.add = data.add
+        self.import_relationships = data.import_relationships
         self.delete = data.delete_matching
