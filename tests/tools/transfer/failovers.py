@@ -10,7 +10,10 @@ from itertools import count
 from pathlib import Path
 from unittest.mock import patch
 
+from ringward.convert import tuple_from_proto
+from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1.backup_pb2 import BackupReadTenantRequest, BackupReadTenantResponse
+from ringward.tools.client.change_request import IMPORT
 from ringward.tools.client.connection import NodeClient
 from ringward.tools.client.retries import RetryingCaller
 from ringward.tools.local.ports import free_port
@@ -93,20 +96,30 @@ class LaggingPair:
 
 @contextmanager
 def after_calls(method: str, actions: Mapping[int, Callable[[], object]]) -> Iterator[list]:
-    """Run each action once so many calls of the method have been answered, and yield the requests of these calls."""
+    """Run each action once so many calls of the method have been answered, and yield the requests of these calls.
+
+    ``WRITE`` also stands for the call that writes relationships as text.
+    """
+    methods = (WRITE, IMPORT) if method == WRITE else (method,)
     perform = NodeClient.perform
     numbers = count(1)
     requests = []
 
     def performing(node, step, *rest):
         response = perform(node, step, *rest)
-        if getattr(step, "method", "") == method:
+        if getattr(step, "method", "") in methods:
             requests.append(step.request)
             actions.get(next(numbers), lambda: None)()
         return response
 
     with patch.object(NodeClient, "perform", performing):
         yield requests
+
+
+def written_by(request) -> list[RelationTuple]:
+    if hasattr(request, "tuples"):
+        return list(map(tuple_from_proto, request.tuples))
+    return list(map(RelationTuple.parse, request.relationships))
 
 
 def interrupt() -> None:

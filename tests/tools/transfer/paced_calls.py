@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from typing import NamedTuple
 from unittest.mock import patch
 
+from ringward.tools.client.change_request import IMPORT
 from ringward.tools.client.connection import NodeClient
 
 GIVING_WAY = "giving way to checks"
@@ -26,7 +27,8 @@ def answered_calls(batch_size: int | None = None) -> Iterator[list[AnsweredCall]
 
     def reading(node, call, headers):
         is_marked = ("ringward-background", "true") in node._metadata_of(call, "")
-        calls.append(AnsweredCall(call.method, len(getattr(call.request, "tuples", ())), is_marked))
+        tuples = call.request.relationships if call.method == IMPORT else getattr(call.request, "tuples", ())
+        calls.append(AnsweredCall(call.method, len(tuples), is_marked))
         headers.pop("ringward-batch-size", None)
         if is_marked and batch_size:
             headers["ringward-batch-size"] = str(batch_size)

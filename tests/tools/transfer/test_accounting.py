@@ -48,6 +48,9 @@ class FakeWriter:
         self.stored |= {str(item) for item in items if "refused" not in str(item)}
         return BatchOutcome({item: "no" for item in items if "refused" in str(item)})
 
+    def write_plain(self, _rows: object) -> None:
+        return None
+
     def stop(self) -> None:
         pass
 

@@ -50,8 +50,12 @@ def writes(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The items that are sent, in order, one in each batch."""
     sent: list[str] = []
     write = BatchWriter.write
+    write_plain = BatchWriter.write_plain
     monkeypatch.setattr(importing, "BATCH_SIZE", 1)
     monkeypatch.setattr(BatchWriter, "write", lambda self, items: sent.extend(map(str, items)) or write(self, items))
+    monkeypatch.setattr(
+        BatchWriter, "write_plain", lambda self, rows: sent.extend(rows.texts) or write_plain(self, rows)
+    )
     return sent
 
 
@@ -226,8 +230,8 @@ def test_a_file_is_read_only_as_often_as_its_bans_require(
 ) -> None:
     empty("schema", "write", "-", stdin=SCHEMA if has_bans else SCHEMA.replace(" not barred not risky(risk)", ""))
     reads = []
-    read = TableFile.rows
-    monkeypatch.setattr(TableFile, "rows", lambda self, after: reads.append(after) or read(self, after))
+    read = TableFile.blocks
+    monkeypatch.setattr(TableFile, "blocks", lambda self, after, size: reads.append(after) or read(self, after, size))
     report = empty("import", file(lines(GRANT, *rows, "shed:1.0#opener@user:zoe"))).stderr
     assert len(reads) == count
     assert "different ids (line" in report  # and not "2 times"

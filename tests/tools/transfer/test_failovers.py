@@ -19,7 +19,7 @@ from tests.support.extended import if_extended, if_slow
 from tests.support.filled_nodes import NEW, OLD, command, create, rows_of, serving, write_bundle
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until, started
-from tests.tools.transfer.failovers import WRITE, PromotedStandby, RestoredFile, after_calls, interrupt
+from tests.tools.transfer.failovers import WRITE, PromotedStandby, RestoredFile, after_calls, interrupt, written_by
 from tests.tools.transfer.paced_calls import READ, STARTS_AGAIN, answered_calls
 
 ROWS = tuple(f"doc:{number}#banned@user:ann" for number in range(10))
@@ -70,7 +70,7 @@ def imported(site, place, actions=None, *, options=(), code=0):
     """Import with one call at a time; return the ids that were sent, and the messages."""
     with after_calls(WRITE, actions or {}) as requests:
         result = command(site.node, "import", place, "--calls", "1", *options, code=code)
-    return "".join(row.entity.id for each in requests for row in each.tuples), " ".join(result.stderr.split())
+    return "".join(row.entity_id for each in requests for row in written_by(each)), " ".join(result.stderr.split())
 
 
 def expire_tokens(site, run):
@@ -136,7 +136,7 @@ def test_concurrent_batches_are_completed(site, tmp_path):
         command(site.node, "import", file)
     assert int(command(site.node, "data", "count").stdout) == 100_000
     # The answer to the interrupted call was never seen.
-    assert sum(len(each.tuples) for each in requests) <= 100_000 - stored + importing.BATCH_SIZE
+    assert sum(len(written_by(each)) for each in requests) <= 100_000 - stored + importing.BATCH_SIZE
 
 
 @pytest.mark.extended

@@ -7,6 +7,7 @@ from contextlib import closing
 import pytest
 
 from ringward.model.periods import Period
+from ringward.tools.client.change_request import IMPORT
 from ringward.tools.client.pace import JobPace
 from ringward.tools.transfer.backup.catalog import write_version
 from ringward.tools.transfer.batches import BatchQueue, RowChunk
@@ -15,7 +16,6 @@ from tests.support.commands import SCHEMA
 from tests.support.filled_nodes import command, serving
 from tests.support.patience import NEVER_S
 from tests.support.programs import RINGWARD
-from tests.tools.transfer.failovers import WRITE
 from tests.tools.transfer.paced_calls import GIVING_WAY, READ, answered_calls, marked_methods, write_sizes
 
 ROWS = [f"document:{number}#owner@user:ann" for number in range(250)]
@@ -75,7 +75,7 @@ def test_an_import_begins_small_and_then_sends_what_the_node_asks_for(ringward, 
     with answered_calls(asked) as calls:
         result = ringward("import", table, "--calls=1", *options)
     assert write_sizes(calls) == sizes
-    assert marked_methods(calls) == (set() if options else {WRITE})
+    assert marked_methods(calls) == (set() if options else {IMPORT})
     assert result.stderr.count(GIVING_WAY) == bool(asked and not options)
 
 
@@ -106,7 +106,7 @@ def test_exports_comparisons_and_restores_mark_only_their_rows(ringward, tmp_pat
     ringward("data", "write", ROWS[0])
     file = str(tmp_path / "all.jsonl")
     reads = {READ, "/base.v1.Data/ReadAttributes"}
-    for verb, methods in (("export", reads), ("compare", reads), ("import", {WRITE})):
+    for verb, methods in (("export", reads), ("compare", reads), ("import", {IMPORT})):
         with answered_calls(100) as calls:
             ringward(verb, file, "--full-speed")
             assert not marked_methods(calls)

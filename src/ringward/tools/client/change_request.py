@@ -16,6 +16,7 @@ from ringward.tools.client.data_text import DataItem, DataPattern
 
 APPLY = "/ringward.v1.Changes/Apply"
 ADD = "/ringward.v1.Changes/Add"
+IMPORT = "/ringward.v1.Changes/ImportRelationships"
 DELETE = "/ringward.v1.Changes/Delete"
 
 _MAX_FRAMES = 20_000  # combinations of names and lengths of ids whose encoding is cached

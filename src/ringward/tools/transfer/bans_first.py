@@ -15,6 +15,7 @@ from typing import Protocol
 
 from ringward.tools.transfer.import_log import ImportProgress
 from ringward.tools.transfer.importing import ProgressLog
+from ringward.tools.transfer.plain_rows import BlockSource, PlainBlock, PlainRows, blocks_of, keep_blocks
 from ringward.tools.transfer.source import (
     ALREADY_WRITTEN,
     ImportSource,
@@ -27,11 +28,13 @@ from ringward.tools.transfer.source import (
 )
 from ringward.tools.transfer.write_order import Stage, WriteOrder
 
+_Parts = Iterator[Row | PlainBlock]
+
 
 class RunImport(Protocol):
     """Runs ``import_rows`` with the caller's rules, writer and options."""
 
-    def __call__(self, source: ImportSource, log: ProgressLog, part: str, /) -> None:
+    def __call__(self, source: ImportSource | BlockSource, log: ProgressLog, part: str, /) -> None:
         """Import the rows after the log's position."""
         ...
 
@@ -84,9 +87,8 @@ class StagedImport:
 
     def write_grants(self, source: ImportSource, run: RunImport, log: ProgressLog) -> None:
         """Write the other items, and record the outcome of every row in the log."""
-        if self._order.has_bans:
-            source = _FilteredSource(source, self._rest_of)
-        run(source, log, part_name(self._order, Stage.GRANTS))
+        rest = _FilteredSource(source, self._rest_of) if self._order.has_bans else source
+        run(rest, log, part_name(self._order, Stage.GRANTS))
 
     def _write_stage(self, stage: Stage, source: ImportSource, run: RunImport) -> None:
         log = self._logs[stage]
@@ -94,12 +96,16 @@ class StagedImport:
         run(selection, log, part_name(self._order, stage))
         log.progress.position = max(log.progress.position, selection.last)
 
-    def _parts_of(self, stage: Stage, rows: Iterator[Row]) -> Iterator[Row]:
+    def _parts_of(self, stage: Stage, parts: _Parts) -> _Parts:
         """Yield the items of a stage before the grants, from the rows that are not rejected."""
         stage_of = self._order.stage_of
         fault_of = self._rules.fault_of
         is_first = stage is Stage.BANS
-        for row in rows:
+        for row in keep_blocks(parts, self._has_no_rejection):
+            if isinstance(row, PlainBlock):
+                self._has_mixed |= Stage.MIXED in map(stage_of, row.rows.samples.values())
+                yield row.where(lambda item: stage_of(item) is stage)
+                continue
             stages = [*map(stage_of, row.items)]
             if not (is_first or stage in stages):
                 continue
@@ -112,10 +118,13 @@ class StagedImport:
             if stage in stages and row.position not in self._refused:
                 yield _part_of(row, stages, stage)
 
-    def _rest_of(self, rows: Iterator[Row]) -> Iterator[Row]:
+    def _rest_of(self, parts: _Parts) -> _Parts:
         """Yield every row, without the items that are written."""
         stage_of = self._order.stage_of
-        for row in rows:
+        for row in keep_blocks(parts, self._has_no_rejection):
+            if isinstance(row, PlainBlock):
+                yield row.where(lambda item: stage_of(item) is Stage.GRANTS)
+                continue
             stages = [*map(stage_of, row.items)]
             is_untouched = Stage.BANS not in stages and Stage.MIXED not in stages
             if is_untouched or any(map(self._rules.fault_of, row.items)) or all(map(has_ended, row.items)):
@@ -126,6 +135,10 @@ class StagedImport:
                 yield _part_of(row, stages, Stage.GRANTS)
             else:
                 yield Row(row.position, ALREADY_WRITTEN, row.cells, row.line)
+
+    def _has_no_rejection(self, rows: PlainRows) -> bool:
+        is_refused = self._refused and not self._refused.keys().isdisjoint(rows.positions)
+        return not is_refused and rows.follow(self._rules)
 
     def _may_hold_ban(self, row: Row) -> bool:
         return isinstance(row.cells, SpanningCells) or any(map(self._order.may_be_meant_as_ban, row.items))
@@ -152,29 +165,27 @@ def _part_of(row: Row, stages: Sequence[Stage], stage: Stage) -> Row:
 
 
 class _FilteredSource:
-    """An ``ImportSource`` that passes the rows of another through a function.
+    """A ``BlockSource`` that passes the rows of another source through a function.
 
     Attributes:
         last: The position of the last row that was read.
     """
 
-    def __init__(self, source: ImportSource, select: Callable[[Iterator[Row]], Iterator[Row]]) -> None:
+    def __init__(self, source: ImportSource, select: Callable[[_Parts], _Parts]) -> None:
         self.last = 0
         self.columns = source.columns
-        self.schemas = source.schemas
-        self.share_read = source.share_read
         self._source = source
         self._select = select
 
-    def rows(self, after: int) -> Iterator[Row]:
-        """See ``ImportSource``."""
-        return self._select(self._read(after))
+    def blocks(self, after: int, size: int) -> _Parts:
+        """See ``BlockSource``."""
+        return self._select(self._read(after, size))
 
-    def _read(self, after: int) -> Iterator[Row]:
-        for row in self._source.rows(after):
-            self.last = row.position
+    def _read(self, after: int, size: int) -> _Parts:
+        for part in blocks_of(self._source, after, size):
+            self.last = part.positions[-1] if isinstance(part, PlainBlock) else part.position
             self.columns = self._source.columns  # a table knows them only once it is read
-            yield row
+            yield part
 
 
 class _StageLog:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+from typing import TypeVar
 
 from ringward.model.attributes import MISTYPED_LIST, Attribute
 from ringward.model.errors import InvalidRequest
@@ -15,14 +17,17 @@ from ringward.tools.transfer.files.condition_cells import VALUES_ADVICE
 from ringward.tools.transfer.files.reading import FileReader, ReadContext
 from ringward.tools.transfer.foreign.grants import Grants
 from ringward.tools.transfer.foreign.names import RowNames
+from ringward.tools.transfer.plain_rows import PlainBlock, PlainRows, blocks_of
 from ringward.tools.transfer.source import Conditional, Rejected, Row, RowItem, has_ended
 
 # The name of each group is a key of _REJECTIONS or _WARNINGS.
-_SUSPECT_ID = re.compile(
-    r"(?P<wildcard>\*)|(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d+[.,]0+)"
+_DAMAGED_ID = (
+    r"(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d++[.,]0+)"
     r"|(?P<missing>NaN|nan|NULL|null|None|N/A|NA|undefined)"
     r"|(?P<quoted>'.*'|'\d+)"
-).fullmatch
+)
+_SUSPECT_ID = re.compile(rf"(?P<wildcard>\*)|{_DAMAGED_ID}").fullmatch
+_DAMAGED_ID_IN_LINES = re.compile(rf":(?:{_DAMAGED_ID})(?:#|$)", re.MULTILINE).search
 _SUSPECT_CHARACTERS = re.compile(
     r"(?P<misread>[\xc2\xc3][\xa1-\xbf]|\xe2\u20ac)|(?P<typographic>[\u2010-\u2015\u2018-\u201f])"
 ).search
@@ -43,6 +48,8 @@ _WARNINGS = {
     "typographic": "an id has a typographic quote or dash, as word processors insert; it differs from ' and -",
     "decomposed": "an id is not in Unicode's composed form (NFC); it differs from the composed id that looks the same",
 }
+
+_Part = TypeVar("_Part", bound=Row | PlainBlock)
 
 
 class FileSource(FileReader):
@@ -99,14 +106,25 @@ class FileSource(FileReader):
 
     def rows(self, after: int) -> Iterator[Row]:
         """See ``ImportSource``."""
-        row = None
+        return self._checked_parts(self._reader.rows, after)
+
+    def blocks(self, after: int, size: int) -> Iterator[Row | PlainBlock]:
+        """See ``BlockSource``."""
+        return self._checked_parts(partial(blocks_of, self._reader, size=size), after)
+
+    def _checked_parts(self, read: Callable[[int], Iterator[_Part]], after: int) -> Iterator[_Part | Row]:
+        part = None
         # With grants, a resumed import reads from the start: a row may conflict with one before the interruption.
-        for row in self._reader.rows(0 if self._grants else after):
+        for part in read(0 if self._grants else after):
             self.columns = self._reader.columns
-            checked = self.checked(row)
-            if row.position > after:
-                yield checked
-        if row is None and not after:
+            if isinstance(part, PlainBlock) and part.positions[0] > after and self._is_unchanged(part.rows):
+                yield part
+                continue
+            for row in part if isinstance(part, PlainBlock) else (part,):
+                checked = self.checked(row)
+                if row.position > after:
+                    yield checked
+        if part is None and not after:
             content = "has only a schema" if self.has_schema() else "is empty"
             self.warnings.add(f"{self.files[0].place} {content}: no relationships or attributes were found")
 
@@ -117,6 +135,17 @@ class FileSource(FileReader):
         for item in row.items:
             items.append(self._checked(item, line))  # noqa: PERF401 - a comprehension costs a call in Python 3.11
         return row if items == row.items else Row(row.position, items, row.cells, row.line)
+
+    def _is_unchanged(self, rows: PlainRows) -> bool:
+        """Return whether ``checked`` would return all the rows as they are, without a warning."""
+        if self._checks_ids and _DAMAGED_ID_IN_LINES("\n".join(rows.texts)):
+            return False
+        return all(
+            (self._names is None or self._names.has_kept(item.key))
+            and not (self._grants and self._grants.takes_condition(item.key))
+            and self._check_ids(item, "") is None
+            for item in rows.samples.values()
+        )
 
     def _checked(self, item: RowItem, line: int | str) -> RowItem:
         try:

@@ -14,6 +14,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from itertools import groupby
 from threading import Condition
 from typing import Protocol, cast
@@ -21,18 +22,11 @@ from typing import Protocol, cast
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
 from ringward.tools.client.pace import JobPace
-from ringward.tools.transfer.batches import BatchQueue, ImportBatch, RowChunk
+from ringward.tools.transfer.batches import BatchQueue, ImportBatch, RowChunk, chunks_of
 from ringward.tools.transfer.import_log import ImportProgress
-from ringward.tools.transfer.journal import BatchJournal, EarlierRows
-from ringward.tools.transfer.source import (
-    ALREADY_WRITTEN,
-    ImportSource,
-    Row,
-    RowRules,
-    Writable,
-    are_permanent,
-    has_ended,
-)
+from ringward.tools.transfer.journal import BatchJournal
+from ringward.tools.transfer.plain_rows import BlockSource, PlainRows, blocks_of
+from ringward.tools.transfer.source import ImportSource, Row, RowRules, Writable, are_permanent
 from ringward.tools.transfer.writing import BatchOutcome
 
 BATCH_SIZE = 1000
@@ -44,6 +38,10 @@ class Writer(Protocol):
 
     def write(self, items: Sequence[Writable]) -> BatchOutcome:
         """Write the items, except for those that are refused."""
+        ...
+
+    def write_plain(self, rows: PlainRows) -> BatchOutcome | None:
+        """Write all the rows, or else none and return None; ``write`` then gets their items."""
         ...
 
     def stop(self) -> None:
@@ -66,7 +64,7 @@ class ProgressLog(Protocol):
 
 
 def import_rows(  # noqa: PLR0913 - the last three are optional
-    source: ImportSource,
+    source: ImportSource | BlockSource,
     rules: RowRules,
     writer: Writer,
     log: ProgressLog,
@@ -107,8 +105,9 @@ def import_rows(  # noqa: PLR0913 - the last three are optional
             record_written()
 
     earlier = journal.earlier_rows(part) if journal else None
-    chunks = _UntilError(_chunks(source, rules, after=log.progress.position, earlier=earlier))
-    with ThreadPoolExecutor(calls) as pool:
+    parts = blocks_of(source, log.progress.position, BATCH_SIZE)
+    chunks = _UntilError(chunks_of(parts, rules, size=BATCH_SIZE, earlier=earlier))
+    with closing(parts), ThreadPoolExecutor(calls) as pool:
         try:
             for _ in range(calls):
                 pool.submit(run.write_batches)
@@ -239,12 +238,14 @@ class _ImportRun:
                 chunk.rejected += failed
                 chunk.refused += len(failed)
             # This comes last, since ``oldest_if_written`` reads it without the lock.
-            chunk.unwritten -= len(batch.items)
+            chunk.unwritten -= batch.size
             self._running.remove(batch)
             self._changed.notify_all()
 
 
 def _write_batch(writer: Writer, batch: ImportBatch) -> BatchOutcome:
+    if isinstance(batch.rows, PlainRows) and (written := writer.write_plain(batch.rows)) is not None:
+        return written
     items = batch.items
     if are_permanent(items):
         return writer.write(list(dict.fromkeys(items)))
@@ -269,40 +270,6 @@ def _write_batch(writer: Writer, batch: ImportBatch) -> BatchOutcome:
 def _start_of(item: Writable, now: float) -> float:
     start = item.period.starts_at if isinstance(item, Relationship) else None
     return max(start, now) if start else now
-
-
-def _chunks(source: ImportSource, rules: RowRules, *, after: int, earlier: EarlierRows | None) -> Iterator[RowChunk]:
-    chunk = RowChunk()
-    fault_of = rules.fault_of
-    earlier_refusals = earlier.refusals if earlier and earlier.last else None
-    for row in source.rows(after):
-        items = row.items
-        count = len(items)
-        for item in items:
-            # Reject the whole row, since the faulty item may restrict the others.
-            if fault_of(item):
-                chunk.rejected += [(row, fault) for fault in map(fault_of, items) if fault]
-                break
-        else:
-            refusals = earlier_refusals(row.position) if earlier_refusals else None
-            if not items:
-                chunk.skipped += items is not ALREADY_WRITTEN
-            elif refusals is not None:
-                chunk.rejected += [(row, reason) for reason in refusals]
-                chunk.written_before += count - len(refusals)
-            elif has_ended(item) and all(map(has_ended, items)):
-                chunk.skipped += 1
-            else:
-                chunk.rows.append(row)
-                chunk.size += count
-        chunk.read += 1
-        chunk.end = row.position
-        limit = BATCH_SIZE - (count or 1)  # leaves room for another row like this one
-        if chunk.size > limit or len(chunk.rejected) > limit:
-            yield chunk
-            chunk = RowChunk()
-    if chunk.read:
-        yield chunk
 
 
 def _once_per_row(faults: Sequence[tuple[Row, str]]) -> list[tuple[Row, str]]:

@@ -24,6 +24,7 @@ from typing import Any, NamedTuple
 from ringward.model.attributes import Attribute
 from ringward.text.limits import parse_json
 from ringward.tools.transfer.ledger import WriteLedger, WriteReceipt, epoch_of
+from ringward.tools.transfer.plain_rows import PlainRows
 from ringward.tools.transfer.source import Row, RowPart
 
 
@@ -132,7 +133,7 @@ class BatchJournal:
                 rows = [row for row in rows if Attribute not in map(type, row.items)]
                 raise
             finally:
-                if RowPart in map(type, rows):
+                if not isinstance(rows, PlainRows) and RowPart in map(type, rows):
                     self._append({"part": part, "of_rows": _batch_of(rows, tokens, refused)})
                 elif rows:
                     self._append({"batch": _batch_of(rows, tokens, refused)})
@@ -192,7 +193,12 @@ class BatchJournal:
 
 
 def _batch_of(rows: Sequence[Row], tokens: Sequence[str], refused: Mapping[Any, str]) -> _WrittenBatch:
-    positions = sorted(map(attrgetter("position"), rows))
+    if isinstance(rows, PlainRows):
+        positions = rows.positions
+        size = len(rows)
+    else:
+        positions = [row.position for row in rows]
+        size = sum(len(row.items) for row in rows)
     steps = json.dumps([*map(sub, positions, [0, *positions])])
     refusals = []
     if refused:
@@ -203,7 +209,7 @@ def _batch_of(rows: Sequence[Row], tokens: Sequence[str], refused: Mapping[Any, 
         last=positions[-1],
         steps=b64encode(zlib.compress(steps.encode(), 1)).decode(),
         refusals=refusals,
-        written=sum(map(len, map(attrgetter("items"), rows))) - len(refusals),
+        written=size - len(refusals),
     )
 
 

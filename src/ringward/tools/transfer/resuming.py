@@ -24,6 +24,7 @@ from ringward.tools.transfer.import_log import ImportLog
 from ringward.tools.transfer.importing import ProgressLog, Writer, import_rows
 from ringward.tools.transfer.journal import BatchJournal
 from ringward.tools.transfer.ledger import WriteLedger, WritesLost, WritesUnverified, WrittenDefinitions
+from ringward.tools.transfer.plain_rows import BlockSource
 from ringward.tools.transfer.skipped_bans import SkippedBans
 from ringward.tools.transfer.source import ImportSource, Row, RowRules
 from ringward.tools.transfer.state_files import JOURNAL_SUFFIX, SavedRequestId, state_file
@@ -152,7 +153,9 @@ class ResumableImport:
         node = self.node.paced(options.pace)
         writer: Writer = BatchWriter(node, rules.version_for) if isinstance(rules, VersionRules) else BatchWriter(node)
 
-        def run(source: ImportSource, log: ProgressLog, part: str, *, is_dry: bool = options.is_dry_run) -> None:
+        def run(
+            source: ImportSource | BlockSource, log: ProgressLog, part: str, *, is_dry: bool = options.is_dry_run
+        ) -> None:
             start = partial(import_rows, calls=options.calls, on_progress=on_progress)
             if is_dry:
                 start(source, rules, NoWriter(), log)

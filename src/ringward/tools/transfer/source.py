@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple, Protocol
@@ -11,7 +10,7 @@ from ringward.model.attributes import Attribute
 from ringward.model.errors import AuthzError
 from ringward.model.identifiers import MAX_ID_BYTES, has_id_characters, id_fault, name_fault
 from ringward.model.periods import ALWAYS, Relationship
-from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.model.tuples import WILDCARD, RelationTuple, plain_tuple
 from ringward.schema.admission import admit_attribute, admit_tuple, ensure_effective
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.restrictions import Restrictions
@@ -20,9 +19,6 @@ from ringward.tools.client.data_text import DataItem
 
 _MAX_SHAPES = 10_000  # bounds the cache of outcomes by shape; a schema admits fewer shapes
 _SHORT_ID = MAX_ID_BYTES // 4  # so many characters are never too long
-
-# An id here is printable ASCII without # and $.
-_PLAIN_TEXT = re.compile(r'(\w++):([!"%-~]++)#(\w++)@(\w++):([!"%-~]++)(?:#(\w++))?', re.ASCII).fullmatch
 
 new_tuple = tuple.__new__
 """Creates a named tuple from all its fields, in half the time of its constructor."""
@@ -188,12 +184,9 @@ class RowRules:
 
 
 def plain_relationship(text: str) -> Relationship | None:
-    """Parse the usual text of a relationship, in ASCII and without times; return None for any other text.
-
-    It is several times as fast as ``parse_item``, which gives the same result.
-    """
-    found = _PLAIN_TEXT(text)
-    return found and new_tuple(Relationship, (new_tuple(RelationTuple, found.groups("")), ALWAYS))
+    """Return the permanent relationship that ``plain_tuple`` finds in a text, if any."""
+    key = plain_tuple(text)
+    return key and new_tuple(Relationship, (key, ALWAYS))
 
 
 def are_permanent(items: Iterable[RowItem]) -> bool:

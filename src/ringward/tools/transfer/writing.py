@@ -14,12 +14,21 @@ from ringward.model.caller import Allowance
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
-from ringward.tools.client.change_request import ADD, APPLY, PatternChange, add_request, apply_request, write_request
+from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse, ImportRelationshipsRequest
+from ringward.tools.client.change_request import (
+    ADD,
+    APPLY,
+    IMPORT,
+    PatternChange,
+    add_request,
+    apply_request,
+    write_request,
+)
 from ringward.tools.client.connection import CallFailed, NodeClient
 from ringward.tools.client.data_text import DataItem, DataPattern, Stored
 from ringward.tools.client.retries import RetryingCaller
 from ringward.tools.transfer.ledger import epoch_of
+from ringward.tools.transfer.plain_rows import PlainRows
 from ringward.tools.transfer.source import Writable
 
 _REFUSALS = frozenset({
@@ -69,6 +78,7 @@ class BatchWriter:
         self._node = node
         self._tenant = node.tenant
         self._caller = RetryingCaller(node)
+        self._takes_text = True  # Permify does not
 
     def write(self, items: Sequence[Writable]) -> BatchOutcome:
         """Add the items, except for those that the node refuses.
@@ -92,6 +102,21 @@ class BatchWriter:
         for start in range(0, len(changes), _CHANGES_PER_CALL):
             outcome = outcome.merged(self._write(changes[start : start + _CHANGES_PER_CALL], self._apply))
         return outcome
+
+    def write_plain(self, rows: PlainRows) -> BatchOutcome | None:
+        """Add all the rows in one call, raising as ``write``; return None if they have to be passed to ``write``."""
+        version, *others = set(map(self._version_for, rows.samples.values()))
+        if others or not self._takes_text:
+            return None
+        request = ImportRelationshipsRequest(tenant_id=self._tenant, schema_version=version, relationships=rows.texts)
+        try:
+            return BatchOutcome(tokens=[self._caller.call(IMPORT, request, ApplyResponse).snap_token])
+        except CallFailed as error:
+            if error.code is grpc.StatusCode.UNIMPLEMENTED:
+                self._takes_text = False
+            elif error.code not in _REFUSALS:
+                raise
+            return None
 
     def _apply(self, changes: Sequence[PatternChange]) -> str:
         delete = [pattern for change in changes for pattern in change.delete]
@@ -171,6 +196,10 @@ class NoWriter:
     """A writer for dry runs, which accepts everything and writes nothing."""
 
     def write(self, items: Sequence[Writable]) -> BatchOutcome:  # noqa: ARG002 - as the protocol has it
+        """Return no refusals."""
+        return BatchOutcome()
+
+    def write_plain(self, rows: PlainRows) -> BatchOutcome:  # noqa: ARG002 - as the protocol has it
         """Return no refusals."""
         return BatchOutcome()
 

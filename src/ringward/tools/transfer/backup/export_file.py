@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime
 from hashlib import sha256
-from itertools import chain, islice
+from itertools import chain, islice, starmap
 from operator import itemgetter
 from tempfile import NamedTemporaryFile
 from typing import Any, NamedTuple, cast
@@ -41,6 +41,7 @@ from ringward.tools.documents.text_file import Emit, TextFile
 from ringward.tools.transfer.backup.catalog import parse_time
 from ringward.tools.transfer.backup.state import Omission, TenantState
 from ringward.tools.transfer.files.reading import InputWarnings
+from ringward.tools.transfer.plain_rows import PlainBlock, plain_block
 from ringward.tools.transfer.source import Row, new_tuple, plain_relationship
 
 _FORMAT = "ringward-export-1"
@@ -162,10 +163,26 @@ class ExportFile:
     def rows(self, after: int) -> Iterator[Row]:
         """See ``ImportSource``."""
         with self._decoding():
-            for number, line in self._verified_lines():
-                if number > after and not line.startswith(_DEFINITIONS):
-                    item = _unescaped_relationship(line) or _decode_row(self._parse(number, line, _ROW_KEYS))
-                    yield new_tuple(Row, (number, [item], [line], ""))
+            yield from starmap(self._row, self._row_lines(after))
+
+    def blocks(self, after: int, size: int) -> Iterator[Row | PlainBlock]:
+        """See ``BlockSource``."""
+        with self._decoding():
+            remaining = self._row_lines(after)
+            while some := list(islice(remaining, size)):
+                numbers, lines = zip(*some, strict=True)
+                # A plain row is a JSON string without escapes. Any other line fails to split, or to be plain.
+                content = "\n".join(lines)
+                texts = content[1:-1].split('"\n"') if content[0] == content[-1] == '"' else ()
+                block = plain_block(numbers, lines, texts, self._row)
+                yield from [block] if block else map(self._row, numbers, lines)
+
+    def _row_lines(self, after: int) -> Iterator[tuple[int, str]]:
+        return (each for each in self._verified_lines() if each[0] > after and not each[1].startswith(_DEFINITIONS))
+
+    def _row(self, number: int, line: str) -> Row:
+        item = _unescaped_relationship(line) or _decode_row(self._parse(number, line, _ROW_KEYS))
+        return new_tuple(Row, (number, [item], [line], ""))
 
     def _copy_of(self, stream: TextFile) -> TextFile:
         """Copy a stream to a temporary file, since an export is read twice.

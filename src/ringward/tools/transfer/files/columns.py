@@ -10,6 +10,7 @@ import json
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import repeat
 from operator import itemgetter
 
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
@@ -31,6 +32,7 @@ SHAPE = "TYPE:ID#RELATION@TYPE:ID[#RELATION] or TYPE:ID$ATTRIBUTE|[KIND:]VALUE, 
 _WORD_BREAK = re.compile(r"[\W_]+|(?<=[a-z])(?=[A-Z])")
 _REFERENCE = re.compile(r"\{([^{}]+)\}")
 _PLACEHOLDERS = range(0xE000, 0xF900)  # private-use characters, which stand for columns while a template is parsed
+_PLACEHOLDER = re.compile(f"([{chr(_PLACEHOLDERS[0])}-{chr(_PLACEHOLDERS[-1])}])")
 
 _ENTITIES = ("entity", "object", "resource")  # the first is ours, the others are OpenFGA's and SpiceDB's
 _SUBJECTS = ("subject", "user")
@@ -48,11 +50,13 @@ class RowTemplate:
         make: Builds the item. Raises InvalidRequest for cells that cannot be parsed.
         needed: The indexes of the columns that must be filled for the template to match.
         used: The indexes of all columns that it reads.
+        pattern: Its text, with a placeholder for each column.
     """
 
     make: Callable[[Cells], DataItem]
     needed: Sequence[int]
     used: Sequence[int]
+    pattern: str
 
     def item_of(self, cells: Cells) -> DataItem | None:
         """Return the row's item, or None if a needed cell is empty, raising as ``make`` does."""
@@ -60,6 +64,27 @@ class RowTemplate:
             if not cells[place]:
                 return None
         return self.make(cells)
+
+    def texts_of(self, columns: Sequence[Cells]) -> Sequence[str]:
+        """Fill in the template for many rows at once, given the cells of each column.
+
+        A result that ``plain_relationship`` can parse is the row's item. There are no results if a needed cell is
+        empty, or if a cell has a separator that would change the meaning of the text.
+        """
+        if not all(all(columns[place]) for place in self.needed):
+            return ()
+        for part, separators in _separators_by_part(self.pattern):
+            for place in _places_in(part):
+                if any(map("".join(columns[place]).__contains__, separators)):
+                    return ()
+        pieces = [
+            columns[places[0]] if (places := _places_in(piece)) else repeat(piece, len(columns[0]))
+            for piece in _PLACEHOLDER.split(self.pattern)
+            if piece
+        ]
+        texts = map("".join, zip(*pieces, strict=True))
+        # An empty subject relation means the subject itself.
+        return [*map(str.removesuffix, texts, repeat("#"))] if self.pattern.count("#") == 2 else [*texts]
 
 
 def column_name(cell: str) -> str:
@@ -79,7 +104,7 @@ def template_of(text: str, columns: Sequence[str], kind_of: KindOf) -> RowTempla
     required = pattern
     if pattern.count("#") == 2 and re.search(r"#\{[^{}]*relation\}$", text, re.IGNORECASE):
         required = pattern[:-1]  # an empty subject relation means the subject itself
-    return RowTemplate(_maker(pattern, text, kind_of), _places_in(required), _places_in(pattern))
+    return RowTemplate(_maker(pattern, text, kind_of), _places_in(required), _places_in(pattern), pattern)
 
 
 def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTemplate]:
@@ -114,7 +139,7 @@ def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTempla
     templates = []
     for text, needed in found:
         pattern = _with_placeholders(text, places)
-        templates.append(RowTemplate(_maker(pattern, text, kind_of), [places[needed]], _places_in(pattern)))
+        templates.append(RowTemplate(_maker(pattern, text, kind_of), [places[needed]], _places_in(pattern), pattern))
     return templates
 
 
@@ -155,6 +180,21 @@ def _maker(pattern: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataIt
     if not (owner and at_sign and relation_text and subject_text):
         raise InvalidRequest(f"expected {SHAPE}, got {text!r}")
     return _relationship_maker(owner, relation_text, subject_text)
+
+
+def _separators_by_part(pattern: str) -> Sequence[tuple[str, str]]:
+    """Return the parts of a relationship's pattern, each with the characters that would end it in the text form."""
+    entity, hash_sign, rest = pattern.partition("#")
+    if not hash_sign:
+        return ()
+    relation, _, subject = rest.partition("@")
+    subject, _, userset = subject.partition("#")
+    parts = [(entity, "#"), (relation, "@"), (userset, "#")]
+    if ":" in entity:
+        parts.append((entity.partition(":")[0], ":"))
+    if ":" in subject:
+        parts += [(subject.partition(":")[0], ":"), (subject, "#")]
+    return parts
 
 
 def _relationship_maker(entity: str, relation: str, subject: str) -> Callable[[Cells], Relationship]:

@@ -43,6 +43,7 @@ class RowMapper:
         templates: The templates of the options, else those for well-known columns; empty if there are neither.
         unmapped: The indexes of the columns that may stop the import.
         has_times: Whether a column holds a start or an end.
+        sole_template: The template that alone decides the item of every row, if there is such a one.
         min_cells: A row with fewer cells lacks one that may limit access.
 
     Raises:
@@ -81,6 +82,8 @@ class RowMapper:
         if len(given) > 1 and context.has_bans():  # one template may grant, while another lacks the cell of its ban
             limiting += used
         self.min_cells = max((place + 1 for place in limiting if place is not None), default=0)
+        has_other_rules = self._filters or self.has_times or self._conditions.parts or unused
+        self.sole_template = self.templates[0] if len(self.templates) == 1 and not has_other_rules else None
 
     def items(self, cells: Cells, line: int) -> Sequence[RowItem]:  # noqa: C901, PLR0912 - runs for every row
         """Return the items of a row, which are none only if the user asked to skip such rows.

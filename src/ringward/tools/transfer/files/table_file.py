@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from itertools import chain, islice, product
+from itertools import chain, islice, product, repeat
 from typing import Any
 
 from ringward.model.errors import InvalidRequest
@@ -20,6 +20,7 @@ from ringward.tools.transfer.files.json_file import JsonMapper
 from ringward.tools.transfer.files.reading import FileReader, ReadContext
 from ringward.tools.transfer.files.row_mapping import RowMapper
 from ringward.tools.transfer.files.unmapped_columns import UnmappedColumn, unmapped_errors
+from ringward.tools.transfer.plain_rows import PlainBlock, plain_block
 from ringward.tools.transfer.source import Rejected, Row, RowItem, SpanningCells, new_tuple
 
 _DELIMITERS = (",", ";", "\t", "|")
@@ -32,6 +33,7 @@ _PERMIFY_ENDING = ["subject_relation", "attribute", "kind", "value"]
 _TOTALS = frozenset({"total", "totals", "total:", "subtotal", "grand total", "sum", "summe", "gesamt"})
 
 _NULL = r"\N"  # of PostgreSQL and MySQL
+_SPECIAL_SIGNS = "\"'\\\0\r"  # quotes, escapes, and signs of damage
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "b": "\b", "f": "\f", "v": "\v"}
 
@@ -67,6 +69,11 @@ class _TableLayout:
         """The function that returns the items of a row, given its cells and its line."""
         return self.mapper.items if isinstance(self.mapper, RowMapper) else self._json_items
 
+    @property
+    def header_word(self) -> str:
+        """A text without which a row cannot be a second header."""
+        return max(self.mapped_names, key=len, default="\n").casefold()
+
     def _json_items(self, cells: Cells, line: int) -> Sequence[RowItem]:
         """Return the items of a rejected row of a JSON file, which has its JSON text in one cell."""
         assert isinstance(self.mapper, JsonMapper)
@@ -83,6 +90,36 @@ class _TableLayout:
         names = [*map(column_name, cells)]
         first = [*map(column_name, self.columns)]
         return len({*names} & {*first} - {""}) > 1 and names[: len(first)] != first
+
+    def plain_block(self, lines: Sequence[str], first: int) -> PlainBlock | None:
+        """Return the block of some lines below the header, given the first one's number; None unless all are plain."""
+        template = self.mapper.sole_template if isinstance(self.mapper, RowMapper) else None
+        columns = self._bare_columns(lines) if template else ()
+        if not (template and columns):
+            return None
+        return plain_block(range(first, first + len(lines)), lines, template.texts_of(columns), self._bare_row)
+
+    def _bare_columns(self, lines: Sequence[str]) -> Sequence[Cells]:
+        """Return the cells of each column, or nothing if ``TableFile`` may do more with a line than split it."""
+        text = "".join(lines).replace("\r\n", "\n")
+        width = len(self.columns)
+        if (
+            self.first_cell
+            or any(map(text.__contains__, _SPECIAL_SIGNS))
+            or (self.mapped_names and self.header_word in text.casefold())
+            or max(map(len, lines)) >= csv.field_size_limit()
+            or set(map(str.count, lines, repeat(self.delimiter))) != {width - 1}
+        ):
+            return ()
+        cells = text.removesuffix("\n").replace("\n", self.delimiter).split(self.delimiter)
+        columns = [cells[place::width] for place in range(width)]
+        firsts = set(map(str.strip, columns[0]))
+        # The first cell reveals a repeated header and a total.
+        return () if self.columns[0] in firsts or not _TOTALS.isdisjoint(map(str.lower, firsts)) else columns
+
+    def _bare_row(self, line: int, text: str) -> Row:
+        cells = [*map(str.strip, text.split(self.delimiter))]
+        return new_tuple(Row, (line, self.items(cells, line), cells, ""))
 
     def reader(self, lines: Iterable[str]) -> Any:
         """Return a ``csv.reader`` for the lines."""
@@ -101,6 +138,7 @@ class TableFile(FileReader):
         self._file = file
         self._context = context
         self._last_line = "\n"
+        self._lines_read = 0
 
     def share_read(self) -> float | None:
         """See ``ImportSource``."""
@@ -142,12 +180,27 @@ class TableFile(FileReader):
         """Yield the rows after a position, which is the number of the line in which a row ends."""
         with self._file.opened() as text:
             layout, lines = self._begin(self._file.lines(text))
+            if layout:
+                self.columns = layout.columns
+                yield from _rows(layout, self._records(layout, lines, after))
+
+    def blocks(self, after: int, size: int) -> Iterator[Row | PlainBlock]:
+        """See ``BlockSource``."""
+        with self._file.opened() as text:
+            layout, lines = self._begin(self._file.lines(text))
             if layout is None:
                 return
             self.columns = layout.columns
-            items_of = layout.items
-            for line, cells, fault in self._records(layout, lines, after):
-                yield new_tuple(Row, (line, [Rejected(fault)] if fault else items_of(cells, line), cells, ""))
+            top = islice(lines, max(after, layout.header_line))
+            yield from _rows(layout, self._records(layout, top, after, more=lines))
+            line = self._lines_read
+            while some := list(islice(lines, size)):
+                if block := layout.plain_block(some, line + 1):
+                    yield block
+                    line += len(some)
+                else:
+                    yield from _rows(layout, self._records(layout, iter(some), after, line=line, more=lines))
+                    line = self._lines_read
 
     def _begin(self, text: Iterator[str]) -> tuple[_TableLayout | None, Iterator[str]]:
         """Return the layout, or None for an empty file, and all lines."""
@@ -179,13 +232,19 @@ class TableFile(FileReader):
             shape.columns.update(map(column_name, layout.columns))
             shape.has_times |= layout.mapper.has_times
 
-    def _records(self, layout: _TableLayout, lines: Iterator[str], after: int) -> Iterator[_Record]:
+    def _records(
+        self, layout: _TableLayout, lines: Iterator[str], after: int, *, line: int = 0, more: Iterable[str] = ()
+    ) -> Iterator[_Record]:
+        """Yield the records that begin in some lines and end after a position, and then set ``_lines_read``.
+
+        Args:
+            line: The number of lines before them.
+            more: The lines after them, in which their last quoted cell may go on.
+        """
         handed: list[str] = []
-        reader = layout.reader(self._lines_for_reader(handed, lines))
+        reader = layout.reader(self._lines_for_reader(handed, chain(lines, more)))
         max_cell = csv.field_size_limit()
-        # Only a row that has this text can be a second header.
-        header_word = max(layout.mapped_names, key=len, default="\n").casefold()
-        line = 0
+        header_word = layout.header_word
         for text in lines:
             line += 1
             begins = line
@@ -204,6 +263,7 @@ class TableFile(FileReader):
                 record = self._record(line, cells, layout, header_word)
                 if record:
                     yield record if line == begins else (line, SpanningCells(record[1]), record[2])
+        self._lines_read = line
 
     def _lines_for_reader(self, handed: list[str], lines: Iterator[str]) -> Iterator[str]:
         """Yield each line that is handed over, and the following lines for as long as a quoted cell goes on."""
@@ -331,6 +391,12 @@ class TableFile(FileReader):
                 layout = self._layout_of(delimiter, ["relationship"] if columns == ["text"] else columns, line)
                 return replace(layout, first_cell=len(heading))
         return None
+
+
+def _rows(layout: _TableLayout, records: Iterable[_Record]) -> Iterator[Row]:
+    items_of = layout.items
+    for line, cells, fault in records:
+        yield new_tuple(Row, (line, [Rejected(fault)] if fault else items_of(cells, line), cells, ""))
 
 
 def _first_rows(head: Sequence[str], delimiter: str) -> list[tuple[int, list[str]]]:

@@ -83,6 +83,11 @@ class RowNames:
         shape = self._shapes.get(given) or self._shape(*given)
         return row if shape == given else RelationTuple(shape[0], row[1], shape[1], shape[2], row[4], shape[3])
 
+    def has_kept(self, row: RelationTuple) -> bool:
+        """Return whether ``relationship`` has left the names of such a row unchanged, and so will again."""
+        given = (row[0], row[2], row[3], row[5])
+        return self._shapes.get(given) == given
+
     def _shape(self, entity_type: str, relation: str, subject_type: str, userset: str) -> _Shape:
         type_ = self.type(entity_type)
         subject = self.type(subject_type)

@@ -45,6 +45,7 @@ from ringward.tools.transfer.permify.tenant_rows import (
     describe_outdated_rows,
     live_items,
 )
+from ringward.tools.transfer.plain_rows import BlockSource, PlainRows
 from ringward.tools.transfer.source import ImportSource, Rejected, Row, RowRules, Writable
 from ringward.tools.transfer.write_order import PhaseChanges, RepairPhase, WriteOrder
 from ringward.tools.transfer.writing import BatchOutcome, BatchWriter, NoWriter
@@ -196,7 +197,7 @@ class TenantMirror:
                 writer.delete(batch)
                 self.deleted += len(batch)
 
-        def run(source: ImportSource, log: ProgressLog, _part: str) -> None:
+        def run(source: ImportSource | BlockSource, log: ProgressLog, _part: str) -> None:
             import_rows(source, rules, writer, log, calls=self._options.calls, on_progress=lambda: None)
 
         log = _ChangeLog(self.log)
@@ -235,7 +236,7 @@ class TenantMirror:
         if self._former:
             writer = _NewlyAdmittedWriter(writer, self._former)
 
-        def run(source: ImportSource, log: ProgressLog, _part: str) -> None:
+        def run(source: ImportSource | BlockSource, log: ProgressLog, _part: str) -> None:
             import_rows(source, rules, writer, log, calls=self._options.calls, on_progress=on_progress, pace=pace)
 
         source = _StoppableSource(PermifyRows.live(snapshot, self.tenant), must_stop)
@@ -441,6 +442,9 @@ class _NewlyAdmittedWriter:
     def write(self, items: Sequence[Writable]) -> BatchOutcome:
         """See ``Writer``."""
         return self._writer.write([item for item in items if self._former.fault_of(item)])
+
+    def write_plain(self, rows: PlainRows) -> None:
+        """See ``Writer``; it leaves the rows to ``write``."""
 
     def stop(self) -> None:
         """See ``Writer``."""
