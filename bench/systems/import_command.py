@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -28,14 +28,25 @@ class CommandImport:
 
     @classmethod
     async def prepare(
-        cls, program: Path, address: str, dataset: Dataset, rows: Iterable[RelationTuple], folder: Path
+        cls,
+        dataset: Dataset,
+        rows: Iterable[RelationTuple],
+        folder: Path,
+        *,
+        program: Path,
+        address: str,
+        numbers: Iterator[int],
     ) -> CommandImport:
-        """Create a tenant with the dataset, and the file unless the folder has it; raise RequestFailed."""
+        """Create a tenant with the dataset, and the file unless the folder has it; raise RequestFailed.
+
+        Args:
+            numbers: Gives the tenant an id as short as the default ``t1``. Each row and each index entry holds the id.
+        """
         file = folder / "relationships.csv"
         if not file.exists():
             write_csv(file, rows)
         # The tables are not analysed, as on a user's first day.
-        endpoint = await load_tenant((address,), dataset, None)
+        endpoint = await load_tenant((address,), dataset, None, name=f"i{next(numbers)}")
         return cls(program, file, (f"--address={address}", f"--tenant={endpoint.tenant}"))
 
     async def run(self, within_s: float) -> None:

@@ -97,13 +97,18 @@ async def connect_permify(address: str, database: BenchDatabase | None) -> Async
     yield load
 
 
-async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: BenchDatabase | None) -> PermifyEndpoint:
+async def load_tenant(
+    addresses: Sequence[str], dataset: Dataset, database: BenchDatabase | None, *, name: str = ""
+) -> PermifyEndpoint:
     """Store a dataset in new tenants through the first address, or raise RequestFailed.
 
     Most writes are sent concurrently. A tenant's first write with ``creates``, and all its later writes, are sent
     in order afterwards, and the endpoint keeps their snap tokens.
+
+    Args:
+        name: The id of the first tenant; by default one that no other run has used.
     """
-    endpoint = PermifyEndpoint(addresses, f"bench-{time.time_ns()}")
+    endpoint = PermifyEndpoint(addresses, name or f"bench-{time.time_ns()}")
     versions: list[str] = []
     tokens: dict[tuple[int, EntityRef | None], str] = {}
     ordered: list[Write] = []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import math
 import sys
 import time
@@ -180,7 +181,9 @@ class RingwardSystem:
                 restart,
                 program=self._program,
                 addresses=grpc,
-                prepare_import=partial(CommandImport.prepare, self._program, grpc[0]),
+                prepare_import=partial(
+                    CommandImport.prepare, program=self._program, address=grpc[0], numbers=itertools.count(1)
+                ),
                 database=database,
             )
 
